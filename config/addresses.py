@@ -55,12 +55,12 @@ def as_host(text: str) -> str:
         raise ValueError(f"{for_message(text)} is not a host; set the host alone, and its port as a separate setting")
     if ":" in text:
         if not _is_ipv6(text):
-            raise ValueError(f"{for_message(text)} is no IPv6 address; write one such as ::1")
+            raise ValueError(f"{for_message(text)} is not an IPv6 address; use one such as ::1")
     elif DIGITS_AND_DOTS.fullmatch(text):
         try:
             ipaddress.IPv4Address(text)
         except ValueError:
-            raise ValueError(f"{for_message(text)} is no IPv4 address; write one such as 127.0.0.1") from None
+            raise ValueError(f"{for_message(text)} is not an IPv4 address; use one such as 127.0.0.1") from None
     elif not HOST_NAME.fullmatch(text):
         raise ValueError(f"{for_message(text)} is not a host; use a host name or an IP address")
     return text
@@ -74,7 +74,7 @@ def as_listening_host(text: str) -> str:
 
 def _refuse_user(text: str) -> None:
     if "@" in text:
-        raise ValueError(f"{for_message(text)} names a user, and nodes have none; write HOST:PORT alone")
+        raise ValueError(f"{for_message(text)} contains a user name, which node addresses do not have; use HOST:PORT")
 
 
 def _parts(place: str) -> tuple[str, str | None]:
@@ -95,7 +95,8 @@ def _ipv6_parts(place: str) -> tuple[str, str | None]:
     has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None
     if has_port and _is_ipv6(place):
         raise ValueError(
-            f"{for_message(place)} may end in a port; write the IPv6 address in brackets: [{front}]:{last} or [{place}]"
+            f"{for_message(place)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
+            f"[{front}]:{last} or [{place}]"
         )
     return (front, last) if has_port else (place, None)
 

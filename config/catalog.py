@@ -23,7 +23,7 @@ class Setting:
     """The description of one setting."""
 
     path: str
-    allowed: str  # allowed values in words, to follow "write ..."
+    allowed: str  # allowed values in words, to follow "use ..."
     default: str  # as written in YAML; empty when it is determined at run time, as `meaning` says
     meaning: str
     types: frozenset[str]  # JSON Schema names: integer, number, boolean, string, array, null
@@ -64,16 +64,16 @@ def value_at(settings: Settings, path: str) -> object:
 
 
 def unknown(path: str) -> ConfigError:
-    """The error for a path that is no setting; the caller adds where the path was found."""
+    """The error for a path that is not a setting; the caller adds where the path was found."""
     top = path.split(".", maxsplit=1)[0]
     if top in OLDER_SECTIONS:
-        return ConfigError(f"leave out {top}: {OLDER_SECTIONS[top]}")
+        return ConfigError(f"remove {top}: {OLDER_SECTIONS[top]}")
     near = nearest(path)
     if near:
         return ConfigError(f"unknown setting {for_message(path)}; did you mean {near}?")
     section, _, _ = path.rpartition(".")
     names = [name.rpartition(".")[2] for name in (*sections(), *catalog()) if name.rpartition(".")[0] == section]
-    where = f"{section} has" if names and section else "there are"
+    where = f"{section} has" if names and section else "the sections are"
     return ConfigError(f"unknown setting {for_message(path)}; {where} {', '.join(names or sections())}")
 
 

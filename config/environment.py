@@ -44,7 +44,7 @@ class ConfigError(Exception):
 class ValueType:
     """A type of values for variables."""
 
-    write: str  # allowed values in words, to follow "write ..."
+    write: str  # allowed values in words, to follow "use ..."
     read: Callable[[str], Value]  # parses a text; ValueError when it is invalid
 
 
@@ -105,7 +105,9 @@ def _name(text: str) -> str:
 BOOLEAN = ValueType("true or false", _boolean)
 SHARE = ValueType("a share above 0 and below 1, such as 0.85", _share)
 COUNT = ValueType("a number of games, such as 50", _count)
-NAME = ValueType("a name of up to 64 letters, digits, dots, dashes and underscores, a letter or digit first", _name)
+NAME = ValueType(
+    "a name of up to 64 letters, digits, dots, dashes and underscores, starting with a letter or digit", _name
+)
 PORT = ValueType(f"a port from 1 to {PORT_MAX}", _port)
 SECONDS = ValueType(f"seconds from 1 to {SECONDS_MAX}, such as 300", _seconds)
 URL = ValueType("a URL such as http://localhost:8770, without a user, a query or a fragment", _url)
@@ -135,13 +137,13 @@ VARIABLES = {
         "this node never computes and is preferred as a voter", BOOLEAN, "node.coordinator"
     ),
     "RINGRIFT_SWIM_ENABLED": Variable(
-        "take part in gossip; a node without it is only heard by the leader", BOOLEAN, "node.swim_enabled"
+        "take part in gossip; otherwise only the leader hears from this node", BOOLEAN, "node.swim_enabled"
     ),
     "RINGRIFT_RAFT_ENABLED": Variable(
-        "consensus by Raft; false for a node without peers only", BOOLEAN, "node.raft_enabled"
+        "use Raft for consensus; false is allowed only for a node without peers", BOOLEAN, "node.raft_enabled"
     ),
     "RINGRIFT_EXTRACTED_LOOPS": Variable(
-        "accepted when true, refused when false: every loop is a supervised service", ONLY_TRUE, default="true"
+        "only true is accepted, because every loop is a supervised service", ONLY_TRUE, default="true"
     ),
     "USE_P2P_ORCHESTRATOR": Variable(
         "accepted and ignored: a node that has `node.peers` coordinates with them", BOOLEAN, default="not set"
@@ -155,10 +157,12 @@ VARIABLES = {
         "promotion.distribution_timeout_seconds",
     ),
     "RINGRIFT_DISABLE_LOCAL_TASKS": Variable(
-        "decide and watch, but start no jobs on this machine", BOOLEAN, "node.disable_local_tasks"
+        "make decisions and monitor, but start no jobs on this machine", BOOLEAN, "node.disable_local_tasks"
     ),
     "RINGRIFT_AUTO_PROMOTE": Variable(
-        "promote what passes the gate; false: wait for a person", BOOLEAN, "promotion.auto_promote"
+        "promote nets that pass the gauntlet; false: wait for someone to promote them",
+        BOOLEAN,
+        "promotion.auto_promote",
     ),
     "RINGRIFT_SKIP_GAUNTLET": Variable(
         "promote every candidate without a gauntlet", BOOLEAN, "promotion.skip_gauntlet"
@@ -167,7 +171,7 @@ VARIABLES = {
         "copy each new champion to the staging folder", BOOLEAN, "promotion.sync_staging"
     ),
     "RINGRIFT_PROMOTION_RANDOM_WIN_RATE": Variable(
-        "share of two-player games that a candidate must be proven to exceed against random",
+        "share of two-player games that a candidate must provably exceed against random",
         SHARE,
         "promotion.random_win_rate",
     ),
@@ -178,9 +182,9 @@ VARIABLES = {
         "the same against the champion", SHARE, "promotion.vs_previous_win_rate"
     ),
     "RINGRIFT_GAUNTLET_GAMES": Variable(
-        "least games against each opponent of a gauntlet before a decision", COUNT, "evaluation.games"
+        "minimum number of games against each gauntlet opponent before a decision", COUNT, "evaluation.games"
     ),
-    "RINGRIFT_DEBUG": Variable("log details that only help to find faults", BOOLEAN, "monitoring.debug"),
+    "RINGRIFT_DEBUG": Variable("log extra details for debugging", BOOLEAN, "monitoring.debug"),
     "RINGRIFT_CACHE_DIR": Variable(
         "folder for compiled kernels",
         TEXT,
@@ -193,14 +197,14 @@ VARIABLES = {
         secret=True,
     ),
     "RINGRIFT_CLUSTER_AUTH_TOKEN": Variable(
-        "token that nodes need to join the cluster, or several with commas between them: the node shows the first and "
-        "accepts all; takes precedence over the file of `node.cluster_token_file`",
+        "token that nodes need to join the cluster, or several separated by commas: the node presents the first "
+        "and accepts all; takes precedence over the file of `node.cluster_token_file`",
         TEXT,
         default="not set",
         secret=True,
     ),
     "VAST_API_KEY": Variable(
-        "key of an account with Vast.ai: this node can rent", TEXT, default="not set", secret=True
+        "API key of a Vast.ai account; lets this node rent machines", TEXT, default="not set", secret=True
     ),
     "RUNPOD_API_KEY": Variable("the same for Runpod", TEXT, default="not set", secret=True),
     "RINGRIFT_UNIFIED_LOOP_LEGACY": Variable(
@@ -257,7 +261,7 @@ def value_of(name: str, environment: Mapping[str, str]) -> Value | None:
     try:
         return kind.read(value)
     except ValueError:
-        raise ConfigError(f"{name} is {for_message(text)}; write {kind.write}") from None
+        raise ConfigError(f"{name} is {for_message(text)}; use {kind.write}") from None
 
 
 def overridden(environment: Mapping[str, str]) -> Iterator[tuple[str, str, Value]]:
@@ -278,7 +282,7 @@ def environment_remarks(environment: Mapping[str, str]) -> list[str]:
     """Warnings about variables that are set but ignored, and about names that look misspelt."""
     remarks = []
     if environment.get("RINGRIFT_UNIFIED_LOOP_LEGACY"):
-        remarks.append("RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: nothing needs it here")
+        remarks.append("RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: it is no longer needed")
     if environment.get("USE_P2P_ORCHESTRATOR"):
         remarks.append("USE_P2P_ORCHESTRATOR is ignored: a node that has node.peers coordinates with them")
     for name in sorted(environment):

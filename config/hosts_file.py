@@ -50,7 +50,8 @@ def read_hosts(path: Path) -> HostsFile:
     listed = top.pop(HOSTS, None)
     if listed is None or not listed.below:
         raise ConfigError(
-            f"{path}: no machines; write `hosts:` with a line `NAME: {{ssh_host: ADDRESS}}` for each below"
+            f"{path}: no machines are listed; add `hosts:`, and below it a line `NAME: {{ssh_host: ADDRESS}}` for "
+            "each machine"
         )
     found = [_host(name, entry) for name, entry in listed.below.items()]
     ready = tuple(host for host in found if host.status.lower() == READY)

@@ -3,7 +3,7 @@
     defaults  <  profile  <  file  <  node.conf  <  environment  <  command line
 
 Each source overrides those to its left. A profile is a file in this package, named on the command line or in the file.
-Every problem is a ConfigError that says where it is and what to write.
+Every problem is a ConfigError that says where it is and which values are accepted.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -79,7 +79,9 @@ def parse_override(text: str) -> tuple[str, Plain]:
     """Split a text such as `training.steps=1500` into path and YAML value; ConfigError when it has another form."""
     path, equals, value = text.partition("=")
     if not equals or not path.strip():
-        raise ConfigError(f"{for_message(text)} sets nothing; write PATH=VALUE, such as training.steps=1500")
+        raise ConfigError(
+            f"{for_message(text)} is not a valid setting; use PATH=VALUE, for example training.steps=1500"
+        )
     path, entry = path.strip(), parse_yaml(value, COMMAND_LINE)
     setting = catalog().get(ALIASES.get(path, path))
     if entry is None or setting is None:
@@ -110,7 +112,7 @@ def _named(pairs: Iterable[tuple[str, Entry]]) -> dict[str, Entry]:
     for path, entry in pairs:
         ours = "games" if path == CONFIGURATIONS else ALIASES.get(path, path)
         if ours in sections():
-            raise ConfigError(f"{entry.source}: {path} is a section; write its settings below it, each as NAME: VALUE")
+            raise ConfigError(f"{entry.source}: {path} is a section; put its settings below it, each as NAME: VALUE")
         if ours not in catalog():
             raise ConfigError(f"{entry.source}: {unknown(path)}")
         if ours in found:
@@ -135,13 +137,13 @@ def _games_of(entry: Entry) -> Entry:
 
 
 def _profile(chosen: Entry | None) -> dict[str, Entry]:
-    """The entries of a profile; ConfigError when there is no such profile."""
+    """The entries of a profile; ConfigError when the profile is unknown."""
     name = "local" if chosen is None else chosen.value
     known = sorted(path.stem for path in PROFILES.glob("*.yaml"))
     if not isinstance(name, str) or name not in known:
         source = DEFAULT if chosen is None else chosen.source
         text = "null" if name is None else for_message(name)
-        raise ConfigError(f"{source}: profile is {text}; write {catalog()['profile'].allowed}")
+        raise ConfigError(f"{source}: profile is {text}; use {catalog()['profile'].allowed}")
     entries = _named(_leaves(read_yaml(PROFILES / f"{name}.yaml", f"profile {name}"), ""))
     return {path: Entry(entry.value, f"profile {name}") for path, entry in entries.items()}
 
@@ -183,4 +185,4 @@ def _refusal(error: ValidationError, entries: Mapping[str, Entry]) -> ConfigErro
         text = yaml_text(value)
     else:
         text = for_message(list(value) if isinstance(value, tuple) else value)
-    return ConfigError(f"{entries[path].source}: {path} is {text}; {own or f'write {catalog()[path].allowed}'}")
+    return ConfigError(f"{entries[path].source}: {path} is {text}; {own or f'use {catalog()[path].allowed}'}")

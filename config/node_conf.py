@@ -49,7 +49,8 @@ class NodeConf:
         Those with the same value in the environment are left out.
         """
         return [
-            f"{it.source}: {name} counts in the environment only; start the node with EnvironmentFile=, or set it there"
+            f"{it.source}: {name} only takes effect as an environment variable; set it in the environment, or "
+            "start the node with EnvironmentFile="
             for name, it in self.variables.items()
             if VARIABLES[name].setting is None and environment.get(name) != it.text
         ]
@@ -86,7 +87,7 @@ def read_node_conf(path: Path) -> NodeConf:
 def _content(path: Path, name: str) -> str | None:
     try:
         if path.exists() and not path.is_file():
-            raise ConfigError(f"{name}: no file; write the path of a file with lines such as RINGRIFT_NODE_ID=gpu-1")
+            raise ConfigError(f"{name}: not a file; use the path of a file with lines such as RINGRIFT_NODE_ID=gpu-1")
         with path.open("rb") as file:
             content = file.read(FILE_BYTES_MAX + 1)
     except FileNotFoundError:
@@ -97,7 +98,7 @@ def _content(path: Path, name: str) -> str | None:
         reason = (error.strerror if isinstance(error, OSError) else None) or str(error)
         raise ConfigError(f"{name}: cannot be read ({reason}); make it readable for this user") from None
     if len(content) > FILE_BYTES_MAX:
-        raise ConfigError(f"{name}: larger than {FILE_BYTES_MAX >> 10} KiB; a node has fewer settings")
+        raise ConfigError(f"{name}: larger than {FILE_BYTES_MAX >> 10} KiB, which is too large for a settings file")
     try:
         return read_text(content, name)
     except ValueError as error:
@@ -112,16 +113,16 @@ def _pair(line: str, source: str) -> tuple[str, str] | None:
     before, equals, after = stripped.partition("=")
     name = EXPORT.sub("", before).strip(BLANKS)
     if not equals:
-        raise ConfigError(f"{source}: no setting; write NAME=VALUE, or `#` before a comment")
+        raise ConfigError(f"{source}: not a setting; use NAME=VALUE, or put `#` before a comment")
     if name not in VARIABLES:
         near = get_close_matches(name.upper(), VARIABLES, 1, SIMILAR)
-        advice = f"; write {near[0]}=..." if near else "; docs/reference/configuration.md lists those that there are"
+        advice = f"; did you mean {near[0]}?" if near else "; docs/reference/configuration.md lists all variables"
         raise ConfigError(f"{source}: unknown variable {for_message(name)}{advice}")
     text = _value(after.lstrip(BLANKS), source)
     if VARIABLES[name].kind is not TEXT:
         text = without_decoration(text)
     if not text.isprintable():
-        raise ConfigError(f"{source}: {name} has a control character; write printable text")
+        raise ConfigError(f"{source}: {name} contains a control character; use printable text only")
     return name, text
 
 
@@ -144,9 +145,9 @@ def _value(text: str, source: str) -> str:
         value += text[at : at + 1]
         at += 1
     if at >= len(text):
-        raise ConfigError(f"{source}: a quote is not closed; close it in the same line")
+        raise ConfigError(f"{source}: a quote is not closed; close it on the same line")
     if at != len(text) - 1 and not COMMENT.match(text, at + 1):
-        raise ConfigError(f"{source}: there is text after the closing quote; leave it out, or write ` #` before it")
+        raise ConfigError(f"{source}: there is text after the closing quote; remove it, or put ` #` before it")
     return value
 
 
@@ -156,7 +157,7 @@ def _unescaped(text: str, source: str) -> str:
         if text[at] == "\\":
             at += 1
             if at == len(text):
-                raise ConfigError(f"{source}: a backslash at the end; write the value in one line")
+                raise ConfigError(f"{source}: the line ends with a backslash; put the value on one line")
         value += text[at]
         at += 1
     return value

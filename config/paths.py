@@ -26,7 +26,7 @@ def in_utf8(path: Path) -> Path:
     try:
         str(path.absolute()).encode()
     except UnicodeEncodeError:
-        raise ValueError(f"the name {str(path.absolute())!a} is not UTF-8; rename it, or write another") from None
+        raise ValueError(f"the name {str(path.absolute())!a} is not UTF-8; rename it, or use another name") from None
     except FileNotFoundError:  # the current folder was deleted; opening the path will report it
         pass
     return path
@@ -36,11 +36,13 @@ def _as_path(value: object, wanted: str) -> object:
     if not isinstance(value, str):
         return value
     if not value.strip() or "\0" in value or len(value) > CHARS_MAX:
-        raise ValueError(f"write {wanted}")
+        raise ValueError(f"use {wanted}")
     if value[0] in TYPOGRAPHIC_QUOTES:
-        raise ValueError(f"typographic quotes would belong to the name; write {wanted} in straight quotes or in none")
+        raise ValueError(
+            f"typographic quotes would become part of the name; put {wanted} in straight quotes, or use none"
+        )
     if value[0] == "$":
-        raise ValueError("variables are not replaced in settings; write ~ for the home folder, or a whole path")
+        raise ValueError("variables are not expanded in settings; use ~ for the home folder, or a complete path")
     try:
         return _with_accents_composed(Path(value).expanduser())
     except RuntimeError:

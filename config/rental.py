@@ -10,11 +10,11 @@ from config.sections import DAY_S, Section
 class MachineRequest(Section):
     """Machines that may be rented; an entry of `rental.machines`."""
 
-    provider: Literal["vast", "runpod"] = Field(description="who rents them out")
+    provider: Literal["vast", "runpod"] = Field(description="provider to rent from")
     gpu: str = Field(default="", max_length=100, description='name of the GPU such as "RTX 4090"; empty: any')
-    gpus: int = Field(default=1, ge=0, le=64, description="GPUs of each machine; 0: none")
-    spot: bool = Field(default=False, description="cheaper machines that may be taken away at any time")
-    disk_gb: int = Field(default=20, ge=8, le=100_000, description="disk of each machine")
+    gpus: int = Field(default=1, ge=0, le=64, description="GPUs per machine; 0: none")
+    spot: bool = Field(default=False, description="cheaper machines that the provider may reclaim at any time")
+    disk_gb: int = Field(default=20, ge=8, le=100_000, description="disk size per machine")
     max_dollars_per_hour: float = Field(default=1, gt=0, le=1000, description="maximum price per machine")
     max_nodes: int | None = Field(
         default=None,
@@ -69,31 +69,44 @@ class RentalSettings(RentalPlan):
         description="container image in which their nodes run",
         json_schema_extra={"allowed": "the name of an image"},
     )
-    idle_minutes: float = Field(default=15, gt=0, le=10_000, description="without work, then a machine is given back")
-    start_minutes: float = Field(default=20, gt=0, le=1000, description="for a machine to start and join")
+    idle_minutes: float = Field(default=15, gt=0, le=10_000, description="idle time after which a machine is returned")
+    start_minutes: float = Field(default=20, gt=0, le=1000, description="time allowed for a machine to start and join")
     drain_minutes: float = Field(
-        default=10, ge=0, le=1000, description="for the jobs of a machine to finish, and for copies of its files"
+        default=10,
+        ge=0,
+        le=1000,
+        description="time allowed for the jobs of a machine to finish and its files to be copied",
     )
     lost_minutes: int = Field(
-        default=30, ge=1, le=100_000, description="without its cluster, then a machine ends itself"
+        default=30,
+        ge=1,
+        le=100_000,
+        description="time without contact to its cluster after which a machine shuts itself down",
     )
-    check_seconds: float = Field(default=120, ge=1, le=DAY_S, description="between two checks whether to rent more")
-    nodes_per_check: int = Field(default=2, ge=1, le=1000, description="machines that a check rents at most")
+    check_seconds: float = Field(
+        default=120, ge=1, le=DAY_S, description="interval between checks of whether to rent more"
+    )
+    nodes_per_check: int = Field(default=2, ge=1, le=1000, description="maximum number of machines rented per check")
     lag_seconds: float = Field(
         default=300,
         ge=1,
         le=DAY_S,
-        description="for so long a new machine may be missing from the list of its provider; so long nothing is rented "
-        "after another node has taken over the renting",
+        description=(
+            "how long a new machine may be missing from its provider's list; also how long nothing is rented "
+            "after another node has taken over renting"
+        ),
     )
     proof_seconds: float = Field(
-        default=60, ge=1, le=DAY_S, description="between two lists without a machine that prove that it is gone"
+        default=60,
+        ge=1,
+        le=DAY_S,
+        description="minimum time between the two listings that confirm that a machine is gone",
     )
     vast_url: str = Field(
-        default="https://console.vast.ai", description="API of Vast.ai", json_schema_extra={"allowed": "a URL"}
+        default="https://console.vast.ai", description="URL of the Vast.ai API", json_schema_extra={"allowed": "a URL"}
     )
     runpod_url: str = Field(
-        default="https://api.runpod.io/v2", description="API of Runpod", json_schema_extra={"allowed": "a URL"}
+        default="https://api.runpod.io/v2", description="URL of the Runpod API", json_schema_extra={"allowed": "a URL"}
     )
 
     @property

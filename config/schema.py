@@ -35,16 +35,16 @@ ALIASES = {
     "curriculum.rebalance_interval_seconds": "curriculum.rebalance_seconds",
 }
 CONFIGURATIONS = "configurations"  # an alternative form of `games`
-BACKENDS = {  # documented names of what is not a choice any more, and what to do instead
-    "p2p": "every node works in its cluster; write auto",
-    "ssh": "machines that are reached over SSH become nodes, by deploy/deploy_cluster_resilience.py; write auto",
+BACKENDS = {  # documented names that are no longer a choice, and what to use instead
+    "p2p": "every node works in its cluster; use auto",
+    "ssh": "machines that are reached over SSH are set up as nodes by deploy/deploy_cluster_resilience.py; use auto",
 }
 DIGITS = ("2", "3", "4")
 
 
 def _each_once(games: tuple[str, ...]) -> tuple[str, ...]:
     if len(set(games)) < len(games):
-        raise ValueError("write each game once")
+        raise ValueError("list each game only once")
     return games
 
 
@@ -82,12 +82,14 @@ class Settings(Section):
         default=("hex8_2p",),
         min_length=1,
         max_length=12,
-        description="configurations that are learned",
+        description="configurations to train",
         json_schema_extra={
             "allowed": "a list such as [hex8_2p]; boards are square8, hex8, square19, hexagonal, players 2p, 3p, 4p"
         },
     )
-    seed: int = Field(default=1, ge=0, le=(1 << 63) - 1, description="from which the seeds of all jobs are derived")
+    seed: int = Field(
+        default=1, ge=0, le=(1 << 63) - 1, description="seed from which the seeds of all jobs are derived"
+    )
     execution_backend: Annotated[Literal["auto", "local", "slurm"], BeforeValidator(_of_this_version)] = Field(
         default="auto", description="where jobs run: on this machine or through Slurm; auto: as slurm.enabled says"
     )

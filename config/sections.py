@@ -57,7 +57,7 @@ def as_peers(value: object, known: ValidationInfo) -> object:
             )
         if "https:" in text.lower() and known.data.get("tls_cert") is None:
             raise ValueError(
-                f"{for_message(text)} needs TLS, which this node has not; write http://, or set tls_cert and tls_key"
+                f"{for_message(text)} needs TLS, which is off on this node; use http://, or set tls_cert and tls_key"
             )
     return addresses_of(texts)
 
@@ -102,7 +102,7 @@ class NodeSettings(Section):
         default=None, ge=1, le=4096, description="cores that jobs may use; null: all that are available to this node"
     )
     disk_floor_gb: float = Field(default=2, ge=0, le=1e6, description="minimum free disk space for starting jobs")
-    disable_local_tasks: bool = Field(default=False, description="decide and watch, but start no jobs here")
+    disable_local_tasks: bool = Field(default=False, description="make decisions and monitor, but start no jobs here")
     coordinator: bool = Field(default=False, description="never compute, and be preferred as a voter")
     metrics_port: int = Field(default=9090, ge=0, le=65_535, description="port of the metrics and `/health`; 0: none")
     health_port: int = Field(default=8780, ge=0, le=65_535, description="second port of `/health`; 0: none")
@@ -125,7 +125,7 @@ class NodeSettings(Section):
         default=None, description="PEM key of `tls_cert`, not encrypted", json_schema_extra=FILE_OR_NULL
     )
 
-    host: Host = Field(default="127.0.0.1", description="address that the node listens at; 0.0.0.0: at every one")
+    host: Host = Field(default="127.0.0.1", description="address to listen on; 0.0.0.0: all addresses")
     port: int = Field(
         default=NODE_PORT,
         ge=0,
@@ -148,15 +148,15 @@ class NodeSettings(Section):
         le=PEERS_MAX + 1,
         description="nodes that must agree before a cluster is founded; null: a majority of the peers and this node",
     )
-    spot: bool = Field(default=False, description="this machine may be taken away at any time: it never votes")
+    spot: bool = Field(default=False, description="this machine may be reclaimed at any time, so it never votes")
     forget_after_hours: float = Field(
-        default=168, ge=0, le=1e6, description="silence after which the leader forgets another node; 0: never"
+        default=168, ge=0, le=1e6, description="time without contact after which the leader removes a node; 0: never"
     )
     forget_spot_after_hours: float = Field(default=24, ge=0, le=1e6, description="the same for spot nodes")
     swim_enabled: bool = Field(
-        default=True, description="take part in gossip; a node without it is only heard by the leader"
+        default=True, description="take part in gossip; otherwise only the leader hears from this node"
     )
-    raft_enabled: bool = Field(default=True, description="consensus by Raft; false only without peers")
+    raft_enabled: bool = Field(default=True, description="use Raft for consensus; false is allowed only without peers")
 
     @property
     def computes(self) -> bool:
@@ -166,13 +166,13 @@ class NodeSettings(Section):
     @model_validator(mode="after")
     def _tls_fits(self) -> Self:
         if (self.tls_cert is None) != (self.tls_key is None):
-            raise ValueError("tls_cert and tls_key belong together; write both or neither")
+            raise ValueError("set both tls_cert and tls_key, or neither")
         return self
 
     @model_validator(mode="after")
     def _peers_are_met(self) -> Self:
         if self.peers and not self.raft_enabled:
-            raise ValueError("raft_enabled is false, and there are peers; write true, or leave out the peers")
+            raise ValueError("raft_enabled is false, but peers are set; set it to true, or remove the peers")
         return self
 
 
@@ -198,7 +198,9 @@ class SelfplaySettings(Section):
     full_share: float | None = Field(
         default=None, gt=0, le=1, description="share of full searches; null: 1 below 32 simulations, else 0.3"
     )
-    opening_max: int = Field(default=6, ge=0, le=1000, description="random decisions at most at the start of a game")
+    opening_max: int = Field(
+        default=6, ge=0, le=1000, description="maximum number of random decisions at the start of a game"
+    )
     drawn_decisions: int = Field(
         default=20,
         ge=0,
@@ -215,22 +217,25 @@ class SelfplaySettings(Section):
     @model_validator(mode="after")
     def _shares_fit(self) -> Self:
         if self.previous_share + self.heuristic_share > 1:
-            raise ValueError("previous_share and heuristic_share sum to more than 1; write less for one of them")
+            raise ValueError("previous_share and heuristic_share add up to more than 1; lower one of them")
         return self
 
 
 class TrainingSettings(Section):
     """When a candidate is trained, and how."""
 
-    trigger_threshold_games: int = Field(default=600, ge=1, le=100_000_000, description="new games before the next run")
-    min_interval_seconds: float = Field(
-        default=0, ge=0, le=30 * DAY_S, description="least time between the starts of two runs"
+    trigger_threshold_games: int = Field(
+        default=600, ge=1, le=100_000_000, description="new games needed before the next run"
     )
-    max_concurrent_jobs: int = Field(default=1, ge=1, le=1024, description="runs at the same time")
+    min_interval_seconds: float = Field(
+        default=0, ge=0, le=30 * DAY_S, description="minimum time between the starts of two runs"
+    )
+    max_concurrent_jobs: int = Field(default=1, ge=1, le=1024, description="maximum number of runs at the same time")
     size: NetSize | Literal["auto"] = Field(
         default="auto",
-        description="size of the nets, which grow to it; auto: nano at first, and larger when that plays better in the "
-        "same time",
+        description=(
+            "size that the nets grow to; auto: nano at first, then larger when that plays better in the same time"
+        ),
     )
     distilled_size: NetSize | None = Field(
         default="nano",
@@ -238,21 +243,21 @@ class TrainingSettings(Section):
         "champion; null: none",
     )
     bootstrap_steps: int = Field(
-        default=2500, ge=0, le=10_000_000, description="steps of a first run; 0: as rows allow"
+        default=2500, ge=0, le=10_000_000, description="steps of a first run; 0: as many as the data allows"
     )
     steps: Steps | Literal["auto"] = Field(
         default="auto",
-        description="steps of a later run; auto: each new row is drawn about twice; 0: as rows allow",
+        description="steps of a later run; auto: each new row is drawn about twice; 0: as many as the data allows",
     )
     batch_size: BatchSize | Literal["auto"] = Field(
         default="auto", description="samples per step; auto: 256, and up to 4,096 in long runs"
     )
     learning_rate: float = Field(
-        default=2e-3, gt=0, le=1, description="highest rate of a first run; half of it in later ones"
+        default=2e-3, gt=0, le=1, description="peak learning rate of a first run; later runs use half of it"
     )
-    weight_decay: float = Field(default=1e-4, ge=0, le=1, description="decay of the weights")
+    weight_decay: float = Field(default=1e-4, ge=0, le=1, description="weight decay")
     ema_decay: float = Field(
-        default=0.999, ge=0, lt=1, description="per step, of the average of weights that is published"
+        default=0.999, ge=0, lt=1, description="decay per step of the weight average that is published"
     )
     ownership_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the ownership loss")
     score_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the score loss")
@@ -274,7 +279,9 @@ class TrainingSettings(Section):
         default=None,
         ge=1,
         le=256,
-        description="most threads of a run, fewer where that is faster; null: one, in a first run one per idle core",
+        description=(
+            "maximum threads per run, fewer where that is faster; null: one, or in a first run one per idle core"
+        ),
     )
     bootstrap_threads: int | None = Field(
         default=None,
@@ -289,23 +296,25 @@ class EvaluationSettings(Section):
 
     games: int = Field(default=50, ge=1, le=1_000_000, description="minimum number of games per opponent")
     games_max: int | None = Field(
-        default=None, ge=1, le=1_000_000, description="games at most per opponent; null: the cap of the gate"
+        default=None, ge=1, le=1_000_000, description="maximum number of games per opponent; null: the gate's own limit"
     )
     anchors_max: int = Field(
-        default=2, ge=0, le=16, description="former champions that a candidate meets beside the last one"
+        default=2, ge=0, le=16, description="number of former champions that a candidate plays besides the latest one"
     )
     shadow_interval_seconds: float = Field(
-        default=300, ge=1, le=30 * DAY_S, description="between two shadow tournaments"
+        default=300, ge=1, le=30 * DAY_S, description="interval between shadow tournaments"
     )
     shadow_games_per_config: int = Field(
-        default=15, ge=1, le=100_000, description="games of each in a shadow tournament"
+        default=15, ge=1, le=100_000, description="games per player in a shadow tournament"
     )
     time_share: float = Field(
         default=0.25,
         gt=0,
         le=1,
-        description="share of the time that gauntlets take, at least half until there is a champion; 1: each net has "
-        "one, and training waits for it",
+        description=(
+            "share of the time that gauntlets may take, at least half until the first champion; 1: every net "
+            "gets a gauntlet, and training waits for it"
+        ),
     )
     split_max: int = Field(
         default=8, ge=0, le=8, description="chunks of a gauntlet that other nodes may play in advance; 0: none"
@@ -318,8 +327,8 @@ class EvaluationSettings(Section):
     def _games_fit(self) -> Self:
         if self.games_max is not None and self.games_max < self.games:
             raise ValueError(
-                f"games_max is {self.games_max}, games is {self.games}; write at least {self.games} for games_max, "
-                "or less for games"
+                f"games_max is {self.games_max}, but games is {self.games}; raise games_max to at least "
+                f"{self.games}, or lower games"
             )
         return self
 
@@ -330,13 +339,17 @@ Rate = Annotated[float, Field(gt=0, lt=1)]
 class PromotionSettings(Section):
     """When a candidate becomes champion; win rates are those of two-player games."""
 
-    auto_promote: bool = Field(default=True, description="promote what passes; false: wait for a person")
+    auto_promote: bool = Field(
+        default=True, description="promote nets that pass the gauntlet; false: wait for someone to promote them"
+    )
     skip_gauntlet: bool = Field(default=False, description="promote every candidate without a gauntlet")
-    random_win_rate: Rate = Field(default=0.85, description="share of games to be proven against random")
+    random_win_rate: Rate = Field(
+        default=0.85, description="share of games that a candidate must provably win against random"
+    )
     heuristic_win_rate: Rate = Field(default=0.60, description="the same against the heuristic")
     vs_previous_win_rate: Rate = Field(default=0.50, description="the same against the champion")
     max_promotions_per_day: int | None = Field(
-        default=None, ge=1, le=10_000, description="promotions of a configuration in 24 hours; null: any number"
+        default=None, ge=1, le=10_000, description="maximum promotions per configuration in 24 hours; null: no limit"
     )
     distribution_timeout_seconds: float = Field(
         default=300, ge=1, le=DAY_S, description="how long a promotion waits for its net to be distributed"
@@ -352,14 +365,16 @@ class RollbackSettings(Section):
 
     enabled: bool = Field(default=True, description="false: only manual rollbacks")
     settling_seconds: float = Field(
-        default=120, ge=0, le=DAY_S, description="time after an installation without automatic rollbacks"
+        default=120, ge=0, le=DAY_S, description="time after an installation during which no automatic rollback happens"
     )
-    elo_drop_threshold: float = Field(default=50, ge=0, le=1000, description="Elo points that may be lost")
+    elo_drop_threshold: float = Field(default=50, ge=0, le=1000, description="largest tolerated loss of Elo")
     elo_drop_window_hours: float = Field(default=24, ge=1, le=720, description="time over which a loss is measured")
-    win_rate_drop_threshold: Rate = Field(default=0.10, description="share of first places that may be lost")
-    error_rate_threshold: Rate = Field(default=0.05, description="share of games that may end in an error")
+    win_rate_drop_threshold: Rate = Field(default=0.10, description="largest tolerated loss of win rate")
+    error_rate_threshold: Rate = Field(
+        default=0.05, description="largest tolerated share of games that end in an error"
+    )
     min_games_for_evaluation: int = Field(
-        default=50, ge=1, le=1_000_000, description="games before anything is decided"
+        default=50, ge=1, le=1_000_000, description="minimum number of games before a decision"
     )
 
 
@@ -369,27 +384,29 @@ class CurriculumSettings(Section):
     adaptive: bool = Field(default=True, description="false: every weight is 1")
     weight_max: float = Field(default=1.5, ge=1, le=100, description="largest weight")
     weight_min: float = Field(default=0.7, gt=0, le=1, description="smallest weight")
-    ema_alpha: float = Field(default=0.3, gt=0, le=1, description="share of the new value when a weight moves")
+    ema_alpha: float = Field(default=0.3, gt=0, le=1, description="share of the new value when a weight is updated")
     rebalance_seconds: float = Field(
-        default=3600, ge=1, le=30 * DAY_S, description="between two changes of the weights"
+        default=3600, ge=1, le=30 * DAY_S, description="interval between updates of the weights"
     )
 
 
 class ScoreWeights(Section):
     """Parts of a configuration's score; only their proportions count."""
 
-    staleness: float = Field(default=0.30, ge=0, le=1000, description="of the time since its last games")
-    elo_velocity: float = Field(default=0.20, ge=0, le=1000, description="of its Elo gain per hour")
-    curriculum: float = Field(default=0.20, ge=0, le=1000, description="of its curriculum weight")
-    quality: float = Field(default=0.15, ge=0, le=1000, description="of the quality of its data")
+    staleness: float = Field(
+        default=0.30, ge=0, le=1000, description="weight of the time since the configuration's last games"
+    )
+    elo_velocity: float = Field(default=0.20, ge=0, le=1000, description="weight of its Elo gain per hour")
+    curriculum: float = Field(default=0.20, ge=0, le=1000, description="weight of its curriculum weight")
+    quality: float = Field(default=0.15, ge=0, le=1000, description="weight of the quality of its data")
     data_deficit: float = Field(
-        default=0.15, ge=0, le=1000, description="of the games that it lacks compared with the others"
+        default=0.15, ge=0, le=1000, description="weight of the games that it lacks compared with the others"
     )
 
     @model_validator(mode="after")
     def _some_weight(self) -> Self:
         if not self.total:
-            raise ValueError("every weight is 0; write a number above 0 for one of them")
+            raise ValueError("every weight is 0; set at least one above 0")
         return self
 
     @property
@@ -408,7 +425,10 @@ class SchedulerSettings(Section):
 
     weights: ScoreWeights = Field(default=ScoreWeights(), description="parts of a configuration's score")
     minimum_share: float = Field(
-        default=0.1, ge=0, le=1, description="share of selfplay that each configuration has; at most an equal one"
+        default=0.1,
+        ge=0,
+        le=1,
+        description="minimum share of selfplay for each configuration; capped at an equal share",
     )
 
     def floor(self, games: int) -> float:
@@ -422,19 +442,19 @@ MemoryGb = Annotated[float, Field(gt=0, le=10_000)] | Literal["auto"]
 class MemoryLimits(Section):
     """Memory at which a job is stopped, by its kind; auto: what its cores have of the machine's, and at least 4 GB."""
 
-    selfplay: MemoryGb = Field(default="auto", description="of a selfplay job")
-    training: MemoryGb = Field(default="auto", description="of a training run; auto: at least 8 GB")
-    gauntlet: MemoryGb = Field(default="auto", description="of a gauntlet")
-    part: MemoryGb = Field(default="auto", description="of a part of a gauntlet that another node judges")
-    canary: MemoryGb = Field(default="auto", description="of a shadow tournament")
+    selfplay: MemoryGb = Field(default="auto", description="limit for a selfplay job")
+    training: MemoryGb = Field(default="auto", description="limit for a training run; auto: at least 8 GB")
+    gauntlet: MemoryGb = Field(default="auto", description="limit for a gauntlet")
+    part: MemoryGb = Field(default="auto", description="limit for a part of a gauntlet that another node judges")
+    canary: MemoryGb = Field(default="auto", description="limit for a shadow tournament")
 
 
 class JobSettings(Section):
     """Child processes and their leases."""
 
-    attempts_max: int = Field(default=3, ge=1, le=100, description="failures of a job before it is given up")
+    attempts_max: int = Field(default=3, ge=1, le=100, description="failures after which a job is no longer retried")
     backoff_seconds: float = Field(
-        default=5, ge=0, le=3600, description="before a failed job is tried again; doubles each time"
+        default=5, ge=0, le=3600, description="delay before a failed job is retried; doubles each time"
     )
     lease_seconds: float = Field(
         default=30, ge=1, le=3600, description="time without contact after which a node counts as lost"
@@ -451,7 +471,7 @@ class JobSettings(Section):
     )
     trained_by: Trusted = Field(
         default="rented",
-        description="least trusted machines that train nets: own ones only, rented ones too, or also invited ones",
+        description="least trusted machines that may train nets: only your own, rented ones too, or also invited ones",
     )
     judged_by: Trusted = Field(
         default="rented", description="the same for gauntlets and shadow tournaments, which decide who is champion"
@@ -464,7 +484,7 @@ class SlurmSettings(Section):
     enabled: bool = Field(default=False, description="run jobs through Slurm if execution_backend is auto")
     options: tuple[SlurmOption, ...] = Field(
         default=(),
-        description="options of sbatch for every job",
+        description="sbatch options for every job",
         json_schema_extra={"allowed": "a list such as ['--partition=gpu', '--gres=gpu:1', '--time=60']"},
     )
 
@@ -476,13 +496,13 @@ class SafetySettings(Section):
         default=0,
         ge=0,
         le=1e6,
-        description="memory of the machine, or its container, below which the loop does not start",
+        description="minimum memory of the machine, or its container, for the loop to start",
     )
     max_consecutive_failures: int = Field(
         default=3,
         ge=1,
         le=10_000,
-        description="jobs of a kind and a configuration that fail in a row before none is queued for an hour",
+        description="failures in a row, per job kind and configuration, after which no such job is queued for an hour",
     )
 
 
@@ -490,7 +510,7 @@ class ExchangeSettings(Section):
     """How files travel between nodes."""
 
     interval_seconds: float = Field(
-        default=5, ge=0.2, le=3600, description="between two checks of which files other nodes have"
+        default=5, ge=0.2, le=3600, description="interval between checks of which files other nodes have"
     )
     shards_gb: float = Field(
         default=20, ge=0, le=1e6, description="space for shards of other nodes; the oldest are deleted first"
@@ -509,11 +529,12 @@ class ExchangeSettings(Section):
     )
     backup_folder: Folder | None = Field(
         default=None,
-        description="folder, on a drive that may come and go, into which this node is backed up while it exists; null: "
-        "none",
+        description=(
+            "folder that this node is backed up to whenever it exists, for example on a removable drive; null: none"
+        ),
         json_schema_extra={"allowed": "a folder or null"},
     )
-    backup_hours: float = Field(default=1, ge=0.01, le=8760, description="between two backups")
+    backup_hours: float = Field(default=1, ge=0.01, le=8760, description="interval between backups")
 
 
 class LogSettings(Section):
@@ -535,7 +556,7 @@ def as_web_address(value: SecretStr) -> SecretStr:
     except ValueError:
         is_valid = False
     if not is_valid:
-        raise ValueError("write a URL such as https://example.org/hook")
+        raise ValueError("use a URL such as https://example.org/hook")
     return value
 
 
@@ -544,7 +565,7 @@ class NotifySettings(Section):
 
     url: Annotated[SecretStr, AfterValidator(as_web_address)] | None = Field(
         default=None,
-        description="URL to which the leader posts troubles and new champions; null: nowhere; no node shows it",
+        description="URL to which the leader posts problems and new champions; null: none; no node reveals it",
         json_schema_extra={"allowed": "an http:// or https:// URL or null"},
     )
 
@@ -552,8 +573,8 @@ class NotifySettings(Section):
 class MonitoringSettings(Section):
     """Display and logging."""
 
-    refresh_seconds: float = Field(default=1, ge=0.1, le=3600, description="between two updates of `--watch`")
-    debug: bool = Field(default=False, description="log details that only help to find faults")
+    refresh_seconds: float = Field(default=1, ge=0.1, le=3600, description="interval between updates of `--watch`")
+    debug: bool = Field(default=False, description="log extra details for debugging")
     recorded_games_mb: float = Field(
         default=64,
         ge=0,

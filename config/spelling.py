@@ -55,11 +55,11 @@ def _refuse_unquoted(entry: Entry, setting: Setting) -> None:
 def _refuse_unclear(written: str, entry: Entry, setting: Setting) -> None:
     """ConfigError for a number that people and YAML may read differently."""
     if LEADING_ZERO.fullmatch(written):
-        advice = f"write {written.lstrip('-+0_') or '0'}, without a 0 before it"
+        advice = f"use {written.lstrip('-+0_') or '0'}, without a leading 0"
     elif WITH_COMMA.fullmatch(written):
-        advice = "write a point before decimals, nothing between thousands"
+        advice = "use a point before decimals, and no thousands separator"
     elif "number" not in setting.types and THOUSANDS.fullmatch(written):
-        advice = f"write {written.replace('.', '')}, or {written.partition('.')[0]} if the point is before decimals"
+        advice = f"use {written.replace('.', '')}, or {written.partition('.')[0]} if you meant a decimal point"
     else:
         return
     raise ConfigError(f"{entry.source}: {setting.path} is {for_message(written)}; {advice}")

@@ -34,7 +34,7 @@ def read_text(content: bytes, name: str) -> str:
     except UnicodeDecodeError as error:
         raise ValueError(f"{name}: {_cause(content, encoding, error.start)}; save the file as UTF-8") from None
     if "\0" in text:
-        raise ValueError(f"{name}: no text, or UTF-16 without a byte-order mark; save the file as UTF-8")
+        raise ValueError(f"{name}: not a text file, or UTF-16 without a byte-order mark; save the file as UTF-8")
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     if any(space in text for space in NO_BREAK_SPACES):
         text = QUOTED_OR_BETWEEN.sub(lambda found: found[1] or " " * len(found[0]), text)
@@ -43,6 +43,6 @@ def read_text(content: bytes, name: str) -> str:
 
 def _cause(content: bytes, encoding: str, start: int) -> str:
     if encoding != "utf-8":
-        return f"its byte-order mark says {encoding.removesuffix('-sig').upper()}, but byte {start} is something else"
+        return f"its byte-order mark says {encoding.removesuffix('-sig').upper()}, but byte {start} does not match that"
     line = len(content[: start + 1].splitlines())
-    return f"byte {start} (line {line}) is not UTF-8, as in a code page of Windows"
+    return f"byte {start} (line {line}) is not UTF-8; it may be from a Windows code page"

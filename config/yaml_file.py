@@ -18,9 +18,9 @@ FILE_BYTES_MAX = 1 << 18
 DEPTH_MAX = 16  # nesting of mappings and lists
 NUMBER_CHARS_MAX = 100  # longer ones take long to parse and have no use
 ADVICE = {  # by a part of the message from yaml
-    r"character '\t'": "indent with spaces, not with a tab",
-    "character '`'": "take out the line with ```, which belongs to the text around the settings",
-    "escape sequence": "write the value in single quotes, where a backslash is an ordinary character",
+    r"character '\t'": "indent with spaces, not tabs",
+    "character '`'": "remove the line with ```, which is not part of the settings",
+    "escape sequence": "put the value in single quotes, where a backslash is an ordinary character",
 }
 
 Plain = bool | int | float | str | tuple["Plain", ...] | dict[str, "Plain"] | None
@@ -44,7 +44,7 @@ class BoundedLoader(yaml.SafeLoader):
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         """Check the depth and refuse aliases; yaml calls this for every node."""
         if self.check_event(yaml.AliasEvent):
-            raise self._refusal("an alias is not read; write the value itself")
+            raise self._refusal("aliases are not supported; use the value itself")
         self.depth += 1
         if self.depth > DEPTH_MAX:
             raise self._refusal("nested too deeply")
@@ -81,7 +81,7 @@ def read_yaml(path: Path, name: str) -> dict[str, Entry]:
     if top is None or (top.below is None and top.value is None):
         return {}
     if top.below is None:
-        raise ConfigError(f"{name}: no settings; write sections such as `training:` with `steps: 1500` below")
+        raise ConfigError(f"{name}: contains no settings; add sections such as `training:` with `steps: 1500` below")
     return top.below
 
 
@@ -97,9 +97,9 @@ def parse_yaml(text: str, name: str) -> Entry | None:
         line = "" if mark is None else f":{mark.line + 1}"
         reason = " ".join(text for text in (error.context, error.problem) if text)
         advice = next((f"; {advice}" for sign, advice in ADVICE.items() if sign in reason), "")
-        raise ConfigError(f"{name}{line}: no YAML: {reason}{advice}") from None
+        raise ConfigError(f"{name}{line}: invalid YAML: {reason}{advice}") from None
     except yaml.YAMLError as error:
-        raise ConfigError(f"{name}: no YAML: {' '.join(str(error).split())}") from None
+        raise ConfigError(f"{name}: invalid YAML: {' '.join(str(error).split())}") from None
     finally:
         if loader is not None:
             loader.dispose()
@@ -108,7 +108,7 @@ def parse_yaml(text: str, name: str) -> Entry | None:
 def _text(path: Path, name: str) -> str:
     try:
         if path.exists() and not path.is_file():
-            raise ConfigError(f"{name}: no file; write the path of a YAML file")
+            raise ConfigError(f"{name}: not a file; use the path of a YAML file")
         with path.open("rb") as file:
             content = file.read(FILE_BYTES_MAX + 1)
     except FileNotFoundError:
@@ -117,7 +117,7 @@ def _text(path: Path, name: str) -> str:
         reason = (error.strerror if isinstance(error, OSError) else None) or str(error)
         raise ConfigError(f"{name}: cannot be read ({reason}); make it readable for this user") from None
     if len(content) > FILE_BYTES_MAX:
-        raise ConfigError(f"{name}: larger than {FILE_BYTES_MAX >> 10} KiB; settings are smaller")
+        raise ConfigError(f"{name}: larger than {FILE_BYTES_MAX >> 10} KiB, which is too large for a settings file")
     try:
         return read_text(content, name)
     except ValueError as error:
@@ -150,7 +150,7 @@ class _YamlReader:
                 raise ConfigError(f"{self._source(key_node)}: a key is not a name; use names such as `training`")
             if key in below:
                 raise ConfigError(
-                    f"{self._source(key_node)}: {for_message(key)} is there twice, first in {below[key].source}; "
+                    f"{self._source(key_node)}: {for_message(key)} appears twice, first in {below[key].source}; "
                     "keep one of them"
                 )
             below[key] = self.entry(value_node)
@@ -174,7 +174,7 @@ class _YamlReader:
 
     def _plain(self, node: yaml.Node, kind: str) -> None:
         if node.tag != f"tag:yaml.org,2002:{kind}":
-            raise ConfigError(f"{self._source(node)}: {for_message(node.tag)} is not known; write it without a tag")
+            raise ConfigError(f"{self._source(node)}: {for_message(node.tag)} is not supported; remove the tag")
 
     def _source(self, node: yaml.Node) -> str:
         return f"{self._name}:{node.start_mark.line + 1}"

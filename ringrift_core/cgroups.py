@@ -127,7 +127,7 @@ def _below(path: str, top: str) -> tuple[str, ...]:
 
 
 def _cpus(text: str) -> int | None:
-    """The number of CPUs in a list such as 0-3,8; None when the text is no such list."""
+    """The number of CPUs in a list such as 0-3,8; None when the text is not such a list."""
     count = 0
     for part in text.strip().split(","):
         first, _, last = part.partition("-")
@@ -151,7 +151,7 @@ def _seconds(microseconds: int | None, nanoseconds: int | None) -> float | None:
 
 
 def _number(text: str) -> int | None:
-    """A count; None for `max`, -1 and an empty text, which all mean that there is no limit."""
+    """A count; None for `max`, -1 and an empty text, which all mean no limit."""
     text = text.strip()
     return int(text) if text.isdecimal() else None
 

@@ -18,7 +18,7 @@ from ringrift_core.storage import TEMPORARY, make_folder
 
 BUSY_S = 30.0  # how long a writer waits for another one, which may copy a large net under the lock for seconds
 ADVICE = {
-    "SQLITE_BUSY": f"another process has held it for {BUSY_S:.0f} s: try again",
+    "SQLITE_BUSY": f"another process has kept it locked for {BUSY_S:.0f} s: try again",
     "SQLITE_FULL": "the disk is full: free some space",
     "SQLITE_READONLY": "make the file and its folder writable for this user",
     "SQLITE_CANTOPEN": "make the folder writable for this user",
@@ -69,7 +69,7 @@ class Database:
 
     @contextmanager
     def read(self) -> Iterator[sqlite3.Connection]:
-        """Open a consistent view, an empty one where there is no file yet; StorageError when the file is damaged."""
+        """Open a consistent view, empty if the file does not exist yet; StorageError when it is damaged."""
         with self._errors():
             if self.path.exists():
                 opened = self._open()
@@ -97,7 +97,7 @@ class Database:
 
     def _open(self) -> sqlite3.Connection:
         if self.path.stat().st_size == 0:
-            raise StorageError(f"{self.path}: is empty, and an index never is; {self._form.damaged}")
+            raise StorageError(f"{self.path}: is empty, which a valid index never is; {self._form.damaged}")
         uri = f"file:{quote(str(self.path))}?mode=rw"
         connection = connect(uri)
         try:
@@ -115,7 +115,7 @@ class Database:
             raise StorageError(f"{self.path}: belongs to another program; {self._form.damaged}")
         if version != self._form.version:
             raise StorageError(
-                f"{self.path}: of version {version}, this program reads version {self._form.version}: "
+                f"{self.path}: has format version {version}, but this program reads version {self._form.version}: "
                 "use the program that wrote it"
             )
 
@@ -156,6 +156,6 @@ def storage_errors(path: Path, name: str, damaged: str) -> Iterator[None]:
         advice = next((text for known, text in ADVICE.items() if code.startswith(known)), damaged)
         raise StorageError(f"{path}: {error}; {advice}") from error
     except sqlite3.DatabaseError as error:
-        raise StorageError(f"{path}: damaged, or no {name} ({error}); {damaged}") from error
+        raise StorageError(f"{path}: damaged, or not a valid {name} ({error}); {damaged}") from error
     except OSError as error:
         raise StorageError(f"{path}: {error.strerror}; check the disk and the folder") from error

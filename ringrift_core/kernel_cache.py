@@ -86,7 +86,7 @@ def cache_warning() -> str:
         why = f"kept in {used}, because this user has no home folder"
     else:
         return ""
-    return f"kernels: {why}; RINGRIFT_CACHE_DIR chooses another folder"
+    return f"kernels: {why}; set RINGRIFT_CACHE_DIR to choose another folder"
 
 
 def is_compiled(part: KernelSet) -> bool:
@@ -108,7 +108,7 @@ def ensure_compiled(part: KernelSet, write: Write, beat: ShouldStop = never_stop
 def warmup(write: Write) -> None:
     """Compile what the cache lacks, even if it is marked as complete; StorageError when no folder can keep kernels."""
     if not jit.COMPILED:
-        write("NUMBA_DISABLE_JIT is set: kernels run uncompiled, there is nothing to compile")
+        write("NUMBA_DISABLE_JIT is set: kernels run uncompiled, so nothing is compiled")
         return
     if not can_cache():
         raise StorageError(f"cannot keep compiled kernels in {folders()[0]}; choose another RINGRIFT_CACHE_DIR")
@@ -126,7 +126,7 @@ def compile_everything(write: Write) -> None:
     os.nice(LOWEST)
 
     def rest() -> None:
-        write("kernels: the rest is compiled beside the games")
+        write("kernels: compiling the rest in the background")
         if compile_entries(list(jit.ENTRIES)):
             mark_compiled(KernelSet.ALL)
 
@@ -174,7 +174,7 @@ def compile_part(part: KernelSet, write: Write, beat: ShouldStop) -> None:
     second = [name for name in SECOND_PROCESS if name in jit.ENTRIES]
     groups = FIRST_GAMES if part is KernelSet.FIRST else ([name for name in jit.ENTRIES if name not in second], second)
     count = sum(len(group) for group in groups)
-    write(f"kernels: {count} in {folders()[0].parents[1]}, compiled once (about a minute)")
+    write(f"kernels: compiling {count} into {folders()[0].parents[1]}, only once on this machine (1 to 4 minutes)")
     if in_processes(groups, write, beat):
         mark_compiled(part)
         write(f"kernels: {count} ready after {time.perf_counter() - started:.1f} s")

@@ -15,7 +15,7 @@ HEAT_FILE = "sys/devices/system/cpu/cpu0/thermal_throttle/package_throttle_total
 
 @dataclass(frozen=True, slots=True)
 class Slowdown:
-    """What has slowed the processor down lately; None: not known yet, or the system does not tell."""
+    """What has slowed the processor down recently; None: not known yet, or the system does not report it."""
 
     quota_cores: float | None = None  # CPU seconds per second that the tightest quota allows
     stopped_share: float | None = None  # of the time in which processes could run: how much the quota stopped them

@@ -25,8 +25,8 @@ ADVICE = {
     errno.EACCES: "make the folder writable for this user",
     errno.EPERM: "make the folder writable for this user",
     errno.EROFS: "the file system is read-only: choose another folder",
-    errno.EEXIST: "a file stands where the folder should be: choose another folder",
-    errno.ENOTDIR: "a file stands where the folder should be: choose another folder",
+    errno.EEXIST: "the path is a file, not a folder: choose another folder",
+    errno.ENOTDIR: "the path is a file, not a folder: choose another folder",
 }
 FULL_SYNC: int | None = getattr(fcntl, "F_FULLFSYNC", None)  # macOS only
 NO_FULL_SYNC = frozenset({errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY})  # such as network disks
@@ -95,7 +95,7 @@ def move_whole(source: Path, path: Path) -> None:
 
 
 def copy_whole(source: Path, path: Path) -> bool:
-    """Copy a file atomically; False if there is no such file. Call `sync_folder` after all copies into a folder."""
+    """Copy a file atomically; False if the source is missing. Call `sync_folder` after all copies into a folder."""
     temporary = path.with_name(f"{TEMPORARY}{path.name}-{secrets.token_hex(4)}")
     try:
         with source.open("rb") as content, temporary.open("xb") as file:
@@ -105,7 +105,7 @@ def copy_whole(source: Path, path: Path) -> bool:
         temporary.replace(path)
     except FileNotFoundError:
         if source.exists():
-            raise StorageError(f"{path}: its folder is gone") from None
+            raise StorageError(f"{path}: its folder no longer exists") from None
         return False
     except OSError as error:
         raise _storage_error(path, error) from error
@@ -144,7 +144,7 @@ def read_bounded(path: Path, size_max: int) -> bytes:
     except OSError as error:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
     if len(content) > size_max:
-        raise StorageError(f"{path}: larger than the {size_max} bytes that such a file may have")
+        raise StorageError(f"{path}: larger than the maximum of {size_max} bytes for such a file")
     return content
 
 

@@ -87,7 +87,7 @@ class DataEventType(StrEnum):
             return cls.__members__[word]
         near = get_close_matches(word, cls.__members__, n=3)
         hint = f"did you mean {' or '.join(near)}?" if near else "docs/reference/events.md lists them"
-        raise RulesError(f"there is no event {name[:100]!r}; {hint}")
+        raise RulesError(f"unknown event {name[:100]!r}; {hint}")
 
 
 class Event(BaseModel):

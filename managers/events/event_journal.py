@@ -133,7 +133,7 @@ class EventJournal:
             for event in events_of(before, after, result):
                 self.append(event)
         except (RulesError, ValidationError, LookupError):
-            logger.exception("the events of transition %s cannot be derived again", result.seq)
+            logger.exception("the events of transition %s cannot be reconstructed", result.seq)
         self.advance(after.seq)
 
     def begin(self, seq: int) -> None:
@@ -212,7 +212,7 @@ def cursor_of(text: str) -> Cursor:
     """Parse a cursor; RulesError when the text is none."""
     found = CURSOR.fullmatch(text)
     if found is None:
-        raise RulesError(f"{text[:40]!r} is not a cursor; use a seq such as 120, or `next` of an answer")
+        raise RulesError(f"{text[:40]!r} is not a cursor; use a seq such as 120, or `next` from an earlier response")
     seq = int(found[1])
     if found[2] is not None:
         return seq, int(found[2])

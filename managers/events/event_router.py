@@ -91,7 +91,7 @@ class BaseRouter:
             name = event if isinstance(event, str) else event.type
             return make_event(name, payload or {}, source or self._source, self._wall())
         if payload is not None or source is not None:
-            raise RulesError("an event has its payload and source in itself")
+            raise RulesError("an event object already contains its payload and source")
         return event
 
     @overload
@@ -286,7 +286,7 @@ class EventRouter(BaseRouter):
             self._inbox.append(event)
             first = len(self._inbox) == 1  # the loop knows of the others
         if first and self._loop is not None:
-            with suppress(RuntimeError):  # the loop is closed, so no subscriber runs any more
+            with suppress(RuntimeError):  # the loop is closed, so subscribers no longer run
                 self._loop.call_soon_threadsafe(self._take_inbox)
 
     def _take_inbox(self) -> None:

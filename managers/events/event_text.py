@@ -114,7 +114,7 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.TRAINING_STARTED: lambda it: f"{it.config_key}: training started{_on(it)}.",
         Type.TRAINING_PROGRESS: _progress,
         Type.TRAINING_COMPLETED: lambda it: f"{it.config_key}: candidate {short(it.model_sha256)} is ready.",
-        Type.TRAINING_FAILED: lambda it: f"{it.config_key}: a training ended without a candidate: {it.reason}.",
+        Type.TRAINING_FAILED: lambda it: f"{it.config_key}: training ended without a candidate: {it.reason}.",
         Type.EVALUATION_STARTED: lambda it: f"{it.config_key}: the gauntlet of {short(it.model_sha256)} started.",
         Type.EVALUATION_PROGRESS: _playing,
         Type.EVALUATION_COMPLETED: _judged,
@@ -133,13 +133,13 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.DAEMON_STOPPED: lambda it: f"{it.daemon}{_on(it)} has stopped.",
         Type.DAEMON_STATUS_CHANGED: _service,
         Type.DISK_SPACE_LOW: lambda it: (
-            f"{it.node_id} gets no jobs: only {it.free_bytes / GB:.1f} GB of disk space are left "
-            f"(minimum {it.threshold_bytes / GB:.1f} GB)."
+            f"{it.node_id} gets no jobs: only {it.free_bytes / GB:.1f} GB of disk space is left (minimum "
+            f"{it.threshold_bytes / GB:.1f} GB)."
         ),
         Type.MEMORY_PRESSURE: lambda it: (
-            f"{it.node_id} gets no jobs: {it.available_bytes / GB:.1f} GB of memory are free."
+            f"{it.node_id} gets no jobs: only {it.available_bytes / GB:.1f} GB of memory is free."
         ),
-        Type.CANONICAL_DAMAGED: lambda it: f"{it.config_key}: the canonical file on {it.node_id} is damaged.",
+        Type.CANONICAL_DAMAGED: lambda it: f"{it.config_key}: the champion's file on {it.node_id} is damaged.",
         Type.DATA_SYNC_COMPLETED: lambda it: (
             f"{it.config_key}: {it.node_id} has copied {it.games_copied} games from other nodes."
         ),

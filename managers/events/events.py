@@ -51,7 +51,7 @@ class WorkClaimed(WorkEvent):
 
 
 class WorkStarted(WorkEvent):
-    """The node runs the job's process."""
+    """The node has started the job's process."""
 
     type = DataEventType.WORK_STARTED
     node_id: Label
@@ -255,7 +255,7 @@ class RegressionDetected(GameEvent):
 
 
 class EloUpdated(GameEvent):
-    """A net was rated anew."""
+    """A net got a new rating."""
 
     type = DataEventType.ELO_UPDATED
     model_id: Label

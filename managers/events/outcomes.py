@@ -71,7 +71,7 @@ def _text_of(state: ClusterState, transition: StateTransition) -> WeightedText:
 
 def _of_job(what: TransitionKind, job: Job, node: str | None) -> WeightedText:
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
-        again = "; it is queued again" if job.status is JobStatus.QUEUED else ""
+        again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
         return "trouble", f"{job.id} {what.removeprefix('job_')}{where}: {job.reason}{again}"
     match job.task, job.outcome:

@@ -129,8 +129,8 @@ class Subscriber:
             self._window_began, self._published = now, 0
         if self._published >= PUBLISHES_MAX:
             raise RulesError(
-                f"{self.name} publishes more than {PUBLISHES_MAX} events in {PUBLISHES_WINDOW_S:g} s; "
-                "a handler that publishes what it subscribes to never ends"
+                f"{self.name} publishes more than {PUBLISHES_MAX} events in {PUBLISHES_WINDOW_S:g} s; a handler "
+                "that publishes what it subscribes to loops forever"
             )
         self._published += 1
 
@@ -142,18 +142,18 @@ class Subscriber:
             if call.done():
                 self._note(event, call.result())
                 return
-            self._note(event, TimeoutError(f"not done after {HANDLER_TIMEOUT_S:g} s"))
+            self._note(event, TimeoutError(f"not finished after {HANDLER_TIMEOUT_S:g} s"))
             if not self.in_thread:  # a thread cannot be interrupted
                 call.cancel()
                 await asyncio.wait({call}, timeout=CANCEL_GRACE_S)
             if not call.done():
-                self._disabled = f"its handler still runs, {HANDLER_TIMEOUT_S:g} s and more after it began"
-                logger.error("subscriber %s gets no events: %s", self.name, self._disabled)
+                self._disabled = f"its handler is still running after more than {HANDLER_TIMEOUT_S:g} s"
+                logger.error("subscriber %s is no longer getting events: %s", self.name, self._disabled)
                 self.idle.set()
                 await asyncio.wait({call})
                 self._disabled = None
                 self.idle.clear()
-                logger.warning("subscriber %s gets events again", self.name)
+                logger.warning("subscriber %s is getting events again", self.name)
         except asyncio.CancelledError:
             call.cancel()
             await asyncio.wait({call}, timeout=CANCEL_GRACE_S)
@@ -176,7 +176,7 @@ class Subscriber:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            return RuntimeError("it was cancelled from inside")
+            return RuntimeError("it cancelled itself")
         except Exception as error:  # noqa: BLE001  any error of a handler becomes a dead letter
             return error
         return None

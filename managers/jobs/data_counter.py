@@ -121,11 +121,12 @@ class DataCounter:
         count = DataCount(games=total.games, rows=total.rows, evaluations=total.evaluations, newest_at=newest)
         known = learner.data.get(node, DataCount())
         if count.games < known.games and pending:
-            why = f"{pending} shards count once another node has verified a copy"
+            why = f"{pending} shards will count once another node has verified a copy"
             return Decision(waits=(Wait(learner.game, "data", why),))
         if count.games < known.games:
             why = (
-                f"the index knows {count.games} games, {known.games} were counted before: further ones count from there"
+                f"the index has {count.games} games, but {known.games} were counted before: new games are added "
+                "to that count"
             )
             return Decision(waits=(Wait(learner.game, "data", why),))
         if count.games == known.games:

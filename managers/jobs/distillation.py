@@ -30,7 +30,7 @@ from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_whole
 
 LOOK_S = 60.0
-CHECK_S = 1.0  # between two checks whether the training may go on
+CHECK_S = 1.0  # between two checks whether the training may continue
 TRAINING_MAX_S = 86_400.0
 DAY_S = 86_400.0
 FAILED_S = 3600.0  # before another try
@@ -127,7 +127,7 @@ class Distillation:
         finally:
             self._jobs.gpus.give_back(job.id)
         if done is None:
-            logger.info("%s was stopped; another one begins later", job.id)
+            logger.info("%s was stopped; another one will start later", job.id)
             return
         outcome = outcome_of(job, done)
         assert isinstance(outcome, TrainingOutcome), "a training ends with the outcome of one"

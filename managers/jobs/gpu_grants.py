@@ -4,9 +4,10 @@ A job gets a device when it starts: among the working ones with a free slot (`jo
 free memory, the one with the fewest jobs. If there is none, the job computes on its cores. A training with large
 batches gets several devices, each of which computes a part of every batch.
 
-Training, gauntlets, parts and canaries go before selfplay: they ignore the slots that selfplay has, so they may share a
-device with it. Ending selfplay for them would lose the games in flight and cost a start of a minute. Sharing slows both
-down until the selfplay job ends, and then selfplay does not get the slot again. Free memory is required all the same.
+Training, gauntlets, parts and canaries take priority over selfplay: they ignore the slots that selfplay has, so they
+may share a device with it. Ending selfplay for them would lose the games in flight and cost a minute to restart.
+Sharing slows both down until the selfplay job ends, and then selfplay does not get the slot again. Free memory is still
+required.
 
 A device on which a job failed gets no jobs for REST_S, so the next attempt computes elsewhere or on cores.
 """
@@ -29,7 +30,7 @@ CARD = "GPU-"  # prefix of the UUID of a whole card; that of a slice begins with
 GIB = 1 << 30
 NEEDED_BYTES = {"training": 3 * GIB}  # that must be free on a device; CUDA itself takes 0.5 GB
 JUDGE_BYTES = GIB  # the same for all other kinds, which only evaluate positions
-ROWS_PER_DEVICE = 1024  # of a batch: with fewer, several devices are no faster than one
+ROWS_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
 REST_S = 300.0  # without jobs, for a device on which one failed
 DEVICE_MAX = 100  # characters of a device's name
 
@@ -141,11 +142,11 @@ def device_trouble(granted: str, device: str) -> str:
     if not device or device in (granted or CPU).split(","):
         return ""
     if not granted:
-        return f"it computes on {device}, which it was not granted: CUDA_VISIBLE_DEVICES was changed on the way"
+        return f"it is running on {device}, which it was not granted: something changed CUDA_VISIBLE_DEVICES"
     if device == CPU:
         return (
-            f"it was granted {granted} and computes on CPU cores: install a torch that is built for CUDA and for "
-            "this machine's driver; `python -c 'import torch; torch.cuda.init()'` says what is missing"
+            f"it was granted {granted} but is running on CPU cores: install a torch that is built for CUDA and "
+            "for this machine's driver; `python -c 'import torch; torch.cuda.init()'` shows what is missing"
         )
     # CUDA may give a slice the UUID of its card
-    return f"it was granted {granted} and computes on {device}" if granted.startswith(CARD) else ""
+    return f"it was granted {granted} but is running on {device}" if granted.startswith(CARD) else ""

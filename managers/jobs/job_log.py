@@ -64,14 +64,14 @@ class LogPage:
 
     lines: tuple[str, ...]
     next: int
-    is_end: bool  # there are no more lines now
+    is_end: bool  # no more lines are available yet
 
 
 def read_log(path: Path, first: int, *, is_over: bool) -> LogPage | None:
-    """The lines from a byte on, about PAGE_BYTES of them; None if there is no log. StorageError if it cannot be read.
+    """About PAGE_BYTES of lines from a byte offset; None without a log. StorageError if it cannot be read.
 
-    The page begins at the first byte that is kept if the wanted one is not kept any more, or was never written. A last
-    line without an end is left for the next page unless the job `is_over`.
+    The page begins at the first byte that is kept if the wanted one is no longer kept, or was never written. A last
+    line without a line break is left for the next page unless the job `is_over`.
     """
     try:
         with ExitStack() as opened:

@@ -65,7 +65,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class ActiveJob:
-    """A job that this node runs, or is about to start."""
+    """A job that this node is running, or is about to start."""
 
     job: Job
     cores: int  # granted: as many as it asks for, at most those of the node
@@ -149,7 +149,7 @@ class JobHost:
 
 
 def is_first_run(job: Job) -> bool:
-    """Whether a job trains the first net of a configuration; it may use more threads, because selfplay rests."""
+    """Whether a job trains the first net of a configuration; it may use more threads, because selfplay is paused."""
     return isinstance(job.task, TrainingTask) and job.task.parent is None and not job.id.startswith(OWN)
 
 
@@ -178,7 +178,7 @@ class JobManager:
         self.inputs = inputs
         self.gpus = gpus
         self._next_nets = NextNets(folder, inputs.net)
-        self.pause = ""  # why this node runs no jobs now and gives back those it has; "" when it may
+        self.pause = ""  # why this node runs no jobs now and returns those it has; "" when it may
         self.selfplay_pause = ""  # why no selfplay runs here, set by OwnSelfplay; "" when it may run
         self._running: dict[str, ActiveJob] = {}
         self._numbers = count(1)
@@ -240,7 +240,7 @@ class JobManager:
             if self.pause:
                 self._stop(running, self.pause, group)
             elif job is None or job.fence != running.job.fence:
-                self._stop(running, "it is not this node's job any more", group)
+                self._stop(running, "the job is no longer assigned to this node", group)
             elif state.halt is not None:
                 self._stop(running, f"halted by {state.halt.by}", group)
             elif self.selfplay_pause and job.kind == "selfplay":
@@ -268,7 +268,7 @@ class JobManager:
         waiting = [it for it in state.jobs.on(node) if it.session == session and it.id not in self._running]
         async with asyncio.TaskGroup() as group:
             for running in self._running.values():
-                self._stop(running, "the node ends", group)
+                self._stop(running, "the node is shutting down", group)
         if tasks := {it.task for it in self._running.values()}:
             for task in await self._wait_for_jobs(tasks, trouble):
                 task.cancel()
@@ -372,7 +372,7 @@ class JobManager:
             elif report.get("event") == "qualified" and not running.stopping:
                 await self._propose_qualification(job, report, proposer)
             elif report.get("event") == "refused":
-                refusal = one_line(f"{report.get('part')} is not taken: {report.get('reason')}")[:REFUSAL_MAX]
+                refusal = one_line(f"{report.get('part')} was rejected: {report.get('reason')}")[:REFUSAL_MAX]
                 logger.warning("gauntlet %s: part %s", job.id, refusal)
             self._on_report(job, report)
         return done
@@ -420,7 +420,7 @@ class JobManager:
         if not isinstance(job.task, CanaryTask):
             await self._propose_failure(proposer, job, reason)
             return
-        logger.warning("job %s was hindered and is given back: %s", job.id, reason)
+        logger.warning("job %s could not run here and was returned to the queue: %s", job.id, reason)
         await asyncio.sleep(max(PAUSE_LEAST_S, self._settings.jobs.backoff_seconds))
         await proposer.propose(Release(job=job.id, fence=job.fence, reason=reason))
 
@@ -433,6 +433,6 @@ class JobManager:
         )
 
     async def _give_back(self, running: ActiveJob, proposer: Proposer) -> None:
-        """Put a stopped job back into the queue; the state refuses that if the job is not this node's any more."""
+        """Put a stopped job back into the queue; the state refuses that if the job is no longer this node's."""
         job = running.job
         await proposer.propose_once(Release(job=job.id, fence=job.fence, reason=running.stopping))

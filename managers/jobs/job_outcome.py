@@ -33,7 +33,7 @@ def outcome_of(job: Job, done: Report) -> JobOutcome:
     try:
         return _outcome(job, dict(done))
     except (ValidationError, LookupError, TypeError, ValueError) as error:
-        raise InvariantError(f"{job.id} reported what it should not: {str(error).splitlines()[0]}") from error
+        raise InvariantError(f"{job.id} reported an invalid result: {str(error).splitlines()[0]}") from error
 
 
 def _outcome(job: Job, done: dict[str, object]) -> JobOutcome:

@@ -83,7 +83,7 @@ def sweep_folders(folders: list[Path], grace_s: float) -> list[Leftover]:
         if gone:
             remove_record(folder)
         else:
-            log.error("job %s: processes %s cannot be ended", record.name, sorted(pids))
+            log.error("job %s: processes %s cannot be stopped", record.name, sorted(pids))
     return leftovers
 
 
@@ -94,7 +94,7 @@ def _read_record(folder: Path) -> JobRecord | None:
     try:
         record = JobRecord.model_validate_json(read_bounded(path, RECORD_BYTES_MAX))
     except (StorageError, ValidationError):
-        log.warning("%s: damaged, processes of that job cannot be found; remove it", path)
+        log.warning("%s: damaged, so the processes of that job cannot be found; remove the file", path)
         return None
     if _is_copied(folder, record):
         remove_record(folder)

@@ -88,7 +88,7 @@ class LocalChild:
                 await asyncio.wait([self._ended], timeout=wait_s)
             if self._ended.done():
                 return
-        log.error("job %s: process %d does not end after SIGKILL", self.name, self.pid)
+        log.error("job %s: process %d is still running after SIGKILL", self.name, self.pid)
 
     def sampled(self, load: Load) -> None:
         """Store a sample; CPU time never falls, although a sample lacks that of some ended processes."""
@@ -114,7 +114,7 @@ class LocalChild:
         """Publish an Ending when `attend` was cancelled or never ran, so that `wait` returns."""
         if not self._ended.done():
             cause = self._end_cause[0] if self._end_cause else EndCause.KILLED
-            self._finish(Ending(cause, None, None, "the node ended before this job", self._load.cpu_s))
+            self._finish(Ending(cause, None, None, "the node stopped before this job finished", self._load.cpu_s))
 
     def _finish(self, ending: Ending) -> None:
         self.group.close()

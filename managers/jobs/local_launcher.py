@@ -127,9 +127,9 @@ class LocalLauncher:
         if order.folder.parent != self._jobs_folder:
             raise InvariantError(f"job {order.name}: {order.folder} is not in {self._jobs_folder}")
         if order.name in self._starting or order.name in self._children:
-            raise RulesError(f"job {order.name} runs here already: stop it first")
+            raise RulesError(f"job {order.name} is already running here: stop it first")
         if any(order.folder == child.order.folder for child in self._children.values()):
-            raise RulesError(f"job {order.name}: another job runs in {order.folder}")
+            raise RulesError(f"job {order.name}: another job is running in {order.folder}")
         self._starting.add(order.name)
         try:
             job_log = JobLog(self._log_folder / f"{order.name}.log", self._settings.log_bytes_max)
@@ -141,7 +141,7 @@ class LocalLauncher:
     async def sweep(self) -> list[Leftover]:
         """End leftover processes of this node's earlier sessions; RulesError when jobs of this session run."""
         if self._children or self._starting:
-            raise RulesError("jobs run already: sweep before the first is started")
+            raise RulesError("jobs are already running: sweep before starting the first one")
         return await self._in_writer(self._sweep_now)
 
     def _sweep_now(self) -> list[Leftover]:
@@ -176,7 +176,9 @@ class LocalLauncher:
         make_folder(order.folder)
         for leftover in sweep_folders([order.folder], self._settings.stop_s):
             if not leftover.ended:
-                raise LaunchError(f"job {order.name}: processes {leftover.pids} of an earlier attempt do not end")
+                raise LaunchError(
+                    f"job {order.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
+                )
         spec = order.folder / SPEC
         record = JobRecord(name=order.name, fence=order.fence, mark=mark, spec=str(spec), boot_id=boot_id())
         write_whole(spec, order.spec)
@@ -220,7 +222,7 @@ class LocalLauncher:
             await child.attend(partial(self._in_writer, partial(remove_record, child.order.folder)))
         finally:
             child.abandon()
-            del self._children[child.name]  # before those that wait for its end go on
+            del self._children[child.name]  # before those that wait for its end continue
 
     async def _watch(self) -> None:
         """End jobs that take too much memory or show no sign of work."""
@@ -240,7 +242,7 @@ class LocalLauncher:
             async with asyncio.timeout(SAMPLE_S_MAX):
                 return await sampling
         except TimeoutError:
-            log.error("the processes of jobs could not be looked at for %.0f s", SAMPLE_S_MAX)  # noqa: TRY400
+            log.error("the processes of jobs could not be checked for %.0f s", SAMPLE_S_MAX)  # noqa: TRY400
             return {}
 
     def _sample(self, pids: list[int]) -> dict[int, Load]:

@@ -36,7 +36,7 @@ class GivenNet:
 
 
 def given_net(job: Job, folder: NodeFolder) -> GivenNet | None:
-    """The net that a job begins with, if it can change to others while it runs: games by a net, without an end."""
+    """The net that a job starts with, if it can switch nets while it runs: open-ended selfplay by a net."""
     task = job.task
     if not isinstance(task, SelfplayTask) or task.games or task.model in NET_FREE_EVALUATORS:
         return None
@@ -51,7 +51,7 @@ def lead_to(link: Path, net: Path) -> None:
         aside.symlink_to(net.absolute())
         aside.replace(link)
     except OSError as error:
-        raise StorageError(f"{link}: cannot lead to {net} ({error.strerror})") from error
+        raise StorageError(f"{link}: cannot be linked to {net} ({error.strerror})") from error
 
 
 class NextNets:
@@ -89,7 +89,7 @@ class NextNets:
             self._failed.pop(game, None)
         except (RingriftError, TimeoutError) as error:
             if self._failed.get(game, ("",))[0] != net:
-                why = str(error) or f"it did not come in {FETCH_S:g} s"
+                why = str(error) or f"it did not arrive within {FETCH_S:g} s"
                 logger.warning("selfplay of %s cannot continue with net %s yet: %s", game, net[:16], why)
             self._failed[game] = (net, asyncio.get_running_loop().time() + RETRY_S)
         finally:

@@ -1,9 +1,9 @@
 """OwnSelfplay: keeps the free cores of a node busy with selfplay while the cluster cannot assign jobs.
 
-A node that cannot reach a majority keeps its running jobs, but gets no new ones. So once the state could not be written
-for a while, each free core continues the latest selfplay that the state has of this node: same configuration, same net.
-The games count as all others do, by their shards. This selfplay ends when the state can be written again, and after six
-hours: then the nets are too old, and assigned selfplay jobs rest, too.
+A node that cannot reach a majority keeps its running jobs, but gets no new ones. So once the state has been unwritable
+for a while, each free core continues the latest selfplay that the state records for this node: same configuration, same
+net. The games count as all others do, by their shards. This selfplay ends when the state can be written again, and
+after six hours: then the nets are too old, and assigned selfplay jobs pause too.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ LONGEST_S = 6 * 3600.0  # without a writable state, before it ends
 FAILED_S = 60.0  # after a process that failed, before another one is started
 NAME = f"{OWN}selfplay"  # before node, session and number in a job's name, which seeds its games and so must be unique
 ENDED_S = 5.0  # to remove the folders of processes that have ended
-TOO_LONG = "nothing could be written for six hours: the nets are too old to play on"
+TOO_LONG = "nothing could be saved for six hours, so the nets are too old to keep playing"
 
 logger = logging.getLogger(__name__)
 
@@ -48,7 +48,7 @@ class Playing:
 class OwnSelfplay:
     """Starts selfplay on free cores while no leader can assign jobs, because the state cannot be written.
 
-    Call `update` each second, and `end` when the node ends.
+    Call `update` each second, and `end` when the node stops.
     """
 
     def __init__(
@@ -86,7 +86,7 @@ class OwnSelfplay:
         elif (task := self._next_task(state)) is not None and now - self._failed_s >= FAILED_S:
             await self._begin(await asyncio.to_thread(self._with_next_net, task, state), group)
         self.waits = tuple(
-            Wait(it.job.game, "selfplay", f"plays on by itself ({progress_text('selfplay', it.report)}): {trouble}")
+            Wait(it.job.game, "selfplay", f"playing on its own ({progress_text('selfplay', it.report)}): {trouble}")
             for it in self._playing.values()
         )
 
@@ -128,7 +128,7 @@ class OwnSelfplay:
             self._jobs.gpus.give_back(name)
             self._failed(name, str(error))
             return
-        logger.warning("%s: plays %s with %s until a job can be given out again", name, task.game, task.model[:16])
+        logger.warning("%s: playing %s with %s until jobs can be assigned again", name, task.game, task.model[:16])
         playing = self._playing[name] = Playing(job, child)
         playing.task = group.create_task(self._attend(playing), name=name)
 
@@ -142,7 +142,7 @@ class OwnSelfplay:
             ending = await child.wait()
             if ending.error:
                 self._failed(name, ending.error)
-            logger.info("%s: has ended, %s", name, progress_text("selfplay", playing.report))
+            logger.info("%s: ended, %s", name, progress_text("selfplay", playing.report))
         finally:
             self._jobs.gpus.give_back(name)
             del self._playing[name]

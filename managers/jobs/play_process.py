@@ -1,7 +1,7 @@
 """PlayProcess: the child process that replays recorded games and plays with people (ringrift_core/play).
 
-It is started for the first question and ended when none has come for a while. If it fails, the games in play are lost
-and the next question starts another one. Nothing here blocks the event loop.
+The process is started for the first request and stopped when none has arrived for a while. If it fails, the games in
+progress are lost and the next request starts another one. Nothing here blocks the event loop.
 """
 
 import asyncio
@@ -153,7 +153,7 @@ class PlayProcess:
                 status, size = map(int, head.split())
                 content = await reader.readexactly(size)
             except (ValueError, asyncio.IncompleteReadError, ConnectionError):
-                why = f"the process of the games has failed, and games in play are lost; see {self._log}"
+                why = f"the game server failed, and games in progress are lost; see {self._log}"
                 raise StorageError(why) from None
             self._answered_at = time.monotonic()
             answer = self._questions.popleft().answer

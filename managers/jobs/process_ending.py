@@ -7,7 +7,7 @@ from managers.jobs.reports import LineCutter
 from managers.state.ports import EndCause, Ending
 from ringrift_core.jobs.out_of_memory import out_of_memory
 
-ERROR = b"error: "  # prefix of the line with which a job says why it could not go on
+ERROR = b"error: "  # prefix of the line with which a job says why it could not continue
 LINE_BYTES_MAX = 2000
 LINES_KEPT = 20  # last lines of standard error, for jobs without such a line: the end of a traceback
 CRASHES = frozenset({"SIGSEGV", "SIGABRT", "SIGBUS", "SIGFPE", "SIGILL", "SIGSYS", "SIGTRAP"})
@@ -43,7 +43,7 @@ def ending_of(
     """The ending of a process; `status` is its exit code, or minus the signal that ended it.
 
     `end_cause` is the cause for which the node ended the process, with a text, if it did. A job that was asked to stop
-    but exits with an error has failed all the same. `starved`: the kernel has ended the process for lack of memory.
+    but exits with an error still counts as failed. `starved`: the kernel killed the process for lack of memory.
     """
     code, number = (status, None) if status >= 0 else (None, -status)
     if end_cause is not None and end_cause[0] is not EndCause.STOPPED:

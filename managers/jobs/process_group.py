@@ -109,7 +109,7 @@ class ProcessGroup:
         return Exit(self._popen.returncode, usage.ru_utime + usage.ru_stime)
 
     def close(self) -> None:
-        """Close this side of the pipes, for when nothing reads them any more."""
+        """Close this side of the pipes, once nothing reads from them."""
         self.stdout.close()
         self.stderr.close()
 

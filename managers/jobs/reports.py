@@ -114,11 +114,11 @@ class ActivityTracker:
         self._last = now
 
     def set_waiting(self, *, waiting: bool, now: float) -> None:
-        """Begin or end a time in which the job waits for the reader of its reports, and so cannot show work."""
+        """Start or end a period in which the job waits for the reader of its reports, and so cannot show activity."""
         self._waiting, self._last = waiting, now
 
     def silent_s(self, now: float) -> float:
-        """Seconds since the last sign of work; 0 while the job waits for its reader."""
+        """Seconds since the last activity; 0 while the job is waiting for its reader."""
         return 0.0 if self._waiting else now - self._last
 
 

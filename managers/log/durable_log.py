@@ -242,14 +242,14 @@ class DurableLog:
             segment.file.truncate(segment.end)
             segment.file.sync()
         except OSError:
-            self._refusal = "has a write that failed and could not be taken back; close and open the log"
+            self._refusal = "has a failed write that could not be undone; close and reopen the log"
 
     def _sync(self, sync: Callable[[], None]) -> None:
         """Run an fsync. After a failure accept nothing more: no later fsync can tell what is on the disk."""
         try:
             sync()
         except OSError:
-            self._refusal = "has an fsync that failed; check the disk, then close and open the log"
+            self._refusal = "had a failed fsync; check the disk, then close and reopen the log"
             raise
 
     def _open_segment(self) -> LogSegment:

@@ -88,7 +88,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         """Why commands cannot be written; "" when the latest write succeeded. Only for the event loop's thread."""
         now, since = asyncio.get_running_loop().time(), self._writing_since
         if since is not None and now - since > SLOW_S:
-            return f"the disk has not answered for {now - since:.0f} s"
+            return f"the disk has not responded for {now - since:.0f} s"
         return self._refusal
 
     async def propose(self, body: bytes, timeout_s: float) -> R:
@@ -96,9 +96,9 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         if not self._serving:
             raise StorageError("the log is closed")
         if len(body) > RECORD_BYTES_MAX:
-            raise RulesError(f"a command of {len(body)} bytes; {RECORD_BYTES_MAX} are the most")
+            raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {RECORD_BYTES_MAX}")
         if len(self._waiting) >= self._settings.waiting_max:
-            raise BusyError(f"{len(self._waiting)} commands wait for the disk; try again")
+            raise BusyError(f"{len(self._waiting)} commands are waiting for the disk; try again")
         proposal = PendingCommand[R](body, asyncio.get_running_loop().create_future())
         self._waiting.append(proposal)
         self._work.set()
@@ -170,7 +170,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
             _refuse(batch, self._refusal)
             return
         except BaseException:
-            _refuse(batch, "the log was closed; this may have been written or not")
+            _refuse(batch, "the log was closed; the change may or may not have been saved")
             raise
         finally:
             self._writing_since = None
@@ -208,7 +208,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         """Read the log back; return the state that it leads to and its version."""
         found = log.recover()
         for text in found.damaged:
-            LOGGER.error("%s; the snapshot before it and its records were read instead", text)
+            LOGGER.error("%s; the previous snapshot and its records were read instead", text)
         state = self._machine.initial() if found.snapshot is None else self._machine.load(found.snapshot)
         first_read = len(found.records) - READ_BACK_MAX
         for index, body in enumerate(found.records):

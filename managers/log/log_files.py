@@ -129,7 +129,7 @@ class DiskFiles:
                     f"{self._folder}: cannot be locked ({error.strerror}); choose a folder on a disk of this machine"
                 ) from error
             raise InUseError(
-                f"{self._folder}: {holder} keeps its log there: stop it, or choose another folder"
+                f"{self._folder}: {holder} is using the log in this folder: stop it, or choose another folder"
             ) from None
         with suppress(OSError):  # it is for messages only; a full disk must not keep the node from starting
             os.ftruncate(lock, 0)

@@ -28,7 +28,7 @@ LOG_BYTES_MAX = 1 << 28  # of one log file; it is read into memory as a whole
 SNAPSHOT_BYTES_MAX = 1 << 28
 HEAD_BYTES = HEAD.size + CHECK_BYTES
 FRAME_HEAD_BYTES = FRAME.size + CHECK_BYTES
-MEND = "restore the folder from a copy, or move it away to begin without what it holds"
+MEND = "restore the folder from a copy, or move it away to start without its contents"
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ def decode_log(content: bytes, first: int, name: str) -> LogContent:
     number, at = first, HEAD_BYTES
     while frame := _frame(content, salt, at):
         if frame.first != number:
-            raise StorageError(f"{name}: record {number} is missing, {frame.first} stands in its place; {MEND}")
+            raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {MEND}")
         frames.append(frame)
         number, at = frame.last + 1, frame.end
     return LogContent(first, salt, tuple(frames), next(_frame_heads(content, salt, at + 1), None))
@@ -122,7 +122,8 @@ def _salt(content: bytes, magic: bytes, number: int, name: str) -> bytes:
     _, version, salt, found = HEAD.unpack(fields)
     if version != VERSION:
         raise StorageError(
-            f"{name}: of version {version}, this program reads version {VERSION}: use the program that wrote it"
+            f"{name}: has format version {version}, but this program reads version {VERSION}: use the program "
+            "that wrote it"
         )
     if found != number:
         raise StorageError(f"{name}: was written for record {found} and renamed; {MEND}")

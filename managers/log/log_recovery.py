@@ -102,7 +102,7 @@ def _read_log(files: LogFiles, first: int, following: int | None) -> Tail:
     content = _read(files, name, LOG_BYTES_MAX)
     log = decode_log(content, first, f"{files.where}/{name}")
     if log.later is not None or (following is not None and log.last != following - 1):
-        raise StorageError(f"{files.where}/{name}: damaged behind record {log.last}; {MEND}")
+        raise StorageError(f"{files.where}/{name}: damaged after record {log.last}; {MEND}")
     last_frame = content[log.frames[-1].start : log.frames[-1].end] if log.frames else b""
     return Tail(log, last_frame, len(content))
 
@@ -118,5 +118,5 @@ def _read(files: LogFiles, name: str, size_max: int) -> bytes:
     except OSError as error:
         raise StorageError(f"{files.where}/{name}: cannot be read ({error.strerror}); {MEND}") from error
     if len(content) > size_max:
-        raise StorageError(f"{files.where}/{name}: larger than the {size_max} bytes that it may have; {MEND}")
+        raise StorageError(f"{files.where}/{name}: larger than the maximum of {size_max} bytes; {MEND}")
     return content

@@ -65,7 +65,7 @@ class Replica(Generic[S, R]):
         start are passed to `read_back` only.
         """
         if len(self._listeners) >= LISTENERS_MAX:
-            raise RulesError(f"{LISTENERS_MAX} listeners are the most")
+            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._listeners.append(listener)
 
     def on_record(self, listener: RecordListener) -> None:
@@ -74,7 +74,7 @@ class Replica(Generic[S, R]):
         An installed snapshot leaves a gap in the versions without a call. The listener must not raise.
         """
         if len(self._record_listeners) >= LISTENERS_MAX:
-            raise RulesError(f"{LISTENERS_MAX} listeners are the most")
+            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._record_listeners.append(listener)
 
     def on_snapshot(self, listener: SnapshotListener[S]) -> None:
@@ -83,7 +83,7 @@ class Replica(Generic[S, R]):
         No listener is called for the records in between. The listener must not raise.
         """
         if len(self._snapshot_listeners) >= LISTENERS_MAX:
-            raise RulesError(f"{LISTENERS_MAX} listeners are the most")
+            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._snapshot_listeners.append(listener)
 
     async def changed(self, version: int, timeout_s: float) -> int:

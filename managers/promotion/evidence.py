@@ -1,4 +1,4 @@
-"""Evidence: checks what machines of others have handed in about nets, on the leader.
+"""Evidence: verifies, on the leader, what guest machines have reported about nets.
 
 A net that others have made must be on this node before it becomes champion: it was read whole then (net_intake.py). A
 gauntlet that they have played, as a whole or in parts, is checked with its matches by a child process
@@ -40,7 +40,7 @@ LOOKS_S = 4 * CHECK_S  # for all that wait
 AGAIN_S = 60.0  # before a check that could not be made is tried again
 KNOWN_MAX = 1000  # gauntlets whose findings are remembered
 BLOCKS_MAX = 1 << 30  # beyond the last block of any row
-UNDER_WAY = Objection("the games that other machines have played for it are being checked")
+UNDER_WAY = Objection("the games that other machines played for it are being verified")
 
 Blocks = tuple[int, int, int]  # index of a row, its first block, and the one after the last
 logger = logging.getLogger(__name__)
@@ -63,7 +63,7 @@ class Evidence:
         self._doubts = doubts
         self._clock = clock
         self._wanted: dict[str, Job] = {}  # by the stem of the result
-        self._found: dict[str, str] = {}  # the same; what is wrong, "" if it holds up
+        self._found: dict[str, str] = {}  # the same; what is wrong, "" if it passes
         self._asked_at: dict[str, float] = {}
 
     @property
@@ -72,7 +72,7 @@ class Evidence:
         return Service(name="EVIDENCE", run=self._run)
 
     def is_refuted(self, learner: Learner, net: NetRecord) -> bool:
-        """Whether the verdict on a net does not hold up, as far as this node has found out yet."""
+        """Whether the verdict on a net has failed verification, as far as this node knows so far."""
         job = judging_of(self._state(), learner.game, net) if self._has_guests(learner) else None
         return job is not None and bool(self._fault_of(job))
 
@@ -84,17 +84,17 @@ class Evidence:
         """Why a net cannot become champion, or not yet; None if it can."""
         state = self._state()
         if not is_vouched(state, net.sha256) and not self._folder.net(net.sha256).exists():
-            return Objection(f"no machine of the cluster's own has read the net {net.sha256[:16]} yet")
+            return Objection(f"none of the cluster's own machines has checked the net {net.sha256[:16]} yet")
         if net.gauntlet is None:
             return None
         job = judging_of(state, learner.game, net)
         if job is None and not self._has_guests(learner):
             return None  # nobody but the cluster's own machines was ever here
         if job is None:
-            return Objection("nobody remembers who played its gauntlet: ask for another one", is_final=True)
+            return Objection("it is no longer known who played its gauntlet: request another one", is_final=True)
         if not (fault := self._fault_of(job)):
             return UNDER_WAY if fault is None else None
-        return Objection(f"the gauntlet that {job.node} handed in does not hold up: {fault}", is_final=True)
+        return Objection(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)
 
     def _has_guests(self, learner: Learner) -> bool:
         """Whether anybody but the cluster's own machines was ever here."""
@@ -124,7 +124,7 @@ class Evidence:
             return
         if not await asyncio.to_thread(self._is_complete, stem, job):
             if now - asked_at > MISSING_S:
-                self._conclude(stem, job, "its games are on no node that answers", {job.node})
+                self._conclude(stem, job, "its games are only on nodes that are not responding", {job.node})
             return
         try:
             async with asyncio.timeout(CHECK_S):
@@ -135,7 +135,7 @@ class Evidence:
             logger.warning("the gauntlet %s cannot be checked yet: %s", stem, str(error) or f"it took {CHECK_S:g} s")
 
     async def _guilty(self, stem: str, job: Job) -> Collection[str | None]:
-        """Find out who has handed in what does not hold up: the node that ran the gauntlet, or some that helped it."""
+        """Find out who submitted the invalid results: the node that ran the gauntlet, or some of its helpers."""
         if is_foreign(job) and await self._check(stem, job, ()):
             return {job.node}  # not only the decisions are wrong
         parts = [it for it in parts_of(self._state(), job) if it.status is JobStatus.SUCCEEDED and is_foreign(it)]
@@ -152,11 +152,11 @@ class Evidence:
         self._wanted.pop(stem, None)
         self._asked_at.pop(stem, None)
         if not fault:
-            logger.info("the gauntlet %s of %s holds up", stem, job.game)
+            logger.info("the gauntlet %s of %s was verified", stem, job.game)
             return
         for node in guilty:
             if node is not None:
-                self._doubts.note(node, f"the gauntlet {job.id} does not hold up: {fault}", self._clock())
+                self._doubts.note(node, f"the gauntlet {job.id} failed verification: {fault}", self._clock())
 
     def _is_complete(self, stem: str, job: Job) -> bool:
         """Whether a result, its matches and the candidate are here; works on the disk."""

@@ -72,7 +72,7 @@ class FirstNets:
         try:
             net = await self._intake.adapt(champion, ConfigKey.parse(other), key)
         except RingriftError as error:
-            logger.warning("%s cannot begin with the champion of %s: %s", game, other, error)
+            logger.warning("%s cannot start from the champion of %s: %s", game, other, error)
             return
         self._ready[game] = Request.of(key, version_path(net.sha256))
-        logger.info("%s begins with the champion of %s if it passes its gauntlet", game, other)
+        logger.info("%s will start from the champion of %s if that passes its gauntlet", game, other)

@@ -95,7 +95,7 @@ class ManualPromotion:
     async def submit(self, request: Request) -> Ticket:
         """Submit a request to promote a net; one that is open already is only joined.
 
-        RulesError for an invalid request, StorageError if there is no such file, BusyError when REQUESTS_MAX are open.
+        RulesError for an invalid request, StorageError if the file is missing, BusyError when REQUESTS_MAX are open.
         """
         if request.force and not request.reason.strip():
             raise RulesError("a forced promotion needs a reason")
@@ -107,7 +107,7 @@ class ManualPromotion:
         if known is not None and known.progress is not Progress.DONE and not request.force:
             return known
         if self._count_open() >= REQUESTS_MAX:
-            raise BusyError(f"{REQUESTS_MAX} requests to promote are waiting already; try again when one has finished")
+            raise BusyError(f"{REQUESTS_MAX} promotion requests are already waiting; try again when one has finished")
         self._here[ticket.number] = ticket
         entered = asyncio.get_running_loop().create_future()
         self._queue.put_nowait((ticket, request.model_path, entered))
@@ -186,7 +186,7 @@ class ManualPromotion:
         if not request.force and net.sha256 == learner.champion:
             return f"{short} is already champion"
         if not request.force and net.sha256 in learner.blocked:
-            return f"{short} is blocked ({learner.blocked[net.sha256]}); only force promotes it"
+            return f"{short} is blocked ({learner.blocked[net.sha256]}); only a forced promotion can make it champion"
         if request.force or settings.promotion.skip_gauntlet:
             why, present = request.reason if request.force else SKIPPED, present_state(learner)
             forced = PromotionPolicy().force(request.key, net.sha256, net.rules_digest, present, why)

@@ -76,7 +76,7 @@ class ManualRollback:
 
         `to_version` or the first digits of `to_sha256` name the former champion; without them it is the previous one.
         RulesError without a reason, or if they name none or several. StorageError when the rollback cannot be written:
-        it is not tried again, but a slow disk may have written it all the same, which the history shows.
+        it is not retried, but a slow disk may still have written it, which the history shows.
         """
         if not reason.strip():
             raise RulesError("a manual rollback needs a reason")
@@ -109,7 +109,7 @@ class ManualRollback:
         return get_rollback_history(learners, limit)
 
     async def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
-        """Store metrics of the production net with its version, as a baseline; RulesError when there is no such net.
+        """Store metrics of the production net with its version, as a baseline; RulesError if the net is unknown.
 
         They do not decide about rollbacks. What does is measured: the blocks of the net's gauntlet, and the fair share
         of games against the champion before it.

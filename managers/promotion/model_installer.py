@@ -96,7 +96,7 @@ class ModelInstaller:
         if now - self._missing_since.setdefault(game, now) < self._settings.promotion.distribution_timeout_seconds:
             return Finding("awaited", "the champion's net is being copied from another node", game, sha256)
         return Finding(
-            "missing", f"{text}, and no node sends it: see MODEL_SYNC in logs/coordination.log", game, sha256
+            "missing", f"{text}, and no node is sending it: see MODEL_SYNC in logs/coordination.log", game, sha256
         )
 
     def _check(self, learner: Learner, now: float) -> Iterator[Finding]:
@@ -119,7 +119,7 @@ class ModelInstaller:
             yield Finding("damaged", f"{text}; it will be reinstalled in {left_s:.0f} s", learner.game, found)
             return
         try:
-            self.registry.install(key, present.version, utc(now), "the canonical file was damaged", force=True)
+            self.registry.install(key, present.version, utc(now), "the champion's file was damaged", force=True)
         except RingriftError as error:
             yield Finding("failed", f"{text}; {error}", learner.game, found)
             return

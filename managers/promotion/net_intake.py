@@ -67,7 +67,7 @@ class NetIntake:
     async def find(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
         """The file that a request means, and its digest; a net that is named by its digest need not be here yet.
 
-        RulesError for a path that does not lead below `models/`, StorageError if there is no such file.
+        RulesError for a path that is not inside `models/`, StorageError if the file is missing.
         """
         return await asyncio.to_thread(self._find, model_path, key)
 
@@ -76,7 +76,7 @@ class NetIntake:
 
         A net that is named by its digest is fetched from other nodes if it is not here. Nets are read one at a time,
         because a reader takes a thread, hundreds of megabytes and some seconds, which the learning loop needs. So a
-        reader goes on when its caller is cancelled, and the next one waits: it may find that the net is registered.
+        reader continues when its caller is cancelled, and the next one waits: it may find that the net is registered.
         """
         await self._fetch_missing(model_path, key)
         return await self._in_turn(self._admit, model_path, key)
@@ -132,12 +132,14 @@ class NetIntake:
         except OSError as error:
             raise StorageError(f"{path}: no process could be started to read it: {error.strerror}") from error
         if child.returncode != 0:
-            lines = child.stderr.strip().splitlines() or [f"its reader ended with exit code {child.returncode}"]
+            lines = child.stderr.strip().splitlines() or [
+                f"the process that reads it ended with exit code {child.returncode}"
+            ]
             raise StorageError(lines[-1].removeprefix("error: ")[:TEXT_CHARS_MAX])
         try:
             return AdmittedNet.model_validate_json(child.stdout)
         except ValidationError:
-            raise StorageError(f"{path}: its reader gave no valid answer") from None
+            raise StorageError(f"{path}: the process that reads it gave no valid answer") from None
 
 
 def version_path(sha256: str) -> str:
@@ -160,7 +162,7 @@ def resolved(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) 
     if model_path == EXPERT and key is not None:
         return expert_net(key)
     if not model_path.strip() or "\0" in model_path:
-        raise RulesError("model_path is empty; use a file below models/")
+        raise RulesError("model_path is empty; use a file in models/")
     models = folder.models.resolve()
     asked = Path(model_path)
     if not asked.is_absolute():
@@ -171,7 +173,7 @@ def resolved(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) 
     except (OSError, RuntimeError, ValueError):  # too long, a circle of links, no name at all
         raise RulesError(f"{model_path[:TEXT_CHARS_MAX]!r} is not a path") from None
     if models not in path.parents:
-        raise RulesError(f"{model_path!r} does not lie below {folder.models}; copy the net there")
+        raise RulesError(f"{model_path!r} is not inside {folder.models}; copy the net there")
     if not is_file:
         raise StorageError(f"{path}: this file does not exist")
     return path

@@ -87,7 +87,7 @@ def result_of(state: ClusterState, learner: Learner, net: NetRecord) -> Promotio
     reign = next((it for it in reversed(learner.reigns) if it.sha256 == net.sha256), None)
     if net.status is not NetStatus.PROMOTED or reign is None:
         has_changed = net.status is NetStatus.PASSED and net.against != learner.champion
-        why = "the champion has changed while it was judged; ask again" if has_changed else net.reason
+        why = "the champion changed during the gauntlet; request the promotion again" if has_changed else net.reason
         changes: dict[str, object] = {"promoted": False, "replaces": net.against, "failure_reason": why}
     else:
         how = "manual" if reign.kind == "manual" else "gate"

@@ -41,7 +41,7 @@ class Request(StateRecord):
 
     @property
     def key(self) -> ConfigKey:
-        """The configuration that the net is for; RulesError if there is no such one."""
+        """The configuration that the net is for; RulesError if it is unknown."""
         return ConfigKey(self.board_type, self.num_players)
 
 
@@ -60,13 +60,13 @@ class Ticket(StateRecord):
     request: Request
     progress: Progress = Progress.WAITING
     result: PromotionResult | None = None
-    error: Text = ""  # why there is no result
+    error: Text = ""  # why no result exists
 
 
 def number_of(sha256: str) -> int:
     """The number of a net's ticket: 1 and the first digits of its digest, read as a hexadecimal number.
 
-    It has 15 decimal digits, so earlier leaders, which count their requests, never take it for one of theirs.
+    It has 15 decimal digits, so earlier leaders, which count their requests, never mistake it for one of theirs.
     """
     return int(f"1{sha256[:DIGITS]}", 16)
 

@@ -41,7 +41,7 @@ class AutoScaling:
         had_work, self._had_work = self._had_work, bool(cluster.work)
         plan, count = ledger.plan, len(ledger.rentals)
         if ledger.end_all_at:
-            why = "all machines are being ended"
+            why = "all machines are being shut down"
         elif not plan.machines:
             why = "no machines are wanted"
         elif self._settings.source is None:
@@ -49,13 +49,16 @@ class AutoScaling:
         elif not cluster.work:
             why = "more machines would have no work"
         elif not had_work and count:
-            why = "at the last check more machines would have had no work"
+            why = "at the last check, more machines would have had no work"
         elif now < ledger.trusted_from:
-            why = f"another node may have rented machines; lists have them in {ledger.trusted_from - now:.0f} s"
+            why = (
+                "another node may have rented machines; the providers will list them within "
+                f"{ledger.trusted_from - now:.0f} s"
+            )
         elif pause := _pause(ledger, now):
             why = pause
         elif count >= plan.max_nodes:
-            why = f"there are {count} machines, and {plan.max_nodes} are allowed"
+            why = f"the limit is reached: {count} machines are rented, and {plan.max_nodes} are allowed"
         else:
             return min(self._settings.nodes_per_check, plan.max_nodes - count), ""
         return 0, why
@@ -68,7 +71,7 @@ class AutoScaling:
             if not why:
                 return choice, ""
             first = first or why
-        return None, first or "no machine is offered that fits the plan"
+        return None, first or "no machine on offer fits the plan"
 
     def foreseen(self, ledger: Ledger, choices: Iterable["Choice"], count: int, now: float) -> list["Choice"]:
         """What would be rented if there were a budget."""
@@ -83,7 +86,7 @@ class AutoScaling:
         return found
 
     def returning(self, ledger: Ledger, cluster: ClusterView) -> list[Rental]:
-        """Machines that drain only because there was no work, now that there is some."""
+        """Machines that are draining only for lack of work, now that work is available again."""
         draining = (it for it in ledger.rentals.values() if it.phase is Phase.DRAINING and it.may_return)
         return list(draining) if cluster.work and money_lasts_s(ledger) > self._least_s else []
 
@@ -96,17 +99,17 @@ class AutoScaling:
         if now - account.listed_at > LISTED_S:
             return f"the machines at {offer.provider} are not known: {account.trouble or 'they were not listed yet'}"
         if account.closed_at and now - account.closed_at < CLOSED_S:
-            return f"{offer.provider} rejects new rentals: {account.closed}"
+            return f"{offer.provider} is rejecting new rentals: {account.closed}"
         if offer.dollars_per_hour > request.max_dollars_per_hour:
             return "it is too expensive"
         if rate > plan.max_dollars_per_hour:
             return f"all machines would cost {rate:.2f} dollars per hour; {plan.max_dollars_per_hour:g} are allowed"
         if request.max_nodes is not None and same >= request.max_nodes:
-            return f"there are {same} such machines, and {request.max_nodes} are allowed"
+            return f"{same} such machines are rented, and {request.max_nodes} are allowed"
         if bad is not None and now - bad.at < BAD_S[min(bad.failures, len(BAD_S)) - 1]:
             return "machines did not start there"
         if plan.budget_dollars and money_lasts_s(ledger, offer.dollars_per_hour) < self._least_s:
-            return "the rest of the budget is too small"
+            return "the remaining budget is too small"
         return ""
 
     @property
@@ -153,5 +156,5 @@ def _pause(ledger: Ledger, now: float) -> str:
     left_s = ledger.failed_at + pause_s - now
     if not pause_s or left_s <= 0:
         return ""
-    what = "did not start" if ledger.failed_starts == failures else "did nothing although there was work"
+    what = "did not start" if ledger.failed_starts == failures else "stayed idle although there was work"
     return f"{failures} machines in a row {what}; the next one is tried in {left_s:.0f} s"

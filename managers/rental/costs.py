@@ -1,4 +1,4 @@
-"""Costs: what is rented, what it costs, and what came of the money, for people. Pure."""
+"""Costs: what is rented, what it costs, and the results per dollar, for people. Pure."""
 
 from collections.abc import Iterable, Sequence
 from typing import Annotated
@@ -75,7 +75,7 @@ def is_proven_empty(ledger: Ledger, providers: Iterable[str], proof_s: float) ->
 
 
 def ordered(ledger: Ledger, form: BudgetForm, now: float) -> Ledger:
-    """The ledger after an order of a person."""
+    """The ledger after a user's request."""
     changes = {name: value for name in RentalPlan.model_fields if (value := getattr(form, name)) is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
     return ledger.model_copy(update={"plan": plan, "end_all_at": now if form.end_all else 0.0})

@@ -58,18 +58,18 @@ def _started(ledger: Ledger, rental: Rental, settings: RentalSettings, now: floa
         joined = moved(rental, Phase.JOINED, now)
         return ledger.having(joined).model_copy(update={"failed_starts": 0})
     if rental.status in DEAD:
-        why = f"the provider calls it {rental.status} before its node has joined"
+        why = f"the provider reported it as {rental.status} before its node joined"
     elif gone:
         why = "the provider does not list it"
     elif now - rental.since >= MINUTE_S * settings.start_minutes:
-        why = f"its node has not joined in {settings.start_minutes:g} minutes"
+        why = f"its node has not joined within {settings.start_minutes:g} minutes"
     else:
         return ledger.having(rental)
     return failed_to_start(ledger.having(moved(rental, Phase.ENDING, now, why)), rental, now)
 
 
 def _checked(rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float) -> Rental:
-    """A machine whose node has joined: it goes on, drains because it is idle, or is lost."""
+    """A machine whose node has joined: it continues, drains because it is idle, or is lost."""
     silent_s, idle_s = now - rental.heard_at, now - max(rental.worked_at, rental.since)
     is_lost = rental.status is MachineStatus.FAILED
     if silent_s >= (settings.proof_seconds if is_lost else SILENT_LAGS * settings.lag_seconds):

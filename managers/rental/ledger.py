@@ -4,7 +4,7 @@
         \\--> requested --^
 
 The node that rents stores the ledger before it sends an order, so no machine is forgotten. A rental leaves the ledger
-when lists of its provider have proven that there is no such machine. What changes a ledger is in life_cycle.py.
+when its provider's listings have confirmed that the machine is gone. What changes a ledger is in life_cycle.py.
 """
 
 from enum import StrEnum
@@ -61,7 +61,7 @@ class Rental(StateRecord):
     called_at: Time = 0.0  # when it was last ordered to be destroyed
     kept_until: Time = 0.0  # when the provider ends it, unless that is put off; 0: not asked for
     dollars: Dollars = 0.0  # that it has cost so far
-    may_return: bool = False  # it drains only because there was no work
+    may_return: bool = False  # it is draining only for lack of work
     why: Text = ""  # it goes
 
     @property

@@ -57,7 +57,7 @@ def rented(ledger: Ledger, name: str, machine_id: str, now: float) -> Ledger:
 
 
 def refused(ledger: Ledger, name: str, now: float, closed: str = "") -> Ledger:
-    """The order was refused, and there is no machine; `closed`: why a person must act before the next order."""
+    """The order was refused and no machine exists; `closed`: why a person must act before the next order."""
     rental = ledger.rentals[name]
     if rental.phase is not Phase.PLANNED:  # and yet one was listed
         return ledger
@@ -74,7 +74,7 @@ def unanswered(ledger: Ledger, name: str, now: float) -> Ledger:
 
 
 def taken_over(ledger: Ledger, grant: RoleGrant, plan: RentalPlan, now: float, lag_s: float) -> Ledger:
-    """The ledger when a node begins to rent: it is not known what happened to orders that were being sent.
+    """The ledger when a node starts renting: the outcome of orders that were in flight is unknown.
 
     Unless this node wrote it under the last grant of the role, it may lack machines, which lists have after `lag_s`.
     The plan of the settings holds if it has a budget and was changed since it was last read: a person may have given
@@ -132,7 +132,7 @@ def moved(rental: Rental, phase: Phase, now: float, why: str = "") -> Rental:
 
 
 def is_gone(rental: Rental, account: Account, proof_s: float) -> bool:
-    """Whether lists have proven that there is no such machine: two without it, `proof_s` apart, and none with it."""
+    """Whether listings confirm that the machine is gone: two without it, `proof_s` apart, and none with it."""
     return bool(rental.absent_at) and account.listed_at - rental.absent_at >= proof_s
 
 

@@ -1,4 +1,4 @@
-"""Limits: gives machines back when the money is used up, or when there are more or dearer ones than allowed. Pure.
+"""Limits: returns machines when the budget is spent, or when they are too many or too expensive. Pure.
 
 Machines drain while there is money left for it, and end at once when there is just enough to end them. All of them
 count at their full price, whatever they do now.
@@ -17,13 +17,15 @@ def limited(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
     """Drain or end the machines that may not stay."""
     left_s, ending_s = money_lasts_s(ledger), ENDING_PROOFS * settings.proof_seconds
     if ledger.end_all_at:
-        return _end(ledger, now, "everything is to end")
+        return _end(ledger, now, "all machines are to be shut down")
     if left_s <= ending_s:
         return _end(ledger, now, "the budget is used up")
     if left_s <= ending_s + MINUTE_S * settings.drain_minutes:
         staying = [it for it in ledger.rentals.values() if it.phase in STAYING]
         return _send_away(ledger, staying, now, "the budget is almost used up")
-    return _send_away(ledger, surplus(ledger), now, "there are more or dearer machines than the plan allows")
+    return _send_away(
+        ledger, surplus(ledger), now, "there are more machines, or more expensive ones, than the plan allows"
+    )
 
 
 def money_lasts_s(ledger: Ledger, more: float = 0.0) -> float:
@@ -33,7 +35,7 @@ def money_lasts_s(ledger: Ledger, more: float = 0.0) -> float:
 
 
 def surplus(ledger: Ledger) -> list[Rental]:
-    """The machines to give back so that the others are within the plan: too dear ones, then those that came last."""
+    """The machines to return so that the rest fit the plan: too expensive ones, then the newest."""
     plan, staying = ledger.plan, [it for it in ledger.rentals.values() if it.phase in STAYING]
     away = [it for it in staying if it.dollars_per_hour_max and it.full_rate > it.dollars_per_hour_max]
     kept = sorted(

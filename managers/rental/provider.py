@@ -84,11 +84,11 @@ class OrderRefusedError(ProviderError):
 
 
 class OfferGoneError(OrderRefusedError):
-    """Somebody else has taken the offer, or there is no capacity now: try the next one."""
+    """Someone else has taken the offer, or no capacity is available: try the next one."""
 
 
 class ProviderClosedError(OrderRefusedError):
-    """No order can succeed until a person acts: the key is refused, or there is no money left."""
+    """No order can succeed until a person acts: the key is refused, or the account has no money left."""
 
 
 class Provider(Protocol):
@@ -115,7 +115,7 @@ class Provider(Protocol):
         ...
 
     async def destroy(self, machine_id: str) -> None:
-        """End a machine and all its costs. One that does not exist any more is no error.
+        """Destroy a machine, which ends all its costs. It is not an error if it no longer exists.
 
         Only `machines` proves that it is gone: providers have reported deletions that did not happen.
         """

@@ -29,11 +29,11 @@ from managers.runtime.hindrance import WANTED, hindrance_of
 
 ADVICE_MAX = 20  # lines in an answer
 PLACES = {"machine": "node", "board": "game"}  # field of a line for the one that it is about
-REASONS_MAX = 3  # that one line gives for several alike troubles
+REASONS_MAX = 3  # that one line gives for several similar problems
 
-MACHINES = Remedy(label="Look at the machines", view="machines")
-MODELS = Remedy(label="Look at the models", view="models")
-JOBS = Remedy(label="Look at the jobs", view="jobs")
+MACHINES = Remedy(label="View machines", view="machines")
+MODELS = Remedy(label="View models", view="models")
+JOBS = Remedy(label="View jobs", view="jobs")
 RESUME = Remedy(label="Resume", method="POST", path="/admin/resume", body={})
 FETCH = Remedy(label="Fetch it now", method="POST", path="/admin/sync", body={"what": "models"})
 
@@ -82,9 +82,9 @@ def _halt(status: Status) -> Costly:
 def _majority(status: Status) -> Costly:
     if not has_majority(status):
         missing = listed(sorted(set(status.missing_voters) & set(status.voters)))
-        text = f"No majority: {answering_voters(status)} of {len(status.voters)} voters answer."
+        text = f"No majority: {answering_voters(status)} of {len(status.voters)} voters are responding."
         why = f"Selfplay continues, but no net can be promoted. Restart {missing}, or fix the connection to this node."
-        cost = "all trainings and promotions"
+        cost = "all training and promotions"
         yield 1.0, AdviceLine(id="majority", level="bad", text=text, why=why, cost=cost, remedy=MACHINES)
 
 
@@ -191,7 +191,7 @@ def _regressed(status: Status) -> Costly:
 
 
 def _without_games(status: Status) -> Costly:
-    """Configurations that are learned, but not played any more."""
+    """Configurations that are trained, but no longer get new games."""
     if not status.running or status.halt is not None or status.at - running_since(status) < RECENT_S:
         return
     ages_s = {it.game: 3600 * it.freshness_h for it in status.games if it.freshness_h is not None and it.nets}
@@ -200,7 +200,7 @@ def _without_games(status: Status) -> Costly:
 
 
 def _waits(status: Status) -> Costly:
-    """What does not go on by itself: jobs that keep failing, and those that need a person."""
+    """What is stuck: jobs that keep failing, and those that need someone to act."""
     by_kind: dict[str, dict[str, Wait]] = defaultdict(dict)
     for wait in status.waits:
         if wait.is_trouble:

@@ -22,14 +22,14 @@ class Headline(StateRecord):
     id: Line  # stays the same while the wording of the same thing changes
     level: Literal["bad", "news", "quiet"]  # trouble that needs a person, an outcome, nothing new
     text: Line
-    second: Line = ""  # what stands still, or the cause
+    second: Line = ""  # what is stuck, or the cause
 
 
 class AdviceLine(StateRecord):
     """Something that is wrong."""
 
     id: Line  # stays the same while the trouble lasts
-    level: Literal["bad", "warn"]  # something stands still, or is slower or less safe than it could be
+    level: Literal["bad", "warn"]  # something is stuck, or is slower or less safe than it could be
     text: Line
     why: Line = ""
     cost: Line = ""  # "": unknown

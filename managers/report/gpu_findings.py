@@ -50,7 +50,7 @@ def gpu_words(gpu: GpuRow) -> str:
     busy = "load unknown" if gpu.busy_percent is None else f"{gpu.busy_percent:.0f} % busy"
     memory = "memory unknown"
     if gpu.memory_bytes is not None and gpu.memory_free_bytes is not None:
-        memory = f"{(gpu.memory_bytes - gpu.memory_free_bytes) / GB:.1f} of {gpu.memory_bytes / GB:.1f} GB taken"
+        memory = f"{(gpu.memory_bytes - gpu.memory_free_bytes) / GB:.1f} of {gpu.memory_bytes / GB:.1f} GB in use"
     return f"GPU {gpu.index} {gpu.name}: {busy}, {memory}, {', '.join(gpu.jobs) or 'no job'}"
 
 
@@ -71,12 +71,18 @@ def _idle(node: str, idle: list[GpuRow], beside: Job | None, queued: Job | None)
     if job is None or not idle:
         return ""
     names = ", ".join(str(device.index) for device in idle)
-    does = "computes on cores there" if job is beside else "waits"
+    does = "is running on CPU cores there" if job is beside else "is waiting"
     free_bytes = max((device.memory_free_bytes or 0 for device in idle), default=0)
     if all(it.memory_free_bytes is not None for it in idle) and free_bytes < needed_bytes(job.kind):
-        why = f"{free_bytes / GB:.1f} GB of its memory are free: end what else uses it (nvidia-smi names it)"
+        why = (
+            f"only {free_bytes / GB:.1f} GB of its memory is free: stop other programs that use it (nvidia-smi "
+            "lists them)"
+        )
     elif job is beside:
-        why = "it had failed or was taken when the job began: the next job gets it; the node's log says what failed"
+        why = (
+            "the GPU had failed or was in use when the job started, so the next job gets it; the node's log "
+            "shows what failed"
+        )
     else:
-        why = f"ringrift-p2p jobs {job.id} says what it waits for"
-    return f"GPU {names} of {node} idles while {job.id} {does}; {why}"
+        why = f"`ringrift-p2p jobs {job.id}` shows what it is waiting for"
+    return f"GPU {names} of {node} is idle while {job.id} {does}; {why}"

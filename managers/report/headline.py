@@ -113,7 +113,7 @@ def _standstill(status: Status, troubles: Sequence[AdviceLine]) -> Headline | No
 
 
 def _stronger(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
-    """Who got stronger lately, if several games are learned."""
+    """Which games improved recently, if several are trained."""
     new = [game for game, champion in _champions(status) if _is_new(champion, status.at)]
     if len(status.games) < 2 or not new:
         return None
@@ -128,7 +128,7 @@ def _stronger(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | Non
 
 
 def _training(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
-    """The latest champion: of the one game, or of several of which none got stronger lately."""
+    """The latest champion: of the only game, or of several of which none improved recently."""
     champions = _champions(status)
     if not champions:
         return None
@@ -153,7 +153,7 @@ def _beginning(status: Status, _troubles: Sequence[AdviceLine]) -> Headline:
 
 
 def _first_champion(game: GameStatus) -> str:
-    """When the first champion can be there; until that is known, when the next step comes."""
+    """When the first champion is expected; until that is known, when the next step is."""
     verdict = next((it for it in game.milestones if it.what == "verdict"), None)
     if verdict is not None and verdict.in_s_low is not None and verdict.in_s_high is not None:
         return f"The first champion is expected {between(verdict.in_s_low, verdict.in_s_high)}."

@@ -1,7 +1,7 @@
 """Predicts the next steps of a configuration, with times only where rates and durations were measured.
 
-A range comes from what was measured, too: from the rate at which games came lately, and from the shortest and the
-longest of the latest jobs. It is unknown until there were RANGE_LEAST of them.
+A range comes from what was measured, too: from the rate at which games arrived recently, and from the shortest and the
+longest of the latest jobs. It is unknown until RANGE_LEAST of them have finished.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -43,11 +43,11 @@ class Estimate:
         return cls(median(samples_s), None if few else min(samples_s), None if few else max(samples_s))
 
     def then(self, other: "Estimate") -> "Estimate":
-        """Until one thing and, after it, another are over."""
+        """The time until two consecutive things have finished."""
         return self._with(other, add)
 
     def together(self, other: "Estimate") -> "Estimate":
-        """Until two things that go on at the same time are both over."""
+        """The time until two concurrent things have both finished."""
         return self._with(other, max)
 
     def _with(self, other: "Estimate", join: Callable[[float, float], float]) -> "Estimate":
@@ -104,7 +104,7 @@ class Outlook:
 
 @dataclass(frozen=True, slots=True)
 class GamesRate:
-    """Games per hour as measured lately, and the slowest and the fastest part of that time."""
+    """Games per hour as measured recently, and the slowest and the fastest part of that time."""
 
     per_h: float | None = None
     spread: tuple[float, float] | None = None

@@ -31,7 +31,7 @@ class GateRow(StateRecord):
     share: float
     low: float  # 95 % interval
     high: float
-    threshold: float | None  # None: the gauntlet was played with settings that are no valid gate
+    threshold: float | None  # None: the gauntlet was played with settings that are not a valid gate
     outcome: Literal["passed", "failed", "undecided"]
 
 
@@ -110,7 +110,7 @@ def gate_of_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
 
 
 def thresholds_of(game: str, form: GateForm) -> dict[str, float]:
-    """The share of first places that a candidate must exceed, by opponent; {} for a form that is no valid gate."""
+    """The share of first places that a candidate must exceed, by opponent; {} for an invalid gate."""
     try:
         thresholds = Thresholds(random=form.random, heuristic=form.heuristic, champion=form.champion)
         rows = gate_rows(ConfigKey.parse(game).players, thresholds)

@@ -35,7 +35,7 @@ class ModelRow(StateRecord):
     sha256: str
     status: str  # as a candidate; "registered": it is in the registry but not in the state
     role: str | None  # champion, current, previous, candidate or blocked: the first that fits
-    elo: float | None  # latest, with the gate's search; of a champion that is not rated any more: when it was promoted
+    elo: float | None  # latest, with the gate's search; of a champion that is no longer rated: when it was promoted
     elo_margin: float | None  # 95 %
     at: float  # when it was added, unix seconds
     size_bytes: int

@@ -37,7 +37,7 @@ def _work(what: str, job: Job, progress: Mapping[str, str]) -> str:
 
 
 def _done(outlook: Outlook, job: Job) -> float | None:
-    """The part of a job's time that is over; None while its end is unknown."""
+    """The part of a job's time that has passed; None while its end is unknown."""
     if job.started_at is None:
         return 0.0
     spent_s, left_s = outlook.spent_s(job), outlook.left(job).likely_s

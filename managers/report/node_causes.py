@@ -1,8 +1,8 @@
 """Says what each machine should play, and why it plays less; pure.
 
-A machine should play what alike machines reach that nothing holds back, else its cores times what the other machines
-reach per core. Cores that train or judge nets play nothing, so they count neither here nor there. Each cause has a
-figure that proves it. A machine without work is the fault of the cluster.
+A machine's expected speed is that of comparable machines that nothing holds back, or else its cores times what the
+other machines reach per core. Cores that train or test nets play nothing, so they are left out of both figures. Each
+cause has a figure that proves it. A machine without work is not at fault: the cluster is.
 """
 
 from collections import Counter, defaultdict
@@ -87,7 +87,7 @@ class CauseFinder:
         self.shares = {node: self._share(member) for node, member in state.members.items()}
 
     def hardware(self, row: NodeRow) -> str:
-        """A machine in a few words; alike machines have the same."""
+        """A short description of a machine; comparable machines have the same one."""
         machine = self._place.seen.machines.get(row.node_id)
         cores = f"{row.cores or 'no'} core{'' if row.cores == 1 else 's'}"
         gpus = gpu_names(row.gpu_devices) or ([f"{row.gpus} GPUs"] if row.gpus else [])
@@ -140,7 +140,8 @@ class CauseFinder:
         if row.clock_ahead_s is not None and abs(row.clock_ahead_s) > CLOCK_S:
             side = "ahead of" if row.clock_ahead_s > 0 else "behind"
             text = (
-                f"its clock is {lasting(abs(row.clock_ahead_s))} {side} the leader's: set it (timedatectl set-ntp true)"
+                f"its clock is {lasting(abs(row.clock_ahead_s))} {side} the leader's: correct it (timedatectl "
+                "set-ntp true)"
             )
             yield Cause(kind="clock", text=text, value=row.clock_ahead_s)
 

@@ -20,7 +20,7 @@ class Notice(NamedTuple):
 class Notices:
     """Call `due` with each status of a node. It returns what to send now; one node of the cluster sends it.
 
-    A trouble is sent once after it has lasted a minute, and once by the same node when it is over.
+    A problem is sent once after it has lasted a minute, and once by the same node when it is resolved.
     """
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class Notices:
             self._headline_id, self._since = headline.id, status.at
         if status.at - self._since < LASTING_S:
             return []
-        # rules after the headline's were not tested, so their troubles may go on
+        # rules after the headline's were not tested, so their problems may persist
         over = [it for it in self._sent.values() if it.id != headline.id and rank_of(it) <= rank_of(headline)]
         for it in over:
             del self._sent[it.id]

@@ -13,7 +13,7 @@ def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
         return ""
     settings, size = pace.settings, size_of_net(game, net.size_bytes)
     sims, run = pace.sims(state, game), pace.run_size(state, game)
-    searches = f"A {size} net plays with {sims} simulations per decision"
+    searches = f"A {size} net is playing with {sims} simulations per decision"
     if settings.selfplay.sims == "auto" and sims > SIMS_LEAST:
         searches += ", because training cannot use more games than that"
     if settings.training.steps == "auto":

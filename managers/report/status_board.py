@@ -111,7 +111,7 @@ class StatusBoard:
         return self._pipeline.local_status.dangers if self.uptime_s >= SETTLED_S else ()
 
     def note(self, text: str) -> None:
-        """Add a note that stays in the status until the node ends."""
+        """Add a note that stays in the status until the node stops."""
         self._notes = (*self._notes, text)
 
     async def refresh(self, older_than_s: float = 0.0) -> None:

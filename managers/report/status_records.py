@@ -64,7 +64,7 @@ class CandidateStatus(StateRecord):
 class Milestone(StateRecord):
     """Something that is expected next."""
 
-    what: Literal["training", "candidate", "verdict"]  # a training begins, a candidate is trained, a verdict is reached
+    what: Literal["training", "candidate", "verdict"]  # a training starts, a candidate is trained, a verdict is reached
     in_s: float | None  # None: unknown yet
     in_s_low: float | None = None  # this and the next: the range, by the spread of rates and of earlier jobs
     in_s_high: float | None = None
@@ -104,7 +104,7 @@ class GameStatus(StateRecord):
     stuck: int  # candidates in a row that did not pass
     regression: bool
     losses: dict[str, float]  # of the latest training, on games that are never trained on
-    training: Line  # why training begins now, or does not
+    training: Line  # why training is starting now, or is not
     selfplay_share: float | None  # that it should have
     share_parts: dict[str, float]  # parts of the score that the share comes from
     pace: Line = ""  # what the loop has chosen for selfplay and training, and why; "": it has no net yet
@@ -229,7 +229,7 @@ class NodeRow(StateRecord):
     speed: float | None = None  # at its jobs, relative to the fastest node at each: 1 is as fast
     gpu_devices: tuple[GpuRow, ...] = ()  # of this node and, while it leads, of the others by their heartbeats
     # The next three only in `/nodes` (node_causes.py); those of other nodes as the leader knows them
-    hardware: Line = ""  # processor, cores and GPUs in a few words; alike machines have the same
+    hardware: Line = ""  # processor, cores and GPUs in a few words; the same for comparable machines
     expected_per_h: float | None = None  # new games that it should make; None: no other machine shows it yet
     causes: tuple[Cause, ...] = ()  # why it makes fewer
 
@@ -256,7 +256,7 @@ class Status(StateRecord):
     form: str = FORM
     running: bool  # False: read from the folder, no node works there
     node_id: str
-    role: str  # leader or follower; none: it does not run, or there is no leader
+    role: str  # leader or follower; none: not running, or without a leader
     leader_id: str | None
     term: int | None  # of the consensus, in which the leader was elected; None in a cluster of one
     epoch: int  # seq of the command by which the leader claimed leadership
@@ -292,7 +292,7 @@ class Status(StateRecord):
     waits: tuple[Wait, ...]
     findings: tuple[Finding, ...]
     missing: tuple[MissingShards, ...] = ()
-    recent: tuple[OutcomeLine, ...]  # what happened lately, for people; the latest last
+    recent: tuple[OutcomeLine, ...]  # what happened recently, for people; the latest last
     recent_events: tuple[EventRow, ...]  # the same for programs, and more
     notes: tuple[Line, ...] = ()  # what was found at the start, such as a port that was taken
 

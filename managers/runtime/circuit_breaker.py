@@ -80,8 +80,9 @@ class CircuitBreaker:
         sound = failure_threshold >= 1 and half_open_calls >= 1 and 0 < reset_timeout_seconds < math.inf
         if not sound:
             raise RulesError(
-                f"no circuit breaker: failure_threshold={failure_threshold}, reset_timeout_seconds="
-                f"{reset_timeout_seconds}, half_open_calls={half_open_calls}; write numbers above 0"
+                f"invalid circuit breaker: failure_threshold={failure_threshold}, "
+                f"reset_timeout_seconds={reset_timeout_seconds}, half_open_calls={half_open_calls}; use numbers "
+                "above 0"
             )
         self._threshold = failure_threshold
         self._reset_s = reset_timeout_seconds

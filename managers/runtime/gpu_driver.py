@@ -19,7 +19,7 @@ NVIDIA, DISPLAY = "0x10de", "0x03"  # vendor and class of a PCI device
 GIVEN_AWAY = "vfio-pci"  # the driver of cards that a virtual machine has
 LIBRARIES = ("usr/lib/*-linux-gnu", "usr/lib64")  # folders of Debian, and of Red Hat and others
 CONTAINERS = (".dockerenv", "run/.containerenv")
-NOT_WANTED = "If the node is to use no GPU, set CUDA_VISIBLE_DEVICES to an empty text"
+NOT_WANTED = "If the node should not use a GPU, set CUDA_VISIBLE_DEVICES to an empty string"
 
 
 def upgraded(library: str, root: Path = SLASH) -> str:
@@ -27,8 +27,8 @@ def upgraded(library: str, root: Path = SLASH) -> str:
     running = running_version(root)
     versions = f" ({running} is running, {library} is installed)" if running and library else ""
     return (
-        f"the NVIDIA driver was upgraded{versions}, and its new version works only after a restart; restart the "
-        "machine: until then nets compute on CPU cores"
+        f"the NVIDIA driver was upgraded{versions}, and the new version works only after a restart; restart the "
+        "machine: until then, nets run on CPU cores"
     )
 
 
@@ -37,7 +37,7 @@ def why_unusable(root: Path = SLASH) -> str:
     known = minors(root)
     if known:
         return missing_files(root, known) or (
-            "the NVIDIA driver is running, but its libraries are not installed; install the driver's package again"
+            "the NVIDIA driver is running, but its libraries are not installed; reinstall the driver's package"
         )
     idle = cards_without_driver(root)
     if not idle:
@@ -104,8 +104,8 @@ def _not_made(known: Sequence[int]) -> str:
     options = " ".join(f"-c {minor}" for minor in (CONTROL[1], *known))
     return (
         f"{_gpus(len(known))} cannot be used, because device files in /dev are missing; create them: sudo "
-        f"nvidia-modprobe {options} && sudo nvidia-modprobe -u -c 0. To have them after each boot, install RingRift's "
-        "services again"
+        f"nvidia-modprobe {options} && sudo nvidia-modprobe -u -c 0. To have them after each boot, reinstall "
+        "RingRift's services"
     )
 
 

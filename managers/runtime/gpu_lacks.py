@@ -1,4 +1,4 @@
-"""GpuLacks: notices GPUs that are missing, that cannot be used, or that have jobs and idle all the same.
+"""GpuLacks: notices GPUs that are missing, that cannot be used, or that are idle although they have jobs.
 
 Each text has the cause with its figure, and what to do.
 """

@@ -1,6 +1,6 @@
 """GpuProbe: reads the GPUs of this machine, their memory and their load from NVML.
 
-A machine without driver or library has no GPUs; if it has NVIDIA cards all the same, `trouble` says why they cannot be
+A machine without driver or library has no GPUs; if it does have NVIDIA cards, `trouble` says why they cannot be
 used (gpu_driver.py). NVML errors are reported as `trouble` and never raised. When the driver
 hangs, a separate thread waits for it: the first call blocks for WAIT_S, later ones return the last answer at once. A
 card that is split into slices (MIG) is listed as its slices, because a process computes on one of them.
@@ -132,7 +132,7 @@ class GpuProbe:
         if not waits:
             if not self._ready and self._monotonic() < self._retry_at:
                 return self._found
-            self._reader = threading.Thread(target=self._ask, daemon=True, name="gpu-probe")  # never holds up an exit
+            self._reader = threading.Thread(target=self._ask, daemon=True, name="gpu-probe")  # never delays an exit
             self._reader.start()
             self._reader.join(self._wait_s)
         assert self._reader is not None
@@ -153,7 +153,7 @@ class GpuProbe:
             self._retry_at = self._monotonic() + RETRY_S
 
     def _why(self, error: Exception) -> str:
-        """Why there are no GPUs; "" where none are expected."""
+        """Why no GPUs are available; "" if none are expected."""
         if self.visible is not None and not self.visible.strip():  # the user wants none
             return ""
         value = error.value if isinstance(error, pynvml.NVMLError) else None

@@ -1,4 +1,4 @@
-"""What the machine of this node is; read once, because it does not change while the node runs."""
+"""The hardware of this node; read once, because it does not change while the node runs."""
 
 import platform
 import re

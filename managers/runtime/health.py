@@ -1,4 +1,4 @@
-"""Computes the answer of `/health`. It must be quick, because the caller may restart a node that does not answer."""
+"""Computes the response of `/health`. It must be quick, because the caller may restart a node that does not respond."""
 
 from collections.abc import Iterable
 from typing import Literal
@@ -36,12 +36,12 @@ def health_of(
 ) -> Health:
     """Failing when a critical service is down or stalled, or when the state cannot be written (`trouble`).
 
-    `nodes` says what is wrong with nodes of the cluster; this one may work all the same.
+    `nodes` says what is wrong with nodes of the cluster; this one may still be working.
     """
     down = [it for it in services if it.state not in WELL or it.stalled]
     reasons = [f"{it.name} {_how(it)}" for it in down if it.critical]
     if trouble:
-        reasons.append(f"the state cannot be written: {trouble}")
+        reasons.append(f"the cluster's state cannot be saved: {trouble}")
     return Health(
         status="failing" if reasons else "halted" if halted else "ok",
         reasons=tuple(reasons),

@@ -13,7 +13,7 @@ from managers.state.line import Line
 from managers.state.record import StateRecord
 from ringrift_core.slowdown import Slowdown
 
-STOPPED_SHARE = 0.1  # of the time in which a quota stops jobs: less is no more than the node's own work
+STOPPED_SHARE = 0.1  # of the time in which a quota stops jobs: anything less may be just the node's own work
 HOT_SHARE = 0.1  # of the time in which heat slows the processor
 
 
@@ -45,17 +45,19 @@ def slowdowns(slowdown: Slowdown, gpus: Iterable[Gpu]) -> Iterator[Lack]:
     """What slows the processor and the GPUs down. Pure."""
     for gpu in gpus:
         if gpu.slowed_by_heat:
-            degrees = "too hot" if gpu.celsius is None else f"{gpu.celsius} °C hot"
-            text = f"GPU {gpu.index} is {degrees} and slows down: clean its fans, or give it more air"
+            degrees = "overheating" if gpu.celsius is None else f"at {gpu.celsius} °C"
+            text = f"GPU {gpu.index} is {degrees} and is being throttled: clean its fans, or improve the airflow"
             yield Lack(kind="heat", text=text, value=gpu.celsius)
     if slowdown.hot_share is not None and slowdown.hot_share >= HOT_SHARE:
         percent = f"{slowdown.hot_share:.0%}"
-        text = f"heat slowed the processor for {percent} of the last half minute: clean its fans, or give it more air"
+        text = (
+            f"heat throttled the processor for {percent} of the last 30 seconds: clean its fans, or improve the airflow"
+        )
         yield Lack(kind="heat", text=text, value=slowdown.hot_share)
     if slowdown.stopped_share is not None and slowdown.stopped_share >= STOPPED_SHARE:
         cores = slowdown.quota_cores or 0.0
         text = (
-            f"its quota of {cores:g} cores stopped its jobs for {slowdown.stopped_share:.0%} of the time: raise the "
-            f"quota, or set node.cores to {max(1, int(cores) - 1)}"
+            f"its quota of {cores:g} cores throttled its jobs for {slowdown.stopped_share:.0%} of the time: raise "
+            f"the quota, or set node.cores to {max(1, int(cores) - 1)}"
         )
         yield Lack(kind="quota", text=text, value=slowdown.stopped_share)

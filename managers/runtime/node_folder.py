@@ -94,7 +94,7 @@ class NodeFolder:
 
     @property
     def withdrawn(self) -> Path:
-        """The guests whose games are not used any more."""
+        """The guests whose games are no longer used."""
         return self.root / "data" / "withdrawn.json"
 
     @property

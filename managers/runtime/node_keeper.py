@@ -67,7 +67,7 @@ class NodeKeeper:
             await self._save()
         except (StorageError, BusyError) as error:
             if not self._trouble:
-                logger.error("what this node keeps for itself cannot be written: %s", error)  # noqa: TRY400
+                logger.error("this node's local state cannot be saved: %s", error)  # noqa: TRY400
             self._trouble = str(error)
         else:
             self._trouble = ""

@@ -33,7 +33,7 @@ MIGRATIONS = (  # statements that lead from each version to the next; one that w
            retry_at REAL) WITHOUT ROWID""",
     ),
 )
-NAME, DAMAGED = "state of a node", "stop the node and move the file away: it begins a new one"
+NAME, DAMAGED = "state of a node", "stop the node and move the file away: the node then creates a new one"
 EPOCH = "cluster_epoch"  # a name in node_meta; its value never decreases
 MINUTE_S, HOUR_S = 60, 3600
 SAMPLES_S = 48 * HOUR_S  # how long samples are kept
@@ -110,7 +110,7 @@ class NodeStore:
                 self.close()
                 aside = self._set_aside()
                 self._connect()
-                return f"{self.path}: damaged ({error}); set aside as {aside.name}, a new one is begun"
+                return f"{self.path}: damaged ({error}); moved to {aside.name} and replaced by a new one"
             except BaseException:
                 self.close()
                 raise
@@ -132,7 +132,7 @@ class NodeStore:
                 if connection.in_transaction:  # when the disk is full SQLite has rolled back by itself
                     connection.execute("ROLLBACK")
                 if isinstance(error, OverflowError | ValueError | sqlite3.InterfaceError):
-                    raise RulesError(f"{self.path}: cannot be kept: {error}") from error
+                    raise RulesError(f"{self.path}: cannot be saved: {error}") from error
                 raise
 
     def facts(self) -> dict[str, Json]:
@@ -140,7 +140,7 @@ class NodeStore:
         try:
             return {name: json.loads(value) for name, value in self._rows("SELECT name, value FROM node_meta")}
         except (ValueError, TypeError) as error:
-            raise StorageError(f"{self.path}: a fact is no JSON ({error}); {DAMAGED}") from error
+            raise StorageError(f"{self.path}: a fact is not valid JSON ({error}); {DAMAGED}") from error
 
     def epoch(self) -> int:
         """The highest epoch that was ever seen, 0 before the first."""
@@ -186,8 +186,8 @@ class NodeStore:
             raise StorageError(f"{self.path}: belongs to another program; {DAMAGED}")
         if version > len(MIGRATIONS):
             raise StorageError(
-                f"{self.path}: of version {version}, this program knows {len(MIGRATIONS)}: use the program that wrote "
-                "it, or move the file away; what is in it can be done without"
+                f"{self.path}: has format version {version}, but this program supports {len(MIGRATIONS)}: use the "
+                "program that wrote it, or move the file away; the node can do without its contents"
             )
         found = [str(row[0]) for row in connection.execute("PRAGMA quick_check(1)")]
         if found != ["ok"]:

@@ -77,11 +77,11 @@ class ResourceWatch:
         memory_floor = int(MEMORY_LEAST_SHARE * memory.total_bytes)
         hindering = list[Lack]()
         if disk.free < self._floor_bytes:
-            wanted = f"node.disk_floor_gb wants {self._floor_bytes / GB:g}: free some space"
-            text = f"{disk.free / GB:.1f} GB are free, {wanted}"
+            wanted = f"but node.disk_floor_gb requires {self._floor_bytes / GB:g}: free some space"
+            text = f"{disk.free / GB:.1f} GB free, {wanted}"
             hindering = [Lack(kind="disk", text=text, value=disk.free)]
         elif memory.free_bytes < memory_floor:
-            text = f"{memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB are free"
+            text = f"{memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB free"
             hindering = [Lack(kind="memory", text=text, value=memory.free_bytes)]
         gpus = NONE if self._gpus is None else self._gpus.look()
         self._hardware = self._hardware or hardware()
@@ -112,7 +112,7 @@ def memory_refusal(settings: Settings, memory_bytes: int | None = None) -> str |
     if total >= wanted * GB or not settings.node.computes:
         return None
     return (
-        f"this machine has {total / GB:.0f} GB of memory, the profile {settings.profile} wants {wanted:g}: use the "
-        "profile local, set safety.min_memory_gb, or set RINGRIFT_DISABLE_LOCAL_TASKS=true to coordinate without "
-        "computing"
+        f"this machine has {total / GB:.0f} GB of memory, but the profile {settings.profile} requires {wanted:g}: "
+        "use the profile local, set safety.min_memory_gb, or set RINGRIFT_DISABLE_LOCAL_TASKS=true to coordinate "
+        "without computing"
     )

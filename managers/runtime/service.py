@@ -20,7 +20,7 @@ class State(StrEnum):
     RUNNING = "running"
     BACKOFF = "backoff"  # ended, waits before its next start
     DONE = "done"  # returned, and ran only once
-    FAILED = "failed"  # given up until the cooldown is over
+    FAILED = "failed"  # not restarted until the cooldown has passed
     STOPPING = "stopping"
     STOPPED = "stopped"
     ABANDONED = "abandoned"  # still ran stop_timeout_s after it was cancelled
@@ -91,7 +91,7 @@ def layers(services: Sequence[Service]) -> list[list[str]]:
     try:
         sorter.prepare()
     except CycleError as error:
-        raise RulesError(f"services depend on each other in a circle: {' -> '.join(error.args[1])}") from None
+        raise RulesError(f"services have a circular dependency: {' -> '.join(error.args[1])}") from None
     found = []
     while sorter.is_active():
         ready = sorter.get_ready()

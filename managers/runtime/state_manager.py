@@ -144,7 +144,7 @@ class StateManager:
                 self.note = await opening.answer
         except TimeoutError:
             self._end()
-            raise StorageError(f"{self._store.path}: the disk has not answered for {OPEN_S:g} s; check it") from None
+            raise StorageError(f"{self._store.path}: the disk has not responded for {OPEN_S:g} s; check it") from None
         except BaseException:
             self._end()
             raise
@@ -179,7 +179,7 @@ class StateManager:
             if not self._open:
                 raise StorageError(f"{self._store.path}: is closed")
             if len(self._waiting) >= WAITING_MAX:
-                raise BusyError(f"{WAITING_MAX} calls wait for {self._store.path} already; try again")
+                raise BusyError(f"{WAITING_MAX} calls are already waiting for {self._store.path}; try again")
             self._waiting.append(call)
             self._turn.notify()
         try:
@@ -198,7 +198,7 @@ class StateManager:
             rest = list(self._waiting)
             self._waiting.clear()
         for call in rest:
-            call.fail(StorageError(f"{self._store.path}: was closed before this was done"))
+            call.fail(StorageError(f"{self._store.path}: was closed before this finished"))
 
     # ---- on the thread of the file ----
 

@@ -12,9 +12,9 @@ SOON_S = 24 * 3600.0  # later ends are not worth a word
 GB = 1e9
 # Refusals of signed calls that no repetition helps against, with what to do (docs/design/security.md)
 CALLS = {
-    "unknown_sender": "it does not know them: see whether its state is up to date (ringrift-p2p voters)",
+    "unknown_sender": "it does not know them: check whether its state is up to date (ringrift-p2p voters)",
     "other_cluster": "they belong to another cluster: correct their node.peers",
-    "clock_off": "their clocks and its own differ: set them (timedatectl set-ntp true)",
+    "clock_off": "their clocks differ from its own: synchronize them (timedatectl set-ntp true)",
 }
 CALLS_LEAST = 60  # in an hour: a call a minute, so that something calls again and again
 
@@ -27,7 +27,7 @@ def stored_lacks(
         yield forecast
     for it in refusals:
         if it.code in CALLS and it.count >= CALLS_LEAST and now - HOUR_S * it.hour < 2 * HOUR_S:
-            text = f"it refused {it.count} calls of other nodes within an hour: {CALLS[it.code]}"
+            text = f"it refused {it.count} calls from other nodes within an hour: {CALLS[it.code]}"
             yield Lack(kind="network", text=text, value=it.count)
 
 
@@ -35,7 +35,7 @@ def disk_forecast(samples: Sequence[ResourceSample], floor_bytes: int) -> Lack |
     """The lack of disk to come, if it comes soon; `samples` are the oldest first, `floor_bytes` must stay free."""
     if len(samples) < 4 or samples[-1].at - samples[0].at < LEAST_S:
         return None
-    quarter = len(samples) // 4  # medians, because a fetched net or a deleted shard is no trend
+    quarter = len(samples) // 4  # medians, because a fetched net or a deleted shard is not a trend
     earlier, later = samples[:quarter], samples[-quarter:]
     passed_s = median(it.at for it in later) - median(it.at for it in earlier)
     free_bytes = median(it.disk_free_bytes for it in later)
@@ -45,6 +45,7 @@ def disk_forecast(samples: Sequence[ResourceSample], floor_bytes: int) -> Lack |
         return None
     hours = left_bytes / per_s / 3600
     text = (
-        f"{free_bytes / GB:.0f} GB are free, {3600 * per_s / GB:.1f} fewer each hour: no room for jobs in {hours:.0f} h"
+        f"{free_bytes / GB:.0f} GB free and shrinking by {3600 * per_s / GB:.1f} GB per hour: no room for jobs in "
+        f"{hours:.0f} h"
     )
     return Lack(kind="disk", text=text, value=free_bytes)

@@ -119,7 +119,7 @@ class Supervisor:
                 self.start(dependency)
         if unit.keeper is None or unit.keeper.done():
             if unit.task is not None and not unit.task.done():
-                raise RulesError(f"{name} still runs although it was stopped; restart the node")
+                raise RulesError(f"{name} is still running although it was stopped; restart the node")
             self._launch(unit)
         elif unit.state is State.FAILED:
             unit.retry.set()
@@ -176,7 +176,7 @@ class Supervisor:
         if task.done():
             _note_end(unit, task)
         else:
-            unit.last_error = f"went on {unit.service.stop_timeout_s:g} s after it was cancelled"
+            unit.last_error = f"was still running {unit.service.stop_timeout_s:g} s after it was cancelled"
             self._enter(unit, State.ABANDONED)
             self._escalate(unit)
 
@@ -204,7 +204,9 @@ class Supervisor:
     def _escalate(self, unit: "_Unit") -> None:
         """Report a service that is given up, and stop everything if it is critical."""
         status = self._status(unit)
-        logger.error("service %s is given up (%s): %s", status.name, status.state, status.last_error)
+        logger.error(
+            "service %s failed too often and was stopped (%s): %s", status.name, status.state, status.last_error
+        )
         if status.critical and not self._ending.is_set():
             self._fatal = status
             self._ending.set()
@@ -284,7 +286,7 @@ class Supervisor:
 
     def _raise_fatal(self) -> None:
         if self._fatal is not None:
-            raise ServiceFailedError(f"{self._fatal.name} was given up: {self._fatal.last_error}")
+            raise ServiceFailedError(f"{self._fatal.name} failed too often and was stopped: {self._fatal.last_error}")
 
     @staticmethod
     def _now() -> float:
@@ -313,7 +315,7 @@ def _note_end(unit: _Unit, task: asyncio.Task[None]) -> bool:
     """Return whether an ended run failed; its error is kept for the status and logged once."""
     if task.cancelled():
         if unit.state is State.RUNNING:
-            unit.last_error = "was cancelled from inside"
+            unit.last_error = "cancelled itself"
         return True
     error = task.exception()
     if error is not None:

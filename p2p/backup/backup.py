@@ -1,7 +1,7 @@
 """Writes a backup: the replicated state, and the nets, results and games of one node.
 
 A backup is a folder laid out like a data folder (docs/formats/backup.md). The next backup into the same folder copies
-only what is new. The state is written last: what it names and the node has is there by then.
+only what is new. The state is written last: by then, every file that it names and the node has is in the backup.
 """
 
 from dataclasses import dataclass
@@ -37,7 +37,7 @@ def write_backup(
     make_folder(target)
     head = read_head(target)
     if head is not None and head.cluster_id != state.cluster_id:
-        raise RingriftError(f"{target} has a backup of the cluster {head.cluster_id}: choose another folder")
+        raise RingriftError(f"{target} contains a backup of another cluster ({head.cluster_id}): choose another folder")
     there = NodeFolder(target)
     files = list(lasting_files(folder, there, games_bytes))
     new = [file for file in files if not file.is_copied]
@@ -55,6 +55,6 @@ def write_backup(
 
 
 def _needed_nets(state: ClusterState) -> list[str]:
-    """The nets without which the cluster cannot go on: those that play and the champions."""
+    """The nets without which the cluster cannot continue: those that play and the champions."""
     found = [sha256 for it in state.learners.values() for sha256 in (it.current, it.champion)]
     return [*dict.fromkeys(sha256 for sha256 in found if sha256 is not None)]

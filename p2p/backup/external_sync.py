@@ -82,7 +82,7 @@ class ExternalSync:
         await every(LOOK_S, look, timeout_s=COPY_MAX_S, beat=beat)
 
     def _is_due(self) -> bool:
-        """Whether the drive is there and its backup, which an earlier run of the node may have written, is too old."""
+        """Whether the drive is connected and its backup, perhaps from an earlier run of the node, is too old."""
         if not self._target.is_dir():
             return False
         if self._problem:

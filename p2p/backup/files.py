@@ -1,6 +1,6 @@
 """The files that a cluster keeps for good: nets, results and games. Lists them in a data folder, and copies them.
 
-They are named after their content and never change, so whatever is there already need not be copied again.
+They are named after their content and never change, so a file that already exists need not be copied again.
 """
 
 from collections.abc import Iterable, Iterator
@@ -47,7 +47,7 @@ class LastingFile:
             case "net" | "shard":
                 wanted = self.source.stem if self.kind == "net" else read_manifest(self.source).blob.sha256
                 if digest_of(self.source) != wanted:
-                    raise StorageError(f"{self.source}: damaged: its content is not what its name says")
+                    raise StorageError(f"{self.source}: damaged: its content does not match the digest in its name")
 
     def copy(self) -> bool:
         """Copy the file; False if it has been deleted since it was listed."""

@@ -1,6 +1,6 @@
 """Makes the data folder of a new cluster from a backup: the node that is started there leads it, and others can join.
 
-Damaged files are left out. The state is written last, so that an interrupted restore goes on with the same command.
+Damaged files are left out. The state is written last, so that an interrupted restore can be repeated.
 """
 
 import secrets
@@ -41,13 +41,13 @@ class Restored:
 def restore(backup: Path, folder: NodeFolder) -> Restored:
     """Fill a folder from a backup; blocks on the disk.
 
-    RingriftError if there is no backup, or if a node has worked in the folder. StorageError if a disk fails, or if the
-    state in the backup is damaged.
+    RingriftError if the backup is missing, or if a node has already used the folder. StorageError if a disk fails, or
+    if the state in the backup is damaged.
     """
     if read_head(backup) is None:
         raise RingriftError(f"{backup} does not contain a backup: it has no backup.json")
     if any(path.exists() for path in (folder.node_state, folder.log, folder.key)):
-        raise RingriftError(f"{folder.root} belongs to a node already; choose an empty folder")
+        raise RingriftError(f"{folder.root} already belongs to a node; choose an empty folder")
     state = StateMachine().load(read_bounded(backup / STATE, STATE_BYTES_MAX))
     prepare_folder(folder.root)
     damaged: list[str] = []
@@ -71,12 +71,12 @@ def for_new_cluster(state: ClusterState, cluster_id: str) -> ClusterState:
 
 
 def _in_one_row(learner: Learner, cluster_id: str) -> Learner:
-    """Count the data of all old nodes under one name, since a new node with an old name begins to count anew."""
+    """Count the data of all old nodes under one name, since a new node with an old name counts from zero."""
     return learner.model_copy(update={"data": {f"{CLIENT}.{cluster_id}": learner.total}}) if learner.data else learner
 
 
 def _sound(files: Iterator[LastingFile], damaged: list[str]) -> Iterator[LastingFile]:
-    """The files that are not there yet and undamaged; the others are added to `damaged`."""
+    """The files that are still missing and undamaged; damaged ones are added to `damaged`."""
     for file in files:
         if file.is_copied:
             continue
@@ -89,7 +89,7 @@ def _sound(files: Iterator[LastingFile], damaged: list[str]) -> Iterator[Lasting
 
 
 def _write_log(folder: NodeFolder, dump: bytes) -> None:
-    """Write the log of a single-node cluster that begins with a state; it is there completely or not at all."""
+    """Write the log of a single-node cluster that starts from a state; the write is atomic."""
     aside = folder.log.with_name(f"{folder.log.name}.new")
     shutil.rmtree(aside, ignore_errors=True)  # of a restore that was interrupted
     make_folder(aside)

@@ -16,14 +16,17 @@ DIGITS = 16  # of a net's digest
 
 
 def backup(
-    target: Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder for the backup, new or of an earlier one.")],
+    target: Annotated[
+        Path, typer.Argument(metavar="FOLDER", help="Folder for the backup: a new one, or that of an earlier backup.")
+    ],
     data_dir: Annotated[Path, typer.Option(help="Data folder of a node of the cluster, on this machine.")] = Path(),
     games_gb: Annotated[
-        float | None, typer.Option(min=0, help="Only the newest games, up to this many GB (default: all of the node).")
+        float | None,
+        typer.Option(min=0, help="Only the newest games, up to this many GB (default: all games on the node)."),
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Copy the state of the cluster, and the nets, results and games of a node, while it runs or not."""
+    """Back up the state of the cluster, and the nets, results and games of a running or stopped node."""
     import json
     from dataclasses import asdict
 
@@ -36,17 +39,19 @@ def backup(
     if as_json:
         typer.echo(json.dumps(asdict(done)))
     else:
-        typer.echo(f"copied {done.copied} files ({done.copied_bytes / 1e6:.1f} MB); {done.present} were there already")
+        typer.echo(
+            f"copied {done.copied} files ({done.copied_bytes / 1e6:.1f} MB); {done.present} were already in the backup"
+        )
     for sha256 in done.missing:
         typer.echo(f"the net {sha256[:DIGITS]} is not on this node yet: repeat the backup later", err=True)
 
 
 def restore(
     source: Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder with a backup.")],
-    data_dir: Annotated[Path, typer.Option(help="Data folder of the new node: empty, or not there yet.")],
+    data_dir: Annotated[Path, typer.Option(help="Data folder of the new node; must be empty or not exist yet.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Make the data folder of a new cluster from a backup; start a node there, and others can join it."""
+    """Create the data folder of a new cluster from a backup; start a node there, and others can join it."""
     import json
     from dataclasses import asdict
 
@@ -60,7 +65,7 @@ def restore(
     if as_json:
         typer.echo(json.dumps(asdict(done)))
     else:
-        typer.echo(f"copied {done.copied} files; this is the cluster {done.cluster_id} now")
+        typer.echo(f"copied {done.copied} files; this folder now holds the cluster {done.cluster_id}")
         typer.echo(f"start it: ringrift-p2p --data-dir {folder.root}")
 
 

@@ -8,7 +8,7 @@ import typer
 
 from p2p.cli.options import SEED_MAX, BoardOption, GameOption, JsonOption, PlayersOption, config_key, prepare
 
-bench = typer.Typer(help="Measure how fast things are.", no_args_is_help=True)
+bench = typer.Typer(help="Measure the speed of the engine, search, selfplay and training.", no_args_is_help=True)
 
 
 @bench.command()

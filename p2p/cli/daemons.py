@@ -14,7 +14,7 @@ TRAINING = ("DATA_COUNTER", "TRAINING_COORDINATOR", "DISPATCHER", "JOB_MANAGER")
 
 def daemons(
     name: Annotated[
-        str | None, typer.Argument(metavar="NAME", help="A daemon, as --status names it.", show_default=False)
+        str | None, typer.Argument(metavar="NAME", help="Name of a daemon, as --status shows it.", show_default=False)
     ] = None,
     action: Annotated[
         str | None, typer.Argument(metavar="ACTION", help="start, stop or restart.", show_default=False)
@@ -28,10 +28,10 @@ def daemons(
 ) -> None:
     """Show the daemons (services) of a node, start a group that is down, or start, stop or restart one of them.
 
-    A node starts all of them by itself and keeps them running.
+    A node starts all of them automatically and keeps them running.
     """
     if name is not None and (status or syncs or trains):
-        raise typer.BadParameter("--status, --sync and --training-only are about several daemons; leave out the name")
+        raise typer.BadParameter("--status, --sync and --training-only apply to several daemons; omit the name")
     if (name is None) != (action is None):
         raise typer.BadParameter("give a daemon and an action (start, stop or restart), or nothing to list all daemons")
     node = choose_node(url, data_dir)

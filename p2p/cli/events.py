@@ -12,7 +12,7 @@ from p2p.net.node_errors import NodeUnreachable
 
 PAGE = 200  # events in an answer
 PAUSE_S = 1.0  # between two requests when there was nothing new
-PATIENCE_S = 60.0  # how long --follow waits for a node that does not answer, such as during a restart
+PATIENCE_S = 60.0  # how long --follow waits for a node that is not responding, such as during a restart
 
 
 def events(

@@ -8,7 +8,7 @@ PASS_ON = {"allow_extra_args": True, "ignore_unknown_options": True, "help_optio
 
 
 def guard(context: typer.Context) -> None:
-    """Run a node, and start it again when it ends or stops working; takes all options of ringrift-p2p."""
+    """Run a node, and restart it when it exits or hangs; takes all options of ringrift-p2p."""
     import asyncio
 
     from config.environment import process_environment

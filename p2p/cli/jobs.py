@@ -12,7 +12,7 @@ from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOpti
 from p2p.net.node_errors import NodeUnreachable
 
 POLL_S = 1.0
-PATIENCE_S = 60.0  # how long --follow waits for a node that does not answer, such as during a restart
+PATIENCE_S = 60.0  # how long --follow waits for a node that is not responding, such as during a restart
 
 
 class JobsGroup(TyperGroup):
@@ -27,7 +27,7 @@ class JobsGroup(TyperGroup):
 
 
 jobs = typer.Typer(cls=JobsGroup, invoke_without_command=True)
-JobArgument = Annotated[str | None, typer.Argument(metavar="ID", help="Show this job, and why it waits or runs.")]
+JobArgument = Annotated[str | None, typer.Argument(metavar="ID", help="Show this job, with the reason for its state.")]
 IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Id of the job, as ringrift-p2p jobs shows it.")]
 
 
@@ -39,7 +39,7 @@ def _group(
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """List the jobs, or show one: its task, its result, and why it waits or runs on its node."""
+    """List the jobs, or show one: its task, its result, and the reason for its state."""
     from p2p.api.answers import JobsAnswer
     from p2p.cli.node_view import job_lines, jobs_table
 
@@ -59,12 +59,14 @@ def _group(
 @jobs.command()
 def log(
     job_id: IdArgument,
-    follow: Annotated[bool, typer.Option("--follow", help="Keep printing new lines until the job ends.")] = False,
+    follow: Annotated[
+        bool, typer.Option("--follow", help="Keep printing new lines until the job has finished.")
+    ] = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """Print what a job has printed, on whatever node it runs or ran last."""
+    """Print the output of a job, from whichever node is running it or ran it last."""
     try:
         _print_log(choose_node(url, data_dir), job_id, follow=follow, as_json=as_json)
     except KeyboardInterrupt:
@@ -74,12 +76,12 @@ def log(
 @jobs.command()
 def cancel(
     job_id: IdArgument,
-    reason: Annotated[str, typer.Option(help="Why; shown to everybody who looks at the job.")] = "",
+    reason: Annotated[str, typer.Option(help="Reason; shown to everyone who views the job.")] = "",
     url: UrlOption = None,
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """End a job for good. Finished games are kept; the cluster may queue another job at once."""
+    """Cancel a job. Finished games are kept; the cluster may queue another job right away."""
     from managers.state.line import one_line
 
     path = f"/admin/jobs/{checked(job_id)}/cancel"
@@ -95,7 +97,7 @@ def checked(job_id: str) -> str:
 
 
 def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) -> None:
-    """Ask page by page; a job that has moved goes on with the log of its new node."""
+    """Fetch page by page; a job that has moved continues with the log of its new node."""
     from p2p.api.answers import JobLogAnswer
 
     path, at, place, away_s = f"/jobs/{checked(job_id)}/log", 0, "", 0.0

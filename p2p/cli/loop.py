@@ -42,18 +42,20 @@ def loop(
     champions: Annotated[
         int | None, typer.Option(min=1, help="Stop when every game has had this many champions.")
     ] = None,
-    watch: Annotated[bool, typer.Option("--watch", help="Show the loop that runs in the folder; start none.")] = False,
+    watch: Annotated[
+        bool, typer.Option("--watch", help="Watch the loop that is running in the folder, without starting one.")
+    ] = False,
     status: Annotated[bool, typer.Option("--status", help="Print the status of the loop in the folder.")] = False,
     halt: Annotated[bool, typer.Option("--halt", help="Stop all jobs; none is started until --resume.")] = False,
     resume: Annotated[bool, typer.Option("--resume", help="End a halt, so that jobs are started again.")] = False,
-    reason: Annotated[str, typer.Option(help="Reason of --halt, which the status shows.")] = "no reason given",
+    reason: Annotated[str, typer.Option(help="Reason for --halt, shown in the status.")] = "no reason given",
     url: Annotated[
-        str | None, typer.Option("--url", help="URL of a node elsewhere that --halt or --resume is sent to.")
+        str | None, typer.Option("--url", help="URL of a remote node to send --halt or --resume to.")
     ] = None,
     plain: Annotated[bool, typer.Option("--plain", help="Print lines instead of a live display.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
 ) -> None:
-    """Play, train, test and promote nets until you stop it; continues where it was stopped."""
+    """Play, train, test and promote nets until you stop it; continues where it left off."""
     if watch + status + halt + resume > 1:
         raise typer.BadParameter("use only one of --watch, --status, --halt and --resume")
     if url is not None and (data_dir is not None or not (halt or resume)):
@@ -142,7 +144,7 @@ def run(
             stack.enter_context(logging_to(logs, debug=settings.monitoring.debug, secrets=secrets))
             screen = screen_of(stack, plain=plain, as_json=as_json)
             screen.show_message(
-                f"learning {', '.join(settings.games)} in {settings.node.data_dir.absolute()}; Ctrl-C ends it"
+                f"training {', '.join(settings.games)} in {settings.node.data_dir.absolute()}; press Ctrl-C to stop"
             )
             return answer_of(run_node(settings, limits, screen, loaded.provenance))
     except InUseError:
@@ -180,8 +182,8 @@ def refuse_second(settings: "Settings") -> None:
     except NotRunning:
         return
     raise RingriftError(
-        f"{folder.absolute()}: a loop works there already (process {living_pid(folder)}); "
-        "`ringrift loop --watch` shows it, another --data-dir has room for a second one"
+        f"{folder.absolute()}: a loop is already running there (process {living_pid(folder)}); watch it with "
+        "`ringrift loop --watch`, or use another --data-dir for a second one"
     )
 
 
@@ -219,7 +221,7 @@ def watch_loop(settings: "Settings", *, as_json: bool) -> int:
     try:
         show_live(node, lambda content: view_of(read(Status, content)), pause_s, as_json=as_json)
     except NodeUnreachable as error:
-        typer.echo(f"{error}; its last state: ringrift loop --status", err=True)
+        typer.echo(f"{error}; to see its last state, run: ringrift loop --status", err=True)
         return NO_NODE
     return 0
 

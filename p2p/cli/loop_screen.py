@@ -134,7 +134,7 @@ class LiveDisplay(Generic[Shown]):
     def __init__(self, writer: ScreenWriter, console: Console, view: Callable[[Shown], RenderableType]) -> None:
         self._writer = writer
         self._view = view
-        self._live = Live(Text("begins"), console=console, auto_refresh=False, transient=True)
+        self._live = Live(Text("starting"), console=console, auto_refresh=False, transient=True)
         self._last: Shown | None = None
 
     def __enter__(self) -> Self:

@@ -32,10 +32,10 @@ def details(status: Status) -> RenderableType:
     parts: list[RenderableType] = [games_table(status)]
     learning = [f"{game.game}: {game.pace}" for game in status.games if game.pace]
     parts += [section("learning", learning), section("expected", expected_lines(status))]
-    parts.append(section("waits", wait_lines(status)))
+    parts.append(section("waiting", wait_lines(status)))
     if status.jobs:
         parts.append(_jobs(status))
-    parts.append(section("lately", [clock_line(it) for it in status.recent[-RECENT_MAX:]]))
+    parts.append(section("recent", [clock_line(it) for it in status.recent[-RECENT_MAX:]]))
     parts += [Text(f"note: {one_line(note)}", "dim") for note in status.notes]
     return Group(*parts)
 
@@ -89,13 +89,13 @@ def sentences(status: Status) -> Iterator[Text]:
         yield Text(one_line(f"{it.text} {it.why}{cost}"), STYLES[it.level])
     more = len(others) - ADVICE_SHOWN_MAX + found.more
     if more > 0:
-        yield Text(f"And {more} more: /advice has them all.", "dim")
+        yield Text(f"And {more} more: see the dashboard, or /advice.", "dim")
 
 
 def games_table(status: Status) -> Table:
     """A table with a row per configuration."""
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0))
-    for name in ("game", "champion", "Elo", "won against", "games", "per h", "newest", "rows/row"):
+    for name in ("game", "champion", "Elo", "won against", "games", "per h", "newest", "reuse"):
         table.add_column(name, overflow="fold")
     for game in status.games:
         champion = game.champion

@@ -48,7 +48,7 @@ app.command()(restore)
 app.command("old-names")(old_names)
 net = typer.Typer(help="Checkpoints of nets.", no_args_is_help=True)
 app.add_typer(net, name="net")
-shards = typer.Typer(help="Look into shards of selfplay games and check them.", no_args_is_help=True)
+shards = typer.Typer(help="Inspect and check shards of selfplay games.", no_args_is_help=True)
 app.add_typer(shards, name="shards")
 results = typer.Typer(help="Stored matches and gauntlets.", no_args_is_help=True)
 app.add_typer(results, name="results")
@@ -98,7 +98,7 @@ def play(
 @app.command()
 def show(
     target: Annotated[
-        str, typer.Argument(metavar="FILE[:GAME[:PLY]]", help="A recorded game or one of a match, and a ply of it.")
+        str, typer.Argument(metavar="FILE[:GAME[:PLY]]", help="A recorded game or a game of a match, and a ply of it.")
     ],
     svg: Annotated[str | None, typer.Option(help="Write a picture to this file (- for standard output).")] = None,
 ) -> None:
@@ -184,7 +184,7 @@ def selfplay(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Play games against itself and write them to shards."""
+    """Play selfplay games and write them to shards."""
     from ringrift_core.commands.selfplay import selfplay as run
 
     prepare()
@@ -210,7 +210,9 @@ def train(
     game: GameOption = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
-    out: Annotated[Path, typer.Option(help="Folder of the run; one started there continues.")] = Path("runs/1"),
+    out: Annotated[Path, typer.Option(help="Folder of the run; a run that was started there is continued.")] = Path(
+        "runs/1"
+    ),
     parent: Annotated[Path | None, typer.Option(help="Checkpoint to continue training from.")] = None,
     size: Annotated[str | None, typer.Option(help=f"{SIZES}: of a new net, or to enlarge --parent first.")] = None,
     steps: Annotated[
@@ -219,8 +221,8 @@ def train(
     ] = 0,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step, of all processes together.")] = 256,
     learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,
-    passes: Annotated[float, typer.Option(help="Maximum number of samples drawn per row ever made.")] = 4.0,
-    max_age_hours: Annotated[float, typer.Option(help="Largest age of the newest shard (0: any).")] = 48.0,
+    passes: Annotated[float, typer.Option(help="How often each position may be used in training, on average.")] = 4.0,
+    max_age_hours: Annotated[float, typer.Option(help="Maximum age of the newest shard (0: no limit).")] = 48.0,
     save_every: Annotated[int, typer.Option(min=1, help="Steps between saved states.")] = 500,
     precision: Annotated[
         str, typer.Option(help="auto, fp32 or bf16; auto takes the faster one, measured once on this machine.")
@@ -233,7 +235,7 @@ def train(
         int | None,
         typer.Option(
             min=1,
-            help="Most threads per process; fewer are used where that is faster (default: half of the cores).",
+            help="Maximum threads per process; fewer are used where that is faster (default: half of the cores).",
         ),
     ] = None,
     seed: Annotated[int | None, typer.Option(min=0, max=SEED_MAX, help="Seed (default: a fresh one).")] = None,
@@ -298,7 +300,7 @@ def gauntlet(
     champion: Annotated[str | None, typer.Option(help="The champion to beat, if there is one.")] = None,
     anchor: Annotated[
         list[str] | None,
-        typer.Option(help="A further opponent, such as the best net ever or one beaten before (repeatable)."),
+        typer.Option(help="An additional opponent, such as the best net ever or one beaten before (repeatable)."),
     ] = None,
     games: Annotated[int | None, typer.Option(min=1, help="Minimum number of games per opponent (default 50).")] = None,
     max_games: Annotated[
@@ -380,11 +382,11 @@ def curve(
     results: Annotated[list[Path], typer.Argument(help="Folders of matches, or match files.", show_default=False)],
     svg: Annotated[str | None, typer.Option(help="Write a picture to this file (- for standard output).")] = None,
     game: Annotated[
-        str | None, typer.Option(help="Config key, such as hex8_2p (default: the only one there is).")
+        str | None, typer.Option(help="Config key, such as hex8_2p (default: the only game found).")
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Show how nets got stronger: win rates and Elo over the positions judged in selfplay."""
+    """Show how nets got stronger: win rates and Elo over the positions evaluated in selfplay."""
     from ringrift_core.commands.curve import curve as run
 
     typer.echo(run(results, svg, game, as_json=as_json))
@@ -403,11 +405,11 @@ def net_new(
         typer.Option(
             "--from",
             metavar="NET",
-            help="Begin with the weights of this net, such as a smaller one or one for a smaller board.",
+            help="Start from the weights of this net, such as a smaller one or one for a smaller board.",
         ),
     ] = None,
 ) -> None:
-    """Write a net with random weights, or one that begins with those of another net."""
+    """Create a net with random weights, or one that starts from the weights of another net."""
     from ringrift_core.commands.net import new_net
 
     typer.echo(new_net(path, config_key(game, board_type, num_players), size, seed, start))

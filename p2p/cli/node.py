@@ -76,7 +76,7 @@ def ringrift_p2p(
     tls_cert: Annotated[Path | None, typer.Option(help="PEM certificate chain, the node's certificate first.")] = None,
     tls_key: Annotated[Path | None, typer.Option(help="PEM key of --tls-cert.")] = None,
     admin_token_file: Annotated[
-        Path | None, typer.Option(help="File with the admin token, which people need to change something.")
+        Path | None, typer.Option(help="File with the admin token, which is needed to make changes.")
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print what happens, one JSON object per line.")] = False,
     version: VersionOption = False,  # noqa: ARG001 - its callback prints it
@@ -109,7 +109,7 @@ def ringrift_p2p(
 
 
 def peers_of(text: str) -> tuple[str, ...]:
-    """Parse the peers in a text into HOST:PORT, as the setting `node.peers` does; ConfigError if one is no address."""
+    """Parse peers into HOST:PORT, as the setting `node.peers` does; ConfigError if one is not an address."""
     from config.addresses import addresses_of
     from config.environment import ConfigError
 
@@ -135,5 +135,6 @@ def _refuse_options(context: typer.Context) -> None:
         if source is not None and source.name == "COMMANDLINE":
             option = next((it.opts[0] for it in context.command.params if it.name == name), name)
             raise typer.BadParameter(
-                f"{option} before a command does nothing; write it after {context.invoked_subcommand}, if that has it"
+                f"{option} has no effect before a command; put it after {context.invoked_subcommand}, if that "
+                "command accepts it"
             )

@@ -62,7 +62,7 @@ def models(
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """List the nets of all games: versions, roles, Elo; or let the current net of a game grow."""
+    """List the nets of all games: versions, roles, Elo; or grow the current net of a game."""
     from p2p.api.answers import ModelsAnswer, QueuedAnswer
     from p2p.cli.node_view import models_table
     from ringrift_core.game.config_key import ConfigKey
@@ -74,7 +74,9 @@ def models(
         key = ConfigKey.parse(game)
         form = {"board_type": key.board_type, "num_players": key.players, "size": grow}
         content = answer(node, "/admin/train", "POST", form)
-        typer.echo(content if as_json else f"{read(QueuedAnswer, content).job} trains the net of {key} as a {grow} net")
+        typer.echo(
+            content if as_json else f"{read(QueuedAnswer, content).job} will train the net of {key} as a {grow} net"
+        )
         return
     content = answer(node, "/models")
     if as_json:
@@ -89,7 +91,7 @@ def config(
 ) -> None:
     """Show the settings that a node uses: value, source and meaning."""
     if path is not None and as_json:
-        raise typer.BadParameter("--json prints all settings; leave out the path")
+        raise typer.BadParameter("--json prints all settings; omit the path")
     content = answer(choose_node(url, data_dir), "/config")
     if as_json:
         typer.echo(content)
@@ -130,7 +132,7 @@ def status_view(content: bytes) -> "RenderableType":
 
 
 def console() -> "Console":
-    """The console for tables; NO_TERMINAL_WIDTH columns wide if the output is no terminal."""
+    """The console for tables; NO_TERMINAL_WIDTH columns wide if the output is not a terminal."""
     from rich.console import Console
 
     found = Console(highlight=False)
@@ -138,7 +140,7 @@ def console() -> "Console":
 
 
 def show_live(node: NodeTarget, view: Callable[[bytes], "RenderableType"], pause_s: float, *, as_json: bool) -> None:
-    """Show one status after the other until Ctrl-C; NodeUnreachable when the node stops."""
+    """Show each new status until Ctrl-C; NodeUnreachable when the node stops."""
     from rich.live import Live
     from rich.text import Text
 

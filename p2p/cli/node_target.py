@@ -1,7 +1,7 @@
 """Chooses the node that a command asks, and sends it requests: through the Unix socket of a data folder, or over HTTP.
 
-The order: `--url`, `--data-dir` (socket), the URL in the environment, the current folder (socket) if a node runs there,
-port 8770 on this machine.
+The order: `--url`, `--data-dir` (socket), the URL in the environment, the current folder (socket) if a node is running
+there, port 8770 on this machine.
 """
 
 import json
@@ -48,7 +48,7 @@ def choose_node(url: str | None, data_dir: Path | None, environment: Mapping[str
     """The node that options and environment name; ConfigError for an invalid URL, or if both options are given."""
     variables = process_environment() if environment is None else environment
     if url is not None and data_dir is not None:
-        raise ConfigError("say either --url or --data-dir")
+        raise ConfigError("use either --url or --data-dir, not both")
     if url is not None:
         return _over_http(check_url(url), variables)
     if data_dir is not None:
@@ -64,7 +64,7 @@ def _over_http(url: str, variables: Mapping[str, str]) -> NodeTarget:
     """The node at a URL; prints a warning if others could read the admin token on its way there."""
     from p2p.client.node_http import NodeHttp
 
-    elsewhere = "say --url or --data-dir" if url == DEFAULT_URL else "say another --url"
+    elsewhere = "name a running node with --url or --data-dir" if url == DEFAULT_URL else "use another --url"
     http = NodeHttp(url, secret_of(TOKEN, variables), url_advice=elsewhere)
     if http.token_warning:
         typer.echo(f"warning: {http.token_warning}", err=True)
@@ -76,7 +76,7 @@ def check_url(text: str) -> str:
     try:
         return str(URL.read(text))
     except ValueError:
-        raise ConfigError(f"--url is {for_message(text)}; write {URL.write}") from None
+        raise ConfigError(f"--url is {for_message(text)}; use {URL.write}") from None
 
 
 def answer(node: NodeTarget, path: str, method: str = "GET", body: Mapping[str, object] | None = None) -> bytes:
@@ -108,7 +108,8 @@ def read(form: type[Form], content: bytes) -> Form:
     except ValidationError as error:
         where = ".".join(map(str, error.errors(include_input=False)[0]["loc"])) or "form"
         raise RingriftError(
-            f"the node is of another version (its answer has another {where}); --json shows what it says"
+            f"the node runs another version of RingRift (its response differs in {where}); --json shows the "
+            "response unchanged"
         ) from None
 
 
@@ -119,7 +120,7 @@ def as_object(content: bytes) -> dict[str, object]:
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, dict):
-        raise RingriftError("the node is of another version: its answer is no object; restart it")
+        raise RingriftError("the node runs another version of RingRift (its response is not a JSON object); restart it")
     return found
 
 
@@ -140,5 +141,5 @@ def _no_route(node: NodeTarget, path: str) -> str:
     from urllib.parse import urlsplit
 
     more = "" if node.http is None else urlsplit(node.http.url).path
-    advice = f"leave {more} out of its URL" if more else "it is of another version"
-    return f"the node knows no {more}{path}: {advice}"
+    advice = f"remove {more} from its URL" if more else "it runs another version of RingRift"
+    return f"the node does not know the path {more}{path}: {advice}"

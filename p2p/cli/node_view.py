@@ -30,7 +30,7 @@ def place_line(status: Status) -> str:
         parts.append(f"leader {status.leader_id}")
     if status.term is not None:
         parts.append(f"term {status.term}")
-    parts += [f"epoch {status.epoch}", f"{status.alive_peer_count} other nodes alive"]
+    parts += [f"epoch {status.epoch}", f"other nodes online: {status.alive_peer_count}"]
     if status.cluster_id is not None:
         parts.append(f"cluster {status.cluster_id}")
     return one_line(", ".join(parts))
@@ -68,7 +68,7 @@ def nodes_table(nodes: Iterable[NodeRow]) -> Table:
 
 def gpus_table(nodes: Iterable[NodeRow]) -> Table | None:
     """The GPUs of the nodes, a line each; None if no node reports any."""
-    table = _table("node", "GPU", "name", "load", "memory taken", "jobs")
+    table = _table("node", "GPU", "name", "load", "memory in use", "jobs")
     for node in nodes:
         for gpu in node.gpu_devices:
             load = UNKNOWN if gpu.busy_percent is None else f"{gpu.busy_percent:.0f} %"
@@ -83,7 +83,7 @@ def gpus_table(nodes: Iterable[NodeRow]) -> Table | None:
 
 def causes_table(nodes: Iterable[NodeRow]) -> Table | None:
     """Why machines play less than they should, a line for each cause; None if there is none."""
-    table = _table("node", "games per hour", "should be", "why")
+    table = _table("node", "games per hour", "expected", "why")
     for node in nodes:
         for cause in node.causes[: CAUSES_MAX - table.row_count]:
             rates = (None if it is None else f"{it:.0f}" for it in (node.games_per_h, node.expected_per_h))
@@ -93,17 +93,17 @@ def causes_table(nodes: Iterable[NodeRow]) -> Table | None:
 
 def voters_lines(answer: VotersAnswer) -> list[str]:
     """The lines that are printed above the table of voters."""
-    leader = "nobody leads" if answer.leader_id is None else f"leader {answer.leader_id}"
+    leader = "no leader" if answer.leader_id is None else f"leader {answer.leader_id}"
     term = "" if answer.term is None else f"term {answer.term}, "
     numbers = f"{term}epoch {answer.epoch}, seq {answer.seq}, version {answer.version}"
-    first = f"{leader}, {numbers}, cluster {answer.cluster_id or 'none'}, as {answer.node_id} sees it"
+    first = f"{leader}, {numbers}, cluster {answer.cluster_id or 'none'}, as seen by {answer.node_id}"
     lines = [one_line(first, WORDS_CHARS_MAX)]
     if not answer.voters:
         lines.append("single-node cluster: no voting needed")
     if answer.trouble:
         lines.append(f"this node cannot change the state: {answer.trouble}")
     if answer.waits_for:
-        lines.append(f"waits {answer.waits_for}")
+        lines.append(f"waiting {answer.waits_for}")
     return lines
 
 

@@ -20,10 +20,10 @@ nodes = typer.Typer(
 )
 
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Name of the node, as ringrift-p2p nodes shows it.")]
-WaitOption = Annotated[bool, typer.Option("--wait", help="Wait until the machine may be switched off.")]
+WaitOption = Annotated[bool, typer.Option("--wait", help="Wait until the machine can be switched off.")]
 ForOption = Annotated[
     str | None,
-    typer.Option("--for", metavar="TIME", help="Resume by itself after this time, such as 90m, 2h or 1h30m."),
+    typer.Option("--for", metavar="TIME", help="Resume automatically after this time, such as 90m, 2h or 1h30m."),
 ]
 
 ResultsOption = Annotated[
@@ -39,7 +39,7 @@ def _group(
     if context.invoked_subcommand is None:
         list_nodes(url, data_dir, as_json=as_json)
     elif url is not None or data_dir is not None or as_json:
-        raise typer.BadParameter(f"write options after {context.invoked_subcommand}")
+        raise typer.BadParameter(f"put options after {context.invoked_subcommand}")
 
 
 @nodes.command()
@@ -50,7 +50,7 @@ def drain(
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """Give a node no new jobs, let its jobs finish and copy its files; then its machine may be switched off."""
+    """Give a node no new jobs, let its jobs finish and copy its files; then its machine can be switched off."""
     _order(choose_node(url, data_dir), node, "drain", wait=wait, as_json=as_json)
 
 
@@ -62,9 +62,9 @@ def pause(
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """Free the GPUs and cores of a machine for its owner within seconds; its jobs go on elsewhere.
+    """Free the GPUs and cores of a machine for its owner within seconds; its jobs continue elsewhere.
 
-    Typed on that machine it also works while the cluster has no leader.
+    On that machine itself, this works even while the cluster has no leader.
     """
     body: dict[str, object] = {} if for_time is None else {"for_s": seconds_of(for_time)}
     _order(choose_node(url, data_dir), node, "pause", body, as_json=as_json)
@@ -74,7 +74,7 @@ def pause(
 def resume(
     node: NodeArgument, url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False
 ) -> None:
-    """Give a node jobs again, after a pause or a drain."""
+    """Let a node accept jobs again after a pause or a drain."""
     _order(choose_node(url, data_dir), node, "resume", as_json=as_json)
 
 
@@ -86,7 +86,7 @@ def remove(
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """Remove a node from the cluster, with its key; its name is free then. If it still runs, it ends."""
+    """Remove a node and its key from the cluster, which frees its name. If it is still running, it exits."""
     body: dict[str, object] = {"with_results": True} if with_results else {}
     _order(choose_node(url, data_dir), node, "remove", body, wait=True, as_json=as_json)
 
@@ -139,4 +139,4 @@ def _text(progress: dict[str, object]) -> str:
 
     waits = progress.get("waits")
     left = waits if isinstance(waits, list) else []
-    return "\n".join([one_line(str(progress.get("text"))), *(f"  waits: {one_line(str(it))}" for it in left)])
+    return "\n".join([one_line(str(progress.get("text"))), *(f"  waiting: {one_line(str(it))}" for it in left)])

@@ -16,7 +16,7 @@ GamesOption = Annotated[
 SyncOption = Annotated[
     bool,
     typer.Option(
-        "--sync-to-cluster", help="Wait until every living node has installed the champion; print which nodes have."
+        "--sync-to-cluster", help="Wait until every online node has installed the champion; print which nodes have."
     ),
 ]
 ToVersionOption = Annotated[
@@ -31,7 +31,7 @@ ConfigOption = Annotated[
 ]
 UrlOption = Annotated[
     str | None,
-    typer.Option("--url", help="URL of a node elsewhere that does the work; --model is then a path on that node."),
+    typer.Option("--url", help="URL of a remote node that does the work; --model is then a path on that node."),
 ]
 
 
@@ -45,7 +45,7 @@ def promote(
     games: GamesOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Play the gauntlet without promoting the net.")] = False,
     force: Annotated[bool, typer.Option("--force", help="Promote without games, even if the net is blocked.")] = False,
-    reason: Annotated[str, typer.Option(help="Reason of --force or --rollback, kept in the history.")] = BY_HAND,
+    reason: Annotated[str, typer.Option(help="Reason for --force or --rollback, kept in the history.")] = BY_HAND,
     sync_to_cluster: SyncOption = False,
     rollback: Annotated[bool, typer.Option("--rollback", help="Block the champion; restore an earlier one.")] = False,
     to_version: ToVersionOption = None,
@@ -60,13 +60,13 @@ def promote(
     if sum((model is not None, candidate is not None, rollback, daemon)) != 1:
         raise typer.BadParameter("use only one of --model, --candidate, --rollback and --daemon")
     if force and (model is None or gauntlet or dry_run):
-        raise typer.BadParameter("--force belongs to --model and plays no games")
+        raise typer.BadParameter("--force needs --model, and plays no games")
     if (gauntlet or dry_run) and (rollback or daemon):
-        raise typer.BadParameter("--gauntlet and --dry-run belong to --model or --candidate")
+        raise typer.BadParameter("--gauntlet and --dry-run need --model or --candidate")
     if to_version is not None and not rollback:
-        raise typer.BadParameter("--to-version belongs to --rollback")
+        raise typer.BadParameter("--to-version needs --rollback")
     if url is not None and (data_dir is not None or dry_run):
-        raise typer.BadParameter("--url asks a node elsewhere; --data-dir and --dry-run are for one of this machine")
+        raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir or --dry-run")
     from managers.promotion.promotion_ticket import Request
     from p2p.api.promotion_forms import RollbackSection
     from p2p.cli.node_target import choose_node

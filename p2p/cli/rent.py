@@ -19,10 +19,13 @@ TOKEN_BYTES = 32
 
 FileArgument = Annotated[
     Path | None,
-    typer.Argument(metavar="[FILE]", help="Settings file whose section rental says which machines, and the budget."),
+    typer.Argument(metavar="[FILE]", help="Settings file whose rental section sets the machines and the budget."),
 ]
 EndOption = Annotated[
-    bool, typer.Option("--end-all", help="Destroy all rented machines, and wait until it is proven that none is left.")
+    bool,
+    typer.Option(
+        "--end-all", help="Destroy all rented machines, and wait until the providers confirm that none is left."
+    ),
 ]
 
 
@@ -33,10 +36,10 @@ def rent(
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """Let the cluster rent machines as a file says, or show what it rents.
+    """Rent machines for the cluster as set in a file, or show what is rented.
 
-    If no node runs here, it starts one with the settings in the file, until Ctrl-C. Rented machines live on until their
-    work or the budget ends, or for half an hour without any node of yours.
+    If no node is running here, the command starts one with the settings in the file, until Ctrl-C. Rented machines keep
+    running until the work or the budget runs out, or for half an hour after losing contact with your nodes.
     """
     from p2p.net.node_errors import NodeUnreachable
 
@@ -124,7 +127,7 @@ def end_running(target: NodeTarget) -> "Costs":
     """Have the node that rents destroy all machines; returns when it has proven that none is left."""
     costs, shown = read_costs(target, "/admin/budget", "POST", {"end_all": True}), ""
     while not costs.nothing_left:
-        text = f"{len(costs.machines)} machines are not proven to be gone yet"
+        text = f"{len(costs.machines)} machines are not yet confirmed to be gone"
         if text != shown:
             typer.echo(text, err=True)
             shown = text
@@ -146,7 +149,7 @@ def end_alone(loaded: "Loaded") -> int:
     settings = loaded.settings
 
     def show(ledger: "Ledger") -> None:
-        typer.echo(f"{len(ledger.rentals)} machines are not proven to be gone yet", err=True)
+        typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed to be gone", err=True)
 
     file = LedgerFile(NodeFolder(settings.node.data_dir.absolute()).rental)
     asyncio.run(end_all(file, settings.rental, keys_of(process_environment()), show))

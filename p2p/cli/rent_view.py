@@ -31,16 +31,16 @@ def costs_view(costs: Costs) -> RenderableType:
 def lines_of(costs: Costs) -> list[str]:
     """The money, and what waits for what."""
     plan = costs.plan
-    lasts = "" if costs.lasts_h is None else f", which lasts for {costs.lasts_h:.1f} h"
+    lasts = "" if costs.lasts_h is None else f"; the rest lasts {costs.lasts_h:.1f} h at this rate"
     lines = [
-        f"{costs.dollars:.2f} of {plan.budget_dollars:.2f} dollars are spent{lasts}",
+        f"{costs.dollars:.2f} of {plan.budget_dollars:.2f} dollars spent{lasts}",
         f"{costs.dollars_per_hour:.3f} dollars per hour now, {costs.dollars_per_day:.2f} per day; "
-        f"{len(costs.machines)} machines of at most {plan.max_nodes}",
+        f"{len(costs.machines)} of at most {plan.max_nodes} machines",
     ]
     if costs.nothing_left:
-        lines.append("it is proven that no machine is left")
+        lines.append("the providers confirm that no machine is left")
     if costs.waits:
-        lines.append(f"no more machines: {costs.waits}")
+        lines.append(f"not renting more machines: {costs.waits}")
     lines += [f"would rent: {it}" for it in costs.would_rent]
     lines += [f"trouble: {it}" for it in costs.troubles]
     return [one_line(it) for it in lines]

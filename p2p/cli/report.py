@@ -21,7 +21,7 @@ def report(
 ) -> None:
     """Write the dashboard of a node, with some games, as one HTML page of at most 5 MB that opens offline.
 
-    If no node runs in --data-dir, the page shows what the folder of a single node holds.
+    If no node is running in --data-dir, the page shows what the folder of a single node contains.
     """
     from managers.report.status_records import Status
     from p2p.cli.report_answers import Recorder, record_views
@@ -38,7 +38,7 @@ def report(
     content = page_of(status.at, recorder.answers)
     write_whole(file, content)
     typer.echo(
-        f"{file}: {len(content) / 1e6:.1f} MB, what {status.node_id} knew at "
+        f"{file}: {len(content) / 1e6:.1f} MB, data from {status.node_id} at "
         f"{datetime.fromtimestamp(status.at, UTC):%Y-%m-%d %H:%M} UTC"
     )
     if recorder.left_out:
@@ -68,7 +68,7 @@ def refuse_file(file: Path, *, force: bool) -> None:
     from ringrift_core.errors import RingriftError
 
     if file.suffix.lower() not in {".html", ".htm"}:
-        raise RingriftError(f"{file}: name it {file.name}.html, so that a browser opens it")
+        raise RingriftError(f"{file}: name it {file.name}.html, so that a browser can open it")
     if not file.parent.is_dir():
         raise RingriftError(f"{file.parent}: this folder does not exist")
     if file.is_dir():

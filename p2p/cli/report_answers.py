@@ -61,7 +61,7 @@ class Recorder:
         self._end = monotonic() + ASKING_S
 
     def take(self, form: type[Form], route: str, query: str = "") -> Form | None:
-        """Ask and keep the answer. None if the node refuses, which is kept too, or if there is no room or time left."""
+        """Request and keep a response. None if the node refuses, which is kept too, or if space or time has run out."""
         if self._monotonic() > self._end:
             self.left_out += 1
             return None

@@ -17,7 +17,7 @@ def sync(
     every: EveryOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """Have a node fetch now what it should have from other nodes: shards, champions, gauntlets."""
+    """Make a node fetch its missing shards, champions and gauntlets from other nodes now."""
     if what not in WHATS:
         raise typer.BadParameter(f"unknown kind {what!r}; choose from {', '.join(WHATS)}")
     repeat(every, lambda: fetch(choose_node(url, data_dir), what, as_json=as_json))
@@ -33,9 +33,9 @@ def fetch(node: NodeTarget, what: str, *, as_json: bool) -> None:
     from p2p.api.answers import SyncAnswer
 
     found = read(SyncAnswer, content)
-    more = "" if found.done else "; the node continues"
+    more = "" if found.done else "; the node is still fetching more"
     typer.echo(
-        f"asked {len(found.nodes)} other nodes, {found.files} files came{more}"
+        f"asked {len(found.nodes)} other nodes and received {found.files} files{more}"
         if found.nodes
         else "this cluster has no other node"
     )

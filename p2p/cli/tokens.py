@@ -10,15 +10,19 @@ from p2p.cli.duration import seconds_of
 from p2p.cli.node_target import AsGivenOption, FolderOption, UrlOption, answer, as_object, choose_node
 
 tokens = typer.Typer(
-    help="Make, list, revoke and use tokens for others: to join with a machine that computes and decides nothing, or "
-    "only to look.",
+    help=(
+        "Create, list, revoke and use tokens for guests: machines that run jobs but cannot vote, or people who "
+        "only view the dashboard."
+    ),
     no_args_is_help=True,
 )
 
-ForOption = Annotated[str, typer.Option("--for", metavar="TIME", help="How long it can be used, such as 90m or 24h.")]
+ForOption = Annotated[
+    str, typer.Option("--for", metavar="TIME", help="How long the token can be used, such as 90m or 24h.")
+]
 UsesOption = Annotated[int, typer.Option(min=1, max=100, help="Number of tokens; each is good for one machine.")]
 LookOption = Annotated[
-    bool, typer.Option("--look", help="A token that opens the dashboard of every node, and changes nothing.")
+    bool, typer.Option("--look", help="Create a view-only token, which opens the dashboard of every node.")
 ]
 NewFolderOption = Annotated[Path, typer.Option("--data-dir", help="New data folder for the node.")]
 
@@ -39,7 +43,7 @@ def create(
 
 @tokens.command("list")
 def list_tokens(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
-    """List the tokens to look, and those to join that were not used yet, by their names."""
+    """List the names of view-only tokens and of unused join tokens."""
     _show(answer(choose_node(url, data_dir), "/admin/tokens"), as_json=as_json)
 
 
@@ -50,7 +54,7 @@ def revoke(
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """Make a token useless at once; a node that has joined with it is removed."""
+    """Revoke a token immediately; a node that has joined with it is removed."""
     from p2p.cli.nodes import remove
 
     remove(node, url=url, data_dir=data_dir, as_json=as_json)

@@ -46,7 +46,7 @@ def up(
     plain: Annotated[bool, typer.Option("--plain", help="Print lines instead of a live display.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
 ) -> None:
-    """Run a cluster of several nodes on this machine until Ctrl-C; continues where it was stopped."""
+    """Run a cluster of several nodes on this machine until Ctrl-C; continues where it left off."""
     from p2p.cli.loop import games_of, settings_of
     from p2p.local_cluster.plan import SharedOptions, assigned, plan_of
     from ringrift_core.capacity import usable_cores
@@ -100,8 +100,8 @@ def locked_for_cluster(folder: Path) -> Iterator[None]:
         lock.lock()
     except InUseError:
         raise RingriftError(
-            f"{folder}: a local cluster is up there already; Ctrl-C where it runs ends it, another --data-dir (and "
-            "--port) has room for a second one"
+            f"{folder}: a local cluster is already running there; stop it with Ctrl-C in its terminal, or use "
+            "another --data-dir and --port for a second one"
         ) from None
     try:
         yield
@@ -124,8 +124,8 @@ def refuse_taken(plans: "tuple[NodePlan, ...]") -> None:
             taken.append(f"{plan.address} ({why_not_bound(error)})")
     if taken:
         raise RingriftError(
-            f"cannot listen at {', '.join(taken)}: another node or cluster may work there, or one that was killed is "
-            "still ending; end it, or choose another --port"
+            f"cannot listen on {', '.join(taken)}: another node or cluster may be using the port, or one that was "
+            "killed is still shutting down; stop it, or choose another --port"
         )
 
 
@@ -203,10 +203,12 @@ def run(order: "ClusterOrder", folder: Path, *, plain: bool, as_json: bool) -> i
     with ExitStack() as stack:
         stack.enter_context(logging_to(folder / "logs", debug=False))
         screen = screen_of(stack, plain=plain, as_json=as_json)
-        screen.show_message(f"watch it and play: {order.plans[0].url}/dashboard, once the nodes have started")
-        screen.show_message(f"{len(order.plans)} nodes learn {', '.join(order.games)} in {folder}; Ctrl-C ends them")
+        screen.show_message(f"dashboard: {order.plans[0].url}/dashboard (available as soon as the nodes have started)")
+        screen.show_message(
+            f"{len(order.plans)} nodes are training {', '.join(order.games)} in {folder}; press Ctrl-C to stop"
+        )
         if (first := order.plans[0]).tls is not None:
-            screen.show_message(f"ask one: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
+            screen.show_message(f"to query a node: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
         ending = asyncio.run(run_cluster(order, screen))
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     files = canonical_files(order, ending)
@@ -257,9 +259,9 @@ def last_words(ending: "ClusterResult", cpu_s: float, files: Mapping[str, tuple[
     """The final lines: how long it took, where the champions are, and how to play against one."""
     from managers.report.milestones import span
 
-    lines = [f"it took {span(ending.seconds)}, and {span(cpu_s)} of CPU time of all processes"]
+    lines = [f"took {span(ending.seconds)}, and {span(cpu_s)} of CPU time across all processes"]
     for game, paths in files.items():
         lines += [f"champion of {game}: {path}" for path in paths]
     for game, paths in files.items():
-        lines.append(f"play it: ringrift play --game {game} --agents human,{paths[0]}:{PLAY_SIMS}")
+        lines.append(f"play against it: ringrift play --game {game} --agents human,{paths[0]}:{PLAY_SIMS}")
     return lines

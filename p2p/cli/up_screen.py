@@ -25,7 +25,7 @@ class NodeLine(StateRecord):
     data_dir: str
     process: str  # running, starting, starts again, given up, ended
     pid: int | None
-    alive: str  # yes, halted, failing, or why it does not answer
+    alive: str  # yes, halted, failing, or why it is not responding
     role: str | None
     cores: int
     jobs: int

@@ -26,6 +26,7 @@ from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, installed
 COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "installed", "restarts")
 NUMBERS = frozenset({"cores", "jobs", "games/h", "restarts"})
 BUSY_MAX = 8  # jobs that are shown
+SHOWN = {"starts again": "restarting", "given up": "failed", "ends": "stopping", "does not end": "not stopping"}
 
 
 def view_of(view: LocalClusterView) -> RenderableType:
@@ -35,9 +36,9 @@ def view_of(view: LocalClusterView) -> RenderableType:
     if leading is not None:
         parts += [*sentences(leading), games_table(leading), section("expected", expected_lines(leading))]
         parts.append(section("busy", list(_busy(view))))
-    parts += [_nodes(view), section("leader", [leader_line(view)]), section("waits", _waits(view, leading))]
+    parts += [_nodes(view), section("leader", [leader_line(view)]), section("waiting", _waits(view, leading))]
     if leading is not None:
-        parts.append(section("lately", [clock_line(it) for it in leading.recent[-RECENT_MAX:]]))
+        parts.append(section("recent", [clock_line(it) for it in leading.recent[-RECENT_MAX:]]))
     return Group(*parts)
 
 
@@ -45,7 +46,7 @@ def leader_line(view: LocalClusterView) -> str:
     """Describe who leads."""
     leading = view.leading
     if leading is None:
-        return "none: no node answers yet"
+        return "none: no node has responded yet"
     if len(view.clusters) > 1:
         clusters = f"they are in {len(view.clusters)} clusters"
         return f"the nodes have not found each other: {clusters}; {leading.node_id} is shown"
@@ -62,8 +63,8 @@ def lines_of(view: LocalClusterView) -> Iterator[str]:
         yield from (summary_line(game) for game in leading.games)
     alive = [node.plan.name for node in view.nodes if node.status is not None]
     rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
-    yield f"{len(alive)} of {len(view.nodes)} nodes answer{rate}; leader: {leader_line(view)}"
-    yield from (f"{node.plan.name}: {alive_text(node)}" for node in view.nodes if node.status is None)
+    yield f"{len(alive)} of {len(view.nodes)} nodes responding{rate}; leader: {leader_line(view)}"
+    yield from (f"{node.plan.name}: {_shown(node)}" for node in view.nodes if node.status is None)
     if view.goal:
         yield from missing_champions(view)
     if view.kernels:
@@ -71,11 +72,17 @@ def lines_of(view: LocalClusterView) -> Iterator[str]:
 
 
 def alive_text(node: NodeView) -> str:
-    """Whether a node answers, or why not."""
+    """Whether a node is responding, or why not."""
     if node.status is None:
         return node.process if node.process != "running" else node.no_answer_reason
     health = node.status.health
     return "yes" if health.status == "ok" else health.status
+
+
+def _shown(node: NodeView) -> str:
+    """`alive_text` for people; the JSON output keeps the values that programs know."""
+    text = alive_text(node)
+    return SHOWN.get(text, text)
 
 
 def _head(view: LocalClusterView) -> Text:
@@ -120,7 +127,7 @@ def _cells(node: NodeView, games: tuple[str, ...]) -> tuple[str, ...]:
         node.plan.name,
         NOTHING if status is None else status.role,
         node.plan.address,
-        alive_text(node),
+        _shown(node),
         f"{node.plan.cores}",
         f"{len(own_jobs(node))}",
         NOTHING if node.games_per_h is None else f"{node.games_per_h:.0f}",

@@ -26,12 +26,12 @@ def _group(
     if context.invoked_subcommand is None:
         _show(url, data_dir, as_json=as_json)
     elif url is not None or data_dir is not None or as_json:
-        raise typer.BadParameter(f"write options after {context.invoked_subcommand}")
+        raise typer.BadParameter(f"put options after {context.invoked_subcommand}")
 
 
 @voters.command("list")
 def list_voters(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
-    """Show who votes, who leads, who is missing, and what the choice of voters waits for (the default)."""
+    """Show the voters, the leader, who is missing, and what a change of voters is waiting for (the default)."""
     _show(url, data_dir, as_json=as_json)
 
 
@@ -47,7 +47,7 @@ def recover(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
         _confirm(found.node, yes=yes, what="the name of this node")
         done = go_on(found, datetime.now(UTC))
     typer.echo(f"this node now forms the new cluster {done.cluster_id} by itself; its old data is kept in {done.kept}")
-    typer.echo(f"start it: ringrift-p2p --data-dir {root}, with --port and its other options")
+    typer.echo(f"start it: ringrift-p2p --data-dir {root}, with --port and your other options")
     typer.echo(
         "for every other node of the old cluster that still exists: stop it, run ringrift-p2p voters leave --data-dir "
         "FOLDER, then start it with --peers and the address of this one"
@@ -56,7 +56,7 @@ def recover(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
 
 @voters.command()
 def leave(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
-    """Make a stopped node leave its cluster, its log kept aside; its next start joins a cluster through --peers."""
+    """Take a stopped node out of its cluster and set its log aside; it can then join a cluster with --peers."""
     from p2p.membership.leaving import leavable
     from p2p.membership.leaving import leave as forget
 
@@ -64,7 +64,7 @@ def leave(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
         typer.echo("\n".join(found.lines()))
         _confirm(found.node, yes=yes, what="the name of this node")
         kept = forget(found, datetime.now(UTC))
-    typer.echo("this node is in no cluster now; its key, nets and games are where they were")
+    typer.echo("this node has left its cluster; its key, nets and games are unchanged")
     if kept is not None:
         typer.echo(f"its log is kept in {kept}")
 
@@ -76,7 +76,7 @@ def forget_id(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
 
     with adopted(data_dir.absolute()) as found:
         if found is None:
-            typer.echo("this node has adopted no cluster")
+            typer.echo("this node has not adopted a cluster")
             return
         cluster_id = found.adoption.cluster_id
         typer.echo(f"this node has adopted the cluster {cluster_id}, proposed by {found.adoption.proposer}")

@@ -15,7 +15,7 @@ from p2p.consensus.process import run
 
 
 def main() -> int:
-    """Run until the socket closes; return 0 after a clean end, 1 when the process could not go on."""
+    """Run until the socket closes; return 0 after a clean end, 1 when the process could not continue."""
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     return asyncio.run(run(*(socket.socket(fileno=int(it)) for it in sys.argv[1:3])))

@@ -108,7 +108,7 @@ class Sealer:
         try:
             return self._cipher.decrypt(self._next(), sealed, None)
         except InvalidTag:
-            raise ChannelError("what came was not sealed by the other side, or not as the next") from None
+            raise ChannelError("the message was not sealed by the other side, or is out of order") from None
 
     def _next(self) -> bytes:
         self._count += 1
@@ -116,7 +116,7 @@ class Sealer:
 
 
 class Channel:
-    """One side of one connection. After a ChannelError it cannot be used any more and the connection must be closed."""
+    """One side of one connection. After a ChannelError it can no longer be used and the connection must be closed."""
 
     def __init__(
         self, me: LocalIdentity, keys: PublicKeys, random_bytes: RandomBytes, *, dialled: str | None = None
@@ -146,7 +146,7 @@ class Channel:
         """Encrypt a frame for the other side; only allowed once `peer` is set."""
         assert self.peer is not None
         if len(frame) > FRAME_BYTES_MAX:
-            raise ChannelError(f"a frame of {len(frame)} bytes; {FRAME_BYTES_MAX} are the most")
+            raise ChannelError(f"a frame of {len(frame)} bytes is too large; the maximum is {FRAME_BYTES_MAX}")
         return self._sealed(frame)
 
     def receive(self, content: bytes) -> ReceivedFrames:
@@ -172,7 +172,7 @@ class Channel:
             return None
         (size,) = LENGTH.unpack_from(self._buffer)
         if size > HELLO_BYTES_MAX:
-            raise ChannelError("does not begin like a voter")
+            raise ChannelError("did not start with a voter's handshake")
         if len(self._buffer) < LENGTH.size + size:
             return None
         hello = bytes(self._buffer[LENGTH.size : LENGTH.size + size])
@@ -217,16 +217,16 @@ class Channel:
         mine = self._hello
         name = ascii(theirs.node)
         if theirs.side == mine.side or theirs.node == mine.node or theirs.ephemeral == mine.ephemeral:
-            raise ChannelError(f"{name}: sends back what this node sent, or has its name")
+            raise ChannelError(f"{name}: echoes what this node sent, or has the same name")
         if theirs.cluster_id != mine.cluster_id:
-            raise ChannelError(f"{name} is of the cluster {theirs.cluster_id!a}, this node of {mine.cluster_id}")
+            raise ChannelError(f"{name} belongs to the cluster {theirs.cluster_id!a}, this node to {mine.cluster_id}")
         if self._dialled not in {None, theirs.node}:
-            raise ChannelError(f"{name} answers where {self._dialled} should be")
+            raise ChannelError(f"{name} responded at the address of {self._dialled}")
         if max(theirs.oldest, mine.oldest) > min(theirs.newest, mine.newest):
             spoken = f"{theirs.oldest} to {theirs.newest}, this node {mine.oldest} to {mine.newest}"
-            raise ChannelError(f"{name} speaks the versions {spoken}; bring both to one release")
+            raise ChannelError(f"{name} supports the protocol versions {spoken}; update both to the same release")
         if self._keys(theirs.node) is None:
-            raise ChannelError(f"{name} is no voter that this node knows")
+            raise ChannelError(f"{name} is not a voter that this node knows")
 
     def _proof(self) -> bytes:
         return self._sealed(self._me.key.sign(_signed(self._side, self._transcript)))
@@ -282,7 +282,7 @@ def decode_hello(content: bytes) -> Hello:
                 and encode_hello(hello) == content
             ):
                 return hello
-    raise ChannelError("does not begin like a voter")
+    raise ChannelError("did not start with a voter's handshake")
 
 
 def _signed(side: Side, transcript: bytes) -> bytes:

@@ -66,9 +66,7 @@ def change_of(command: bytes) -> MembershipChange | None:
 def dumps(value: object) -> bytes:
     """Encode a membership change as PySyncObj passes it: kind, id, node. The node is left out."""
     if not isinstance(value, list) or len(value) != 3 or value[0] not in {"add", "rem"}:
-        raise InvariantError(
-            f"pysyncobj wants a {type(value).__name__} to be encoded that is no change of the membership"
-        )
+        raise InvariantError(f"pysyncobj wants to encode a {type(value).__name__} that is not a membership change")
     return pack(value[:2])
 
 

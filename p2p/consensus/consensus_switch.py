@@ -23,7 +23,7 @@ S_co = TypeVar("S_co", covariant=True)
 R_co = TypeVar("R_co", covariant=True)
 STEP_S = 1.0  # longest wait before `changed` checks for a new engine
 PASSING_S = 10.0  # only a change that takes longer is reported as trouble
-CHANGING = "this node changes over to another kind of consensus; try again"
+CHANGING = "this node is switching to another kind of consensus; try again"
 
 
 class ConsensusEngine(LedConsensus[S_co, R_co], AbstractAsyncContextManager[object], Protocol[S_co, R_co]):
@@ -47,7 +47,7 @@ class SwitchRequest(Generic[S, R]):
 class ConsensusSwitch(Generic[S, R]):
     """A `LedConsensus` whose engine can be replaced; it runs inside `async with`.
 
-    The block is cancelled, and the node ends, when an engine fails by itself or a new one cannot start.
+    The block is cancelled, and the node stops, when an engine fails by itself or a new one cannot start.
     """
 
     def __init__(self, engine: ConsensusEngine[S, R]) -> None:
@@ -94,13 +94,13 @@ class ConsensusSwitch(Generic[S, R]):
     def on_applied(self, listener: Listener[S, R]) -> None:
         """Call `listener` after each body that is applied from now on; it must not raise."""
         if len(self._listeners) >= LISTENERS_MAX:
-            raise RulesError(f"{LISTENERS_MAX} listeners are the most")
+            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._listeners.append(listener)
 
     def on_record(self, listener: RecordListener) -> None:
         """Call `listener` with the version and body of each record; versions may be skipped, none comes twice."""
         if len(self._record_listeners) >= LISTENERS_MAX:
-            raise RulesError(f"{LISTENERS_MAX} listeners are the most")
+            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._record_listeners.append(listener)
 
     def on_snapshot(self, listener: SnapshotListener[S]) -> None:
@@ -109,7 +109,7 @@ class ConsensusSwitch(Generic[S, R]):
         It gets the version and state before and the state after; the records in between are not reported.
         """
         if len(self._snapshot_listeners) >= LISTENERS_MAX:
-            raise RulesError(f"{LISTENERS_MAX} listeners are the most")
+            raise RulesError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._snapshot_listeners.append(listener)
 
     # ---- requests ----
@@ -231,4 +231,4 @@ def _succeed(done: asyncio.Future[None]) -> None:
 
 def _fail(done: asyncio.Future[None], error: BaseException) -> None:
     if not done.done():
-        done.set_exception(error if isinstance(error, Exception) else StorageError("the node ends"))
+        done.set_exception(error if isinstance(error, Exception) else StorageError("the node is shutting down"))

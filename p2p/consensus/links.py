@@ -96,7 +96,7 @@ class Link(asyncio.Protocol):
             self.drop("")
             return
         self._deadline = asyncio.get_running_loop().call_later(
-            self._links.timing.handshake_s, self.drop, "does not finish the handshake"
+            self._links.timing.handshake_s, self.drop, "did not finish the handshake"
         )
         transport.write(self._channel.begin())
 
@@ -135,7 +135,7 @@ class Link(asyncio.Protocol):
         if self._transport is None or self._transport.is_closing():
             return False
         if self._transport.get_write_buffer_size() > WRITE_BYTES_MAX:
-            self.drop("does not read what it is sent")
+            self.drop("is not reading what it is sent")
             return False
         self.sent_s = self._links.now()
         self._transport.write(self._channel.seal(frame))
@@ -201,7 +201,7 @@ class Links:
         before, self._peers = self._peers, {it.node: it for it in peers if it.node != self.node}
         for node, link in list(self._live.items()):
             if self.key_of(node) != before[node].public_key:
-                link.drop("it is no voter any more, or has another key")
+                link.drop("it is no longer a voter, or has another key")
         for node in before.keys() - self._peers.keys():
             self._dials.pop(node).cancel()
         for node in self._peers.keys() - before.keys():
@@ -235,7 +235,7 @@ class Links:
     def may_greet(self, link: Link) -> bool:
         """Register a link for its handshake; False when too many incoming ones are in progress."""
         if link.dialled is None and sum(it.dialled is None for it in self._greeting) >= HANDSHAKES_MAX:
-            self.warn(f"{HANDSHAKES_MAX} connections are in the handshake already; the next one was closed")
+            self.warn(f"{HANDSHAKES_MAX} connections are already in the handshake; the next one was closed")
             return False
         self._greeting.add(link)
         return True
@@ -271,11 +271,11 @@ class Links:
             self._events.disconnected(link.peer)
 
     def warn(self, text: str) -> None:
-        """Log a warning, unless there were too many lately."""
+        """Log a warning, unless there were too many recently."""
         if not self._lines.take(self.now()):
             self._unwritten += 1
             return
-        more = f" ({self._unwritten} lines before it not written)" if self._unwritten else ""
+        more = f" ({self._unwritten} earlier lines were not logged)" if self._unwritten else ""
         logger.warning("%s%s", text, more)
         self._unwritten = 0
 
@@ -328,7 +328,7 @@ class Links:
                 if stalled:  # this process was stopped, so the silence says nothing about the peer
                     link.received_s = now
                 if now - link.received_s > self.timing.idle_s:
-                    link.drop(f"nothing was heard for {self.timing.idle_s:g} s")
+                    link.drop(f"nothing was received for {self.timing.idle_s:g} s")
                 elif now - link.sent_s >= self._keep_alive_s(link):
                     link.send(b"")
 

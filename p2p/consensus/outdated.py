@@ -8,7 +8,8 @@ from p2p.consensus.effects import Outdated
 NAMED_S = 60.0
 REASONS = {
     Outdated.FORGOT: (
-        "its data folder was restored from an old copy, or has lost its log; the other voters send it what is missing"
+        "its data folder was restored from an old copy, or has lost its log; the other voters are sending it "
+        "what is missing"
     ),
     Outdated.OVERRULED: (
         "its state differed from that of the other voters and was replaced by theirs; a voter was restored from an old "

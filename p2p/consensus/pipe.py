@@ -66,7 +66,7 @@ class SnapshotPart(Part):
 
 @dataclass(frozen=True, slots=True)
 class NoSnapshot:
-    """There is no snapshot of this version and there will be none."""
+    """No snapshot of this version exists, and none will be made."""
 
     version: int
 
@@ -246,7 +246,9 @@ def encode(message: Message) -> bytes:
     """Encode a message as a frame."""
     packed: bytes = msgpack.packb((CODES[type(message)], *astuple(message)))
     if len(packed) > FRAME_BYTES_MAX:
-        raise PipeError(f"{type(message).__name__} of {len(packed)} bytes; {FRAME_BYTES_MAX} are the most")
+        raise PipeError(
+            f"{type(message).__name__} of {len(packed)} bytes is too large; the maximum is {FRAME_BYTES_MAX}"
+        )
     return LENGTH.pack(len(packed)) + packed
 
 

@@ -227,11 +227,11 @@ class VoterRunner:
     def look_for_control(self) -> None:
         """Count a beat without an answer of the control process; after too many another voter should lead.
 
-        Beats are counted, not seconds: while the whole machine stands still, no answer is due.
+        Beats are counted, not seconds: while the whole machine is stalled, no answer is due.
         """
         self._unanswered += 1
         if self._unanswered > UNANSWERED_MAX and self._raft.may_lead:
-            logger.warning("the control process does not answer; another voter should lead")
+            logger.warning("the control process is not responding; another voter should lead")
             self._raft.may_lead = False
 
     def _send_alive(self) -> None:
@@ -288,7 +288,7 @@ async def run(control: socket.socket, dialled: socket.socket) -> int:
         error = first_of(group)
         failed = Failed(str(error), isinstance(error, InUseError))
     except* Exception as group:
-        logger.exception("the raft process ends")
+        logger.exception("the raft process is exiting")
         failed = Failed(f"{type(first_of(group)).__name__}: {first_of(group)}"[:1000], passing=False)
     if failed is not None:
         pipe.send(failed)
@@ -305,7 +305,7 @@ def first_of(group: BaseExceptionGroup[BaseException]) -> BaseException:
 
 
 async def _serve(pipe: ControlPipe, messages: AsyncGenerator[ToRaft, None], dialled: socket.socket) -> None:
-    """Run from the first message to the last; a RingriftError says why it could not go on."""
+    """Run from the first message to the last; a RingriftError says why it could not continue."""
     begun = await _read_configuration(messages)
     if begun is None:
         return
@@ -355,7 +355,7 @@ def _key(begin: Begin) -> NodeKey:
     try:
         return decode_key(read_private(Path(begin.key_path), FILE_BYTES_MAX))
     except ValueError:
-        raise StorageError(f"{begin.key_path}: is damaged; bring it back from a copy") from None
+        raise StorageError(f"{begin.key_path}: is damaged; restore it from a copy") from None
 
 
 def _take_connection(dialled: socket.socket, links: Links) -> None:

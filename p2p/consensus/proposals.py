@@ -14,13 +14,13 @@ WAITING_BYTES_MAX = 8 << 20
 OVERHEAD_BYTES = 8  # allowance per body for its encoding
 ENTRY_ROOM_BYTES = ENTRY_BYTES_MAX - 64
 REASONS: dict[int, tuple[str, bool]] = {
-    FAIL_REASON.QUEUE_FULL: ("too many commands wait at the leader; try again", False),
+    FAIL_REASON.QUEUE_FULL: ("too many commands are waiting at the leader; try again", False),
     FAIL_REASON.DISCARDED: ("the leader was replaced before this was agreed on; try again", False),
     FAIL_REASON.NOT_LEADER: ("the leader was replaced; try again", False),
-    FAIL_REASON.LEADER_CHANGED: ("the leader went away; this may have been written or not", True),
-    FAIL_REASON.UNKNOWN_OUTCOME: ("the answer came too late; this may have been written or not", True),
+    FAIL_REASON.LEADER_CHANGED: ("the leader stopped responding; the change may or may not have been saved", True),
+    FAIL_REASON.UNKNOWN_OUTCOME: ("the answer came too late; the change may or may not have been saved", True),
 }
-UNKNOWN = ("this may have been written or not", True)
+UNKNOWN = ("the change may or may not have been saved", True)
 OnOutcome = Callable[[object, int], None]
 
 
@@ -46,9 +46,11 @@ class Proposals:
     def add(self, number: int, body: bytes) -> None:
         """Queue a body for the next entry; RulesError when it is too large, `ProposalFailed` when too many wait."""
         if len(body) > BODY_BYTES_MAX:
-            raise RulesError(f"a body of {len(body)} bytes; {BODY_BYTES_MAX} are the most")
+            raise RulesError(f"a body of {len(body)} bytes is too large; the maximum is {BODY_BYTES_MAX}")
         if self._count >= WAITING_MAX or self._bytes + len(body) > WAITING_BYTES_MAX:
-            self._refused(ProposalFailed(number, f"{self._count} commands wait for an answer; try again", maybe=False))
+            self._refused(
+                ProposalFailed(number, f"{self._count} commands are waiting for a response; try again", maybe=False)
+            )
             return
         self._new.append(Proposal(number, body))
         self._count += 1

@@ -57,10 +57,10 @@ ROUNDS = 1 << 48  # the first pre-vote round of a process is random below this
 FORWARDED_BYTES_MAX = 8 << 20  # of commands forwarded by other voters, per tick
 # A longer log accepts no new bodies: a follower must get all of it in one message.
 JOURNAL_BYTES_MAX = TAIL_BYTES_MAX - (24 << 20)
-# Without a leader for this long, a voter that should not lead is elected all the same: perhaps only it has all entries.
+# Without a leader for this long, a voter that should not lead is elected anyway: perhaps only it has all entries.
 LAST_RESORT_S = 10.0
 EVERYTHING = 1  # next index of a follower whose log does not count: a leader's log begins later, so its base is sent
-FULL = "the log is full because no dump of the state has come; see the log of the control process"
+FULL = "the log is full because no dump of the state has arrived; see the log of the control process"
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,16 +165,16 @@ class Raft:
         """Make a connected node a voter; RulesError if that is impossible now: not the leader, a change is pending."""
         self._check_changeable()
         if node in self._core.voters:
-            raise RulesError(f"{node} is a voter already")
+            raise RulesError(f"{node} is already a voter")
         if not self._core.linked(node):
-            raise RulesError(f"{node} is not connected; a group must not wait for a voter that is not there")
+            raise RulesError(f"{node} is not connected; a group must not depend on an absent voter")
         self._change("add", node)
 
     def remove_voter(self, node: str) -> None:
         """Remove a node from the voters; RulesError as in `add_voter`."""
         self._check_changeable()
         if node not in self._core.voters:
-            raise RulesError(f"{node} is no voter")
+            raise RulesError(f"{node} is not a voter")
         if node == self._node:
             raise RulesError("the leader does not remove itself; transfer the leadership first")
         self._change("rem", node)
@@ -430,7 +430,7 @@ class Raft:
         if self._core.role is not RaftRole.LEADER:
             raise RulesError("only the leader changes who votes")
         if self._changing or not self._core.settled or self._store.change_after(self._core.applied_index):
-            raise RulesError("an earlier change of the voters is not agreed on yet; try again")
+            raise RulesError("an earlier change of the voters has not been committed yet; try again")
 
     def _change(self, kind: str, node: str) -> None:
         self._changing = True
@@ -523,7 +523,10 @@ class Raft:
         core = self._core
         missing, voters = core.missing, core.voters
         if self._store.blank:
-            return "this node has not got the state of its group yet"
+            return "this node has not received the state of its group yet"
         if len(voters) - len(missing) <= len(voters) / 2:
-            return f"no leader: of the voters {', '.join(voters)} there is no connection to {', '.join(missing)}"
-        return "no leader is elected yet; try again"
+            return (
+                f"no leader: the voters are {', '.join(voters)}, and this node has no connection to "
+                f"{', '.join(missing)}"
+            )
+        return "no leader has been elected yet; try again"

@@ -87,7 +87,7 @@ class _RaftReports:
     """The latest reports of the running raft process."""
 
     at_s: float  # time of its last message, on the loop's clock
-    leaderless_s: float  # since when there is no leader, if there is none
+    leaderless_s: float  # since when the voters have had no leader, if they have none
     connected: tuple[str, ...] = ()
     status: VoterStatus | None = None
     failed: Failed | None = None
@@ -163,23 +163,23 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         if reports is None:
             return f"the raft process {self._ended or 'has not been started yet'}"
         if now - reports.at_s > SILENT_S:
-            return f"the raft process has not answered for {now - reports.at_s:.0f} s; check whether the disk works"
+            return f"the raft process has not responded for {now - reports.at_s:.0f} s; check the disk"
         status = reports.status
         if status is None:
-            return f"the raft process {self._ended or 'begins'}"
+            return f"the raft process {self._ended or 'is starting'}"
         if not status.quorum:
             missing = sorted(set(status.voters) - {self._voter.node, *reports.connected})
             names = ", ".join(missing)
-            return f"no majority of the {len(status.voters)} voters is connected; missing: {names} (start them again)"
+            return f"no majority of the {len(status.voters)} voters is connected; missing: {names} (restart them)"
         if status.leader is None and now - reports.leaderless_s > LEADERLESS_S:
             for_s = now - reports.leaderless_s
-            return f"the voters have had no leader for {for_s:.0f} s; ringrift-p2p voters says what is wrong with each"
+            return f"the voters have had no leader for {for_s:.0f} s; run `ringrift-p2p voters` for details"
         return ""
 
     def on_voter_status(self, listener: StatusListener) -> None:
         """Call `listener` with each new status, and with None when the raft process has ended. It must not raise."""
         if len(self._status_listeners) >= STATUS_LISTENERS_MAX:
-            raise RulesError(f"{STATUS_LISTENERS_MAX} listeners are the most")
+            raise RulesError(f"at most {STATUS_LISTENERS_MAX} listeners are allowed")
         self._status_listeners.append(listener)
 
     # ---- requests ----
@@ -199,7 +199,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
     async def propose(self, body: bytes, timeout_s: float) -> R:
         """Add a body to the log; return its result once it is durable and applied (errors: managers/state/ports.py).
 
-        While there is no leader it is tried again. A TimeoutError says what was in the way.
+        Without a leader it is retried. A TimeoutError says what was in the way.
         """
         if not self._serving:
             raise StorageError("the log is closed")
@@ -237,7 +237,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             serving.cancel()
             await leave_group(self._tasks, None)
             if isinstance(error, TimeoutError):
-                raise StorageError(f"the raft process {self._ended or 'has not begun'}") from None
+                raise StorageError(f"the raft process {self._ended or 'has not started'}") from None
             raise
         self._serving = True
         return self
@@ -245,7 +245,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
     async def __aexit__(
         self, _kind: type[BaseException] | None, error: BaseException | None, _trace: TracebackType | None
     ) -> None:
-        """End the raft process; pending proposals may have been written or not."""
+        """End the raft process; pending proposals may or may not have been written."""
         self._serving = False
         self._closing.set()
         self._requests.fail_all("the log was closed")
@@ -267,7 +267,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             if not started.done() and (not passing or loop.time() - first_s > BEGIN_S):
                 started.set_exception(StorageError(f"the raft process {self._ended}"))
                 return
-            logger.error("the raft process %s; it is started again", self._ended)
+            logger.error("the raft process %s; restarting it", self._ended)
             pause_s = RESTART_MIN_S if loop.time() - started_s > SOUND_S else pause_s
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
@@ -400,11 +400,11 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         try:
             dump = await asyncio.to_thread(self._machine.dump, state)
         except (StorageError, RulesError):
-            logger.exception("no dump was made; the log of the voters goes on growing")
+            logger.exception("no dump was made; the log of the voters keeps growing")
             child.send(NoSnapshot(version))
             return
         if len(dump) > DUMP_BYTES_MAX:
-            logger.error("a state of %d bytes is too large for a dump; %d are the most", len(dump), DUMP_BYTES_MAX)
+            logger.error("a state of %d bytes is too large for a dump; the maximum is %d", len(dump), DUMP_BYTES_MAX)
             child.send(NoSnapshot(version))
             return
         for part in parts(SnapshotPart, version, dump):

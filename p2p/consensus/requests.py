@@ -24,7 +24,7 @@ WAITING_MAX = 4096  # proposals
 WAITING_BYTES_MAX = 64 << 20
 AGAIN_MIN_S, AGAIN_MAX_S = 0.02, 0.5  # before a proposal that reached no log is tried again; doubles
 CHANGE_S = 5.0  # for an answer to a change of the group
-MAYBE = "this may have been written or not"
+MAYBE = "the change may or may not have been saved"
 
 
 class _NotPlacedError(Exception):
@@ -59,9 +59,9 @@ class Requests(Generic[R]):
     async def propose(self, body: bytes, timeout_s: float) -> R:
         """Propose a body, again while it is in no log; return its result. Errors as in managers/state/ports.py."""
         if len(body) > RECORD_BYTES_MAX:
-            raise RulesError(f"a command of {len(body)} bytes; {RECORD_BYTES_MAX} are the most")
+            raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {RECORD_BYTES_MAX}")
         if len(self._waiting) >= WAITING_MAX or self._waiting_bytes + len(body) > WAITING_BYTES_MAX:
-            raise BusyError(f"{len(self._waiting)} commands wait for the voters; try again")
+            raise BusyError(f"{len(self._waiting)} commands are waiting for the voters; try again")
         tag = self._tag_prefix + self._next().to_bytes(COUNT_BYTES, "big")
         proposal = _Proposal[R](tag + body, asyncio.get_running_loop().create_future())
         self._waiting[tag] = proposal
@@ -80,7 +80,7 @@ class Requests(Generic[R]):
         """Request a change of the group; RulesError when it is refused, StorageError without an answer."""
         number = self._next()
         if not self._send(GroupChangeRequest(number, action, node)):
-            raise StorageError(self._trouble() or "the raft process does not read")
+            raise StorageError(self._trouble() or "the raft process is not reading its input")
         answer = self._group_changes[number] = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.timeout(CHANGE_S):

@@ -1,4 +1,4 @@
-"""The copy of the state that a node without a vote keeps on its disk, from which `voters recover` can go on.
+"""The copy of the state that a non-voter keeps on its disk, from which `voters recover` can continue.
 
 One file, replaced as a whole: a snapshot with its version, its voters and a digest, as voters send it to each other.
 """
@@ -14,7 +14,7 @@ def write_copy(path: Path, version: int, dump: bytes, voters: tuple[str, ...]) -
     """Write a copy durably and return its size in bytes; StorageError if that fails."""
     if len(dump) > DUMP_BYTES_MAX:
         raise StorageError(
-            f"{path}: a state of {len(dump)} bytes is too large for a copy; {DUMP_BYTES_MAX} are the most"
+            f"{path}: a state of {len(dump)} bytes is too large for a copy; the maximum is {DUMP_BYTES_MAX}"
         )
     content = Base.founding(version, dump, voters).encode()
     make_folder(path.parent)
@@ -24,7 +24,7 @@ def write_copy(path: Path, version: int, dump: bytes, voters: tuple[str, ...]) -
 
 
 def read_copy(path: Path) -> Base | None:
-    """The copy in a file; None if there is no file, StorageError if it is damaged."""
+    """The copy in a file; None if the file is missing, StorageError if it is damaged."""
     if not path.exists():
         return None
     try:

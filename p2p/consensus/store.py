@@ -4,7 +4,7 @@ For PySyncObj it is the journal, a list in memory. `sync` writes all changes sin
 was removed and put back in between is not written at all. A new base is written together with the entries after it, as
 one snapshot of the log: a crash cannot separate the base from the trimmed entries.
 
-A change that is larger than a frame of the log is split over several, and counts only when the last of them is there.
+A change that is larger than a frame of the log is split over several, and counts only when the last of them is written.
 """
 
 import secrets
@@ -88,7 +88,7 @@ class RaftStore:
             for content in _joined(records):
                 self._read_change(unpack(content), lost=lost)
         except ValueError as error:
-            raise StorageError(f"{self._where}: holds no log of a voter ({error}); move it away") from error
+            raise StorageError(f"{self._where}: does not contain a voter's log ({error}); move it away") from error
         self._durable_meta = self._meta
         self._durable_entries = len(self._entries)
         self._bytes = sum(len(command) for command, _, _ in self._entries)
@@ -100,15 +100,15 @@ class RaftStore:
 
     @property
     def blank(self) -> bool:
-        """Whether there is no base: the node has no state of its group yet."""
+        """Whether the base is missing: the node has no state of its group yet."""
         return self._base is None
 
     @property
     def must_not_vote(self) -> bool:
         """Whether the node must neither vote nor lead.
 
-        It started without a base and has not had all of a leader's log yet. If it is a voter that lost its disk, it has
-        acknowledged entries and given votes that it has no record of. Or its log does not count any more, and a
+        It started without a base and has not received all of a leader's log yet. If it is a voter that lost its disk,
+        it has acknowledged entries and given votes that it has no record of. Or its log no longer counts, and a
         leader's base has not replaced it yet.
         """
         return self.blank or self._meta.must_not_vote
@@ -144,7 +144,7 @@ class RaftStore:
     def found(self, version: int, dump: bytes, voters: Collection[str]) -> None:
         """Start a group from a snapshot, durably; RulesError when the store has one already, StorageError as `sync`."""
         if not self.blank:
-            raise RulesError(f"{self._where}: belongs to a group already")
+            raise RulesError(f"{self._where}: already belongs to a group")
         if len(self._entries) > 1:
             raise RulesError(f"{self._where}: has entries of a group")
         base = Base.founding(version, dump, tuple(sorted(voters)))
@@ -166,7 +166,7 @@ class RaftStore:
         self._meta = replace(self._meta, must_not_vote=must_not_vote)
 
     def sync(self) -> None:
-        """Make all changes since the last call durable; after a StorageError they may be written or not.
+        """Make all changes since the last call durable; after a StorageError they may or may not be on disk.
 
         A change of the commit index alone is written once a second at most, since the leader sends it again.
         """
@@ -233,7 +233,7 @@ class RaftStore:
         kept = [it for it in self._entries if it[1] < start]
         last, term = (kept[-1][1], kept[-1][2]) if kept else (0, 0)
         if last != start - 1:
-            raise ValueError(f"there is no entry {start - 1}")
+            raise ValueError(f"entry {start - 1} is missing")
         self._entries = [*kept, *entries(items, start - 1, term)]
         self._meta = _meta(meta)
 

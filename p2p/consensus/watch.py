@@ -1,7 +1,7 @@
 """WatchFeed: sends the state of a voter to the nodes that follow it; equal requests share one encoded answer.
 
 The latest records are kept. A follower that is further behind gets a snapshot in parts and the records after it. A long
-poll waits in its own HTTP request, on the replica: there is no task and no copy per follower.
+poll waits in its own HTTP request, on the replica: no task or copy is needed per follower.
 """
 
 import asyncio
@@ -81,7 +81,7 @@ class WatchFeed(Generic[S]):
         if wanted.dump is not None and (content := self._dumps.get(wanted.dump[0])) is not None:
             return self._piece(wanted.dump[0], content, wanted.dump[1])
         if self.waiters >= self._settings.waiters_max:
-            raise BusyError(f"{self.waiters} nodes watch here already; ask another voter")
+            raise BusyError(f"{self.waiters} nodes are already watching here; ask another voter")
         self.waiters += 1
         try:
             if wanted.since and wanted.since >= self._replica.version:

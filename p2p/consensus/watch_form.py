@@ -21,7 +21,7 @@ RECORDS, DUMP = 1, 2
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """Records in their order; none where there is no news."""
+    """Records in their order; none if nothing is new."""
 
     first: int  # version of the first record, or of the next one when there are none
     bodies: tuple[bytes, ...]

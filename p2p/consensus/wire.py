@@ -59,7 +59,7 @@ class LeaderAlive:
 
 @dataclass(frozen=True, slots=True)
 class InstallSnapshot:
-    """A part of a leader's base. It has no commit index, since the entries in the receiver's log may be others."""
+    """A part of a leader's base. It has no commit index, since the entries in the receiver's log may differ."""
 
     term: int
     offset: int

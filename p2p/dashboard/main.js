@@ -26,7 +26,7 @@ const KEYS = [
   ['← →', 'previous or next move, while a game is shown'],
   ['↑ ↓', 'previous or next turn'],
   ['space', 'play or pause the replay'],
-  ['h', 'show on the board what the search looked at'],
+  ['h', 'show the moves that the search considered'],
   ['v', 'read out the chances of winning'],
   ['arrows, q e z c', 'on the board: move along rows and diagonals'],
   ['n, Enter', 'on the board: go to the next cell that you can choose, choose it'],
@@ -133,7 +133,7 @@ function SignIn() {
   };
   return html`<form class="panel signin" onSubmit=${send}>
     <h1>Sign in</h1>
-    <p class="s">Sign in with the admin token or a read-only token.</p>
+    <p class="s">Sign in with the admin token or a view-only token.</p>
     <label>Token<input type="password" name="token" required autocomplete="off" autofocus /></label>
     <p class="error" role="alert">${error}</p>
     <button class="b p">Sign in</button>

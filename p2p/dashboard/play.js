@@ -76,7 +76,7 @@ export function NewGame({ games, from = null, game: given = null, toMove = 1 }) 
       )}
     </fieldset>
     <p class="error" role="alert">${error}</p>
-    <button class="b p" disabled=${isBusy || !other}>${isBusy ? 'Starting …' : 'Play'}</button>
+    <button class="b p" disabled=${isBusy || !other}>${isBusy ? 'Starting…' : 'Play'}</button>
   </form>`;
 }
 
@@ -155,7 +155,7 @@ const choiceOf = (ply) => (ply.kind === 'place' ? count(Number(ply.text.split(' 
 function Choices({ plies, onLook, onPlay, onCancel }) {
   const list = useRef(null);
   useEffect(() => list.current.querySelector('button').focus(), [plies]);
-  return html`<div class="choices panel" role="group" aria-label="Which one?" ref=${list}
+  return html`<div class="choices panel" role="group" aria-label="Choose a move" ref=${list}
     onKeyDown=${(event) => event.key === 'Escape' && onCancel()}>
     ${plies.map((ply) => html`<button class="b" key=${ply.text} onFocus=${() => onLook(ply)}
       onPointerEnter=${() => onLook(ply)} onClick=${() => onPlay(ply)}>${choiceOf(ply)}</button>`)}
@@ -186,7 +186,7 @@ const Awaited = ({ error }) =>
   error
     ? html`<section class="panel pad middle"><h2>This game no longer exists</h2><p
     class="s">${error.message}</p><a class="b p" href="#games/new">Start a new game</a></section>`
-    : html`<p class="wait f" aria-busy="true">Setting up the board …</p>`;
+    : html`<p class="wait f" aria-busy="true">Setting up the board…</p>`;
 
 const NOTHING = { from: null, several: null, ready: null, looked: null };
 

@@ -1,4 +1,4 @@
-"""Membership by gossip: who is there, how they are and what they hold, without a leader. SWIM with Lifeguard.
+"""Membership by gossip: who is online, their health and their files, without a leader. SWIM with Lifeguard.
 
 Pure code: `Gossip.step(now, event)` returns effects, and a driver carries them out. It opens connections, keeps the
 node's key and tells the time; docs/design/gossip.md has the contract. Nothing here does I/O or reads a clock.

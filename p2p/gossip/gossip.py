@@ -1,8 +1,8 @@
 """Gossip: the membership protocol of one node as one door, `step`. Time, randomness and keys are arguments.
 
-A member that does not answer is suspected; all members hear of it, the suspect too. Unless it signs a newer record
+A member that does not respond is suspected; all members hear of it, the suspect too. Unless it signs a newer record
 before the suspicion ends it is dead: each node judges by its own clock, from what all have found out. A verdict of
-another node is evidence, no order, so a single node that is wrong kills nobody.
+another node is evidence, not an order, so a single node that is wrong kills nobody.
 """
 
 from collections.abc import Mapping
@@ -226,7 +226,7 @@ class Gossip:
         if not verified(record, self._keys.verify):
             raise FrameError(f"{record.node} has not signed this record, or its key is not known yet")
         if record.node not in self._view.members and len(self._view.members) >= MEMBERS_MAX:
-            raise FrameError(f"{MEMBERS_MAX} members are the most")
+            raise FrameError(f"at most {MEMBERS_MAX} members are allowed")
         return record
 
     def _learn(self, record: Record, rumour: Rumour, but: str) -> None:
@@ -292,7 +292,7 @@ class Gossip:
             self._table.after(pause_s, self._remind, suspicion, node, 2 * pause_s)
 
     def _judge(self, suspicion: Suspicion, ends_at: float, node: str) -> None:
-        """The time for a refutation is over."""
+        """The time for a refutation has run out."""
         if self._view.suspicions.get(node) is not suspicion or suspicion.ends_at != ends_at:
             return  # refuted, or judged at another time
         self._check_isolation()
@@ -304,7 +304,7 @@ class Gossip:
             self._links.spread(node, with_record=False)
 
     def _revive(self) -> None:
-        """Somebody is there after all, so nothing is known of those that this node took for dead while it was alone."""
+        """Another node is online after all, so forget which members this node took for dead while it was alone."""
         presumed, self._isolation.presumed = self._isolation.presumed, {}
         for node in presumed:
             member = self._view.members.get(node)
@@ -312,7 +312,7 @@ class Gossip:
                 self._set(member._replace(status=Status.ALIVE, since=self._table.driver_now))
 
     def _refute(self) -> None:
-        """Others suspect this node: say that it is there."""
+        """Others suspect this node: announce that it is alive."""
         if not self._own.left:
             self._prober.change_score(1)
             self._renew_record(self._own.about)

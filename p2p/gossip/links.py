@@ -17,10 +17,10 @@ from p2p.gossip.timetable import Timetable
 from p2p.gossip.view import View
 
 NEWS_MAX = 100  # members that one batch tells a peer of; the rest follows in the next
-SECOND_S = 1.0  # of two that can dial each other one waits so long for the other
+SECOND_S = 1.0  # of two nodes that can dial each other, one waits this long for the other
 RETRY_MAX_S = 8.0  # between attempts to reach a neighbour
 MISSED_MAX = 2  # probes without an answer over a connection before it counts as broken
-OTHERS_MAX = 8  # connections to members that are no neighbours, while this node is isolated
+OTHERS_MAX = 8  # connections to members that are not neighbours, while this node is isolated
 MARGIN_S = 0.2  # that an answer may take longer than ever before
 
 
@@ -68,7 +68,7 @@ class Links:
         self.refresh()
 
     def refresh(self) -> None:
-        """Choose the neighbours anew after the members have changed."""
+        """Choose the neighbours again after the members have changed."""
         now, known = self.table.now, self.neighbours
         reach = self.view.members[self.own].record.about.reach
         names = self.view.rings.neighbours(self.own, reach)

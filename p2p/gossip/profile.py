@@ -70,7 +70,7 @@ class Profile:
     """
 
     helpers: int = 3
-    """How many other members are asked to probe a neighbour that does not answer.
+    """How many other members are asked to probe a neighbour that does not respond.
 
     If p is the chance that the way between two healthy nodes is broken, a false suspicion has the chance
     p ** (helpers + 1).
@@ -83,7 +83,7 @@ class Profile:
     """The highest health score. The score rises when this node itself seems to be slow, and falls with each answer.
 
     It rises by 1 when timers run late, when the node has to refute a suspicion, and for each helper that does not
-    answer. At 7 the node probes an eighth as often, and waits eight times longer before it suspects a member.
+    respond. At 7 the node probes an eighth as often, and waits eight times longer before it suspects a member.
     """
 
     lag_s: float = 0.25

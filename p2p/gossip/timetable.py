@@ -30,8 +30,9 @@ class Timetable:
     def advance(self, now: float) -> bool:
         """Move to the driver's time; False if it comes so late that the node must have stood still.
 
-        Then the own clock goes on from just before the timer that was missed, so answers that came meanwhile and wait
-        to be read are not late. Each timer is put off once only: a node that is always late still gets on.
+        Then this node's clock continues from just before the timer that was missed, so answers that arrived in the
+        meantime and are waiting to be read are not late. Each timer is postponed only once: a node that is always late
+        still makes progress.
         """
         late_s = now - self.due_at if self._timers else 0.0
         in_time = late_s <= self._lag_s

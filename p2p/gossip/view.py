@@ -14,7 +14,7 @@ from p2p.gossip.neighbours import PLACE_MAX, Rings, key_of
 from p2p.gossip.suspicion import Suspicion
 
 MEMBERS_MAX = 10_000
-KEEP_S = {Status.DEAD: 24 * 3600.0, Status.LEFT: 3600.0}  # so long members are known that are gone
+KEEP_S = {Status.DEAD: 24 * 3600.0, Status.LEFT: 3600.0}  # how long members that are gone are remembered
 BUCKET_WIDTH = (PLACE_MAX + 1) // BUCKETS
 UNKNOWN = Identity(0, 0)
 
@@ -28,7 +28,7 @@ class Member(NamedTuple):
 
     @property
     def present(self) -> bool:
-        """Whether it may be there: alive or suspect."""
+        """Whether it may be online: alive or suspect."""
         return self.status <= Status.SUSPECT
 
 

@@ -51,7 +51,7 @@ class ClusterProcess:
     async def run(self, started: Callable[[], None]) -> int:
         """Start the process, wait until it ends, and return its exit code. When cancelled, first ends the process.
 
-        May be called again to start it anew.
+        May be called again to restart it.
         """
         self._tail = b""
         process = await asyncio.create_subprocess_exec(

@@ -23,8 +23,8 @@ class NodeView:
     process: str  # state of its process: starting, running, starts again, ...
     pid: int | None
     restarts: int
-    status: Status | None  # its latest answer; None: it does not answer
-    no_answer_reason: str = ""  # why it does not answer
+    status: Status | None  # its latest response; None: it is not responding
+    no_answer_reason: str = ""  # why it is not responding
     games_per_h: float | None = None
 
 
@@ -61,7 +61,7 @@ def missing_champions(view: LocalClusterView) -> Iterator[str]:
     """What is missing until every game has a champion that every node has installed."""
     leading = view.leading
     if leading is None:
-        yield "no node answers yet"
+        yield "no node has responded yet"
         return
     for game in view.games:
         champion = leading.champions.get(game)

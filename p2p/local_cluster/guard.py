@@ -22,7 +22,7 @@ from p2p.node.stop import MessageScreen, Stop, signals
 
 REPORT_BYTES = 4096
 PAUSE_MAX_S = 60.0  # before a start; the first pause is a second, each further one twice as long
-SETTLED_S = 600.0  # a node that has run for so long is started again without a longer pause
+SETTLED_S = 600.0  # a node that has run for this long is restarted without a longer pause
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Patience:
 async def guard(
     arguments: Sequence[str], environment: Mapping[str, str], screen: MessageScreen, patience: Patience | None = None
 ) -> int:
-    """Run `ringrift-p2p ARGUMENTS` until a signal comes or the node ends well; returns the exit code."""
+    """Run `ringrift-p2p ARGUMENTS` until a signal arrives or the node exits cleanly; returns the exit code."""
     stop, failures = Stop(), 0
     with signals(stop, screen), tempfile.TemporaryDirectory(prefix="ringrift-guard-") as folder:
         life = NodeLife(arguments, environment, Path(folder) / "notify", patience or Patience())
@@ -48,7 +48,7 @@ async def guard(
                 return code
             failures = 1 if monotonic() - began >= SETTLED_S else failures + 1
             pause_s = min(PAUSE_MAX_S, 2.0 ** (failures - 1))
-            screen.show_message(f"the node ended with {exit_text(code)}; it is started again in {pause_s:g} s")
+            screen.show_message(f"the node ended with {exit_text(code)}; restarting it in {pause_s:g} s")
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await stop.requested.wait()
@@ -85,7 +85,9 @@ class NodeLife:
                 if asked.done() and not ended.done():
                     await self._end(process, stop)
                 elif not ended.done():
-                    screen.show_message(f"the node has not reported for {silent.result():g} s: it hangs, and is killed")
+                    screen.show_message(
+                        f"the node has not reported for {silent.result():g} s: it is hung and will be killed"
+                    )
             finally:
                 for task in (silent, asked):
                     task.cancel()

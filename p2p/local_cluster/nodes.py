@@ -34,7 +34,7 @@ KERNELS_GRACE_S = 1.0  # the compiler can be killed without loss
 KILL_S = 10.0  # for killed processes to disappear
 LOOK_TIMEOUT_S = 2 * TIMEOUT_S
 NOT_REACHED = 1  # exit code
-WORDS = {
+WORDS = {  # values of `process` in the JSON output, which programs read
     State.WAITING: "starting",
     State.BACKOFF: "starts again",
     State.FAILED: "given up",
@@ -81,7 +81,7 @@ class ClusterResult:
 
 
 async def run_cluster(order: ClusterOrder, screen: ClusterScreen) -> ClusterResult:
-    """Run until a signal comes, the time is over, every node has the champions, or every node was given up."""
+    """Run until a signal arrives, time is up, every node has the champions, or every node has failed too often."""
     stop = Stop()
     with signals(stop, screen):
         async with HttpClient(order.trust) as http:
@@ -152,7 +152,7 @@ class LocalCluster:
         try:
             code = await child.run(lambda: None)
         finally:
-            poller.forget("does not run")
+            poller.forget("not running")
         last = f": {child.last_line}" if child.last_line else ""
         raise EndedError(f"ended with {exit_text(code)}{last} ({plan.log})")
 
@@ -194,11 +194,11 @@ class LocalCluster:
 
     def _why_it_ends(self, view: LocalClusterView) -> str:
         if self._reached.is_set():
-            return "every node has installed the champions; ends"
+            return "every node has installed the champions; stopping"
         if self._hopeless.is_set():
-            return "every node was given up; ends"
+            return "every node has failed too often; stopping"
         missing = "; ".join(missing_champions(view)) if self._order.until_champion else ""
-        return f"{self._order.minutes:g} minutes are over{f', but {missing}' if missing else ''}; ends"
+        return f"{self._order.minutes:g} minutes have passed{f', but {missing}' if missing else ''}; stopping"
 
     # ---- state and messages ----
 
@@ -223,11 +223,13 @@ class LocalCluster:
             return
         error = (status.last_error or "").removeprefix(f"{EndedError.__name__}: ")
         if status.state is State.BACKOFF:
-            self._screen.show_message(f"{status.name} {error}; it is started again")
+            self._screen.show_message(f"{status.name} {error}; restarting it")
         elif status.state is State.FAILED:
-            self._screen.show_message(f"{status.name} {error}; it is given up for {BUDGET.cooldown_s / 60:.0f} minutes")
+            self._screen.show_message(
+                f"{status.name} {error}; it will not be restarted for {BUDGET.cooldown_s / 60:.0f} minutes"
+            )
         elif status.state is State.ABANDONED:
-            self._screen.show_message(f"{status.name} does not end")
+            self._screen.show_message(f"{status.name} is not stopping")
         (self._given_up.add if status.state is State.FAILED else self._given_up.discard)(status.name)
         if len(self._given_up) == len(self._children):
             self._hopeless.set()

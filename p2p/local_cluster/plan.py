@@ -86,7 +86,7 @@ def plan_of(node: NodeSettings, nodes: int, cores: int, *, many_hosts: bool, tls
     ]
     if node.port < 1 or places[-1][1] > PORT_MAX:
         raise ConfigError(
-            f"port {node.port} leaves no room for {nodes} nodes; write --port from 1 to {PORT_MAX - PORT_STEP * nodes}"
+            f"port {node.port} leaves no room for {nodes} nodes; use a --port from 1 to {PORT_MAX - PORT_STEP * nodes}"
         )
     peers = tuple(f"{host}:{port}" for host, port in places)
     share, more = divmod(cores, nodes)
@@ -144,5 +144,5 @@ def assigned(texts: Sequence[str]) -> dict[str, str]:
         found[path.strip()] = value
     for path, option in OWN:
         if path in found:
-            raise ConfigError(f"{path} is made for each node; {f'say {option}' if option else 'leave it out'}")
+            raise ConfigError(f"{path} is set separately for each node; {f'use {option}' if option else 'remove it'}")
     return found

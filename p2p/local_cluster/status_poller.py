@@ -51,11 +51,11 @@ class StatusPoller:
             self.status, self.no_answer_reason = None, f"is not responding ({why_unreached(error)})"
         except ValueError as error:  # a ValidationError is one
             kind = "of another version" if isinstance(error, ValidationError) else str(error)
-            self.status, self.no_answer_reason = None, f"its answer cannot be used ({kind})"
+            self.status, self.no_answer_reason = None, f"its response cannot be used ({kind})"
         else:
             stranger = status.node_id != self._name
             self.status = None if stranger else status
-            self.no_answer_reason = f"{status.node_id} answers there" if stranger else ""
+            self.no_answer_reason = f"{status.node_id} is responding at this address" if stranger else ""
             self._polls += 1
 
     def forget(self, why: str) -> None:

@@ -1,12 +1,13 @@
-"""AddressProofs: lets a node call a member only at addresses where it has proven that it is there.
+"""AddressProofs: lets a node call a member only at addresses where it has proven its identity.
 
 A member names its addresses itself, and every node would call them. So before anything else is sent there, the node at
 the address signs a nonce with the key of the member, once in each session of the member. The question shows no token
 and says nothing about the cluster.
 
-A wrong address may belong to a stranger. It is tried again after pauses that grow, longer ones in large clusters: in
-the end all nodes together ask there every two seconds. Other addresses and new sessions of a member are tried at once,
-but TRIES_MAX in a row. An address that was proven before needs no pauses at first: the member may be restarting.
+A wrong address may belong to a stranger. It is tried again after pauses that get longer, especially in large clusters:
+in the end all nodes together ask there every two seconds. Other addresses and new sessions of a member are tried at
+once, but at most TRIES_MAX in a row. An address that was proven before needs no pauses at first: the member may be
+restarting.
 """
 
 import asyncio
@@ -75,7 +76,7 @@ class AddressProofs:
             if not self._may_try(member, place):
                 return False
             place.asking = asyncio.create_task(self._ask(member, address, place))
-        return await asyncio.shield(place.asking)  # which goes on if this call has no time left
+        return await asyncio.shield(place.asking)  # which continues if this call has no time left
 
     async def _ask(self, member: Member, address: str, place: _Place) -> bool:
         place.tried = member.session

@@ -44,8 +44,8 @@ def whole(
         content += part
         if len(content) > ANSWER_BYTES_MAX:
             raise RingriftError(
-                f"{node} answers with more than {ANSWER_BYTES_MAX >> 20} MiB; it is not a RingRift node"
+                f"{node} responded with more than {ANSWER_BYTES_MAX >> 20} MiB; it is not a RingRift node"
             )
         if monotonic() > deadline:
-            raise TimeoutError(f"no whole answer in {timeout_s:g} s")
+            raise TimeoutError(f"no complete response within {timeout_s:g} s")
     return bytes(content)

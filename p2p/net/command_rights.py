@@ -84,22 +84,22 @@ def refusal_of(command: Command, node: str, state: ClusterState, *, clock: float
     """
     kind = command.body.kind
     if not command.client.startswith(f"{node}/"):
-        return _not_allowed(f"{node} may not speak as {command.client[:100]}")
+        return _not_allowed(f"{node} may not act as {command.client[:100]}")
     known = state.answered.get(command.client)
     if known is not None and command.sequence <= known.sequence:
         return None  # a repeated command changes nothing; the node only lacks the answer
     if command.epoch is not None:
-        return _not_allowed(f"{kind} in an epoch: only who leads decides")
+        return _not_allowed(f"{kind} in an epoch: only the leader may decide")
     right = RIGHTS.get(type(command.body))
     if right is None:
         return _not_allowed(f"{node} may not {kind}")
     if not right(command.body, node, state):
         return _not_allowed(f"{kind} is about another node, or a job that {node} has not been given")
     if excess := excess_of(command):
-        return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which no real node writes")
+        return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
     apart_s = command.at - clock
     if abs(apart_s) > APART_MAX_S:
-        text = f"the clock of {node} is {apart_s:+.0f} s off; set it, or that of the voters"
+        text = f"the clock of {node} is off by {apart_s:+.0f} s; correct it, or the clocks of the voters"
         return Refusal("clock_off", 409, text, {"server_time": wall})
     return None
 

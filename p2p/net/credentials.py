@@ -24,7 +24,7 @@ CHARS_MAX = 512
 CHARACTERS = re.compile("[A-Za-z0-9._~+/=-]+")  # of a token; they need no escaping in a header
 FILE_BYTES_MAX = 4096
 BEARER = re.compile("(?i:bearer) +([A-Za-z0-9._~+/=-]{1,512})")
-ADVICE = "make one with: (umask 077; head -c 24 /dev/urandom | base64 > admin.token)"
+ADVICE = "create one with: (umask 077; head -c 24 /dev/urandom | base64 > admin.token)"
 
 
 def is_token(text: str) -> bool:
@@ -40,7 +40,7 @@ class Token:
     def __init__(self, text: str, source: str) -> None:
         """ConfigError if the text is too short or cannot be sent in a header; it names `source`, never the text."""
         if len(text) < CHARS_MIN:
-            raise ConfigError(f"{source}: a token has at least {CHARS_MIN} characters; {ADVICE}")
+            raise ConfigError(f"{source}: a token needs at least {CHARS_MIN} characters; {ADVICE}")
         if not is_token(text):
             raise ConfigError(
                 f"{source}: a token is one line of at most {CHARS_MAX} letters, digits and -._~+/=; {ADVICE}"
@@ -84,7 +84,7 @@ class Credentials:
         """
         self._accepted = (*(() if cluster is None else (cluster,)), *more)
         if admin is not None and any(admin.matches(it.reveal()) for it in self._accepted):
-            raise ConfigError("the admin token and the cluster token are the same; make two")
+            raise ConfigError("the admin token and the cluster token are the same; use two different tokens")
         self.admin = admin
         self.cluster = cluster  # the one that this node shows to others
 
@@ -135,7 +135,7 @@ def _load(variable: str, setting: str, path: Path | None, environment: Mapping[s
     except (StorageError, ValueError) as error:
         raise ConfigError(f"{setting}: {error}; {ADVICE}") from error
     if variable in text:  # VARIABLE=TOKEN would pass as a token
-        raise ConfigError(f"{setting}: {path}: {variable} is part of the text; write the token alone")
+        raise ConfigError(f"{setting}: {path}: {variable} is part of the text; the file must contain only the token")
     return text, f"{setting}: {path}"
 
 

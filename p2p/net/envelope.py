@@ -189,12 +189,12 @@ class Verifier:
         """Verify a call received at unix time `now` while this node is in `epoch`: its sender, or why it is refused."""
         envelope = open_header(header)
         if envelope is None:
-            return Refusal("malformed_envelope", 400, f"{HEADER} holds no envelope")
+            return Refusal("malformed_envelope", 400, f"{HEADER} does not contain a valid envelope")
         known = self._keys.known(envelope.sender)
         if known is None:
             return Refusal("unknown_sender", 401, f"{envelope.sender} is not a member of this cluster")
         if not verify(known.public, signed_bytes(call, envelope), decode_base64url(envelope.signature)):
-            return Refusal("bad_signature", 401, "the signature is not that of this call by its sender")
+            return Refusal("bad_signature", 401, "the signature does not match this call and its sender")
         refusal = self._misdirected(envelope, epoch) or self._nonces.take(envelope, now)
         return refusal or Sender(envelope.sender, known.principal)
 
@@ -202,7 +202,7 @@ class Verifier:
         if envelope.cluster != self._cluster_id:
             return Refusal("other_cluster", 401, f"this node belongs to the cluster {self._cluster_id}")
         if envelope.audience != self._node_id:
-            return Refusal("other_audience", 401, f"this node is {self._node_id}, the call is for another one")
+            return Refusal("other_audience", 401, f"this node is {self._node_id}, but the call is for another node")
         if envelope.epoch < epoch:
             return Refusal("old_epoch", 409, f"the epoch is {epoch}", {"epoch": epoch})
         return None
@@ -248,13 +248,15 @@ class _SeenNonces:
             self._forget(calls, now)
         forgotten = max(self._since, 0.0 if calls is None else calls.forgotten)
         if abs(timestamp - now) > SKEW_S or timestamp <= forgotten:
-            return Refusal("clock_off", 401, "the clocks are too far apart, or the call too old", {"server_time": now})
+            return Refusal(
+                "clock_off", 401, "the clocks are too far apart, or the call is too old", {"server_time": now}
+            )
         if calls is None:
             calls = self._place(envelope.sender, now)
             if calls is None:
                 return Refusal("too_many_senders", 503, "too many nodes have called in the last two minutes; try again")
         if envelope.nonce in calls.nonces:
-            return Refusal("replayed", 401, "this call was taken already")
+            return Refusal("replayed", 401, "this call was already received")
         if len(calls.nonces) >= self._limits.each or not self._fits(calls, now):
             return Refusal("too_many_calls", 503, "too many calls in the last two minutes; try again later")
         self._shared += len(calls.nonces) >= self._limits.own

@@ -69,7 +69,7 @@ async def errors_as_answers(request: web.Request, handler: Handler) -> web.Strea
             return web.Response(status=CLIENT_GONE)  # nobody receives it; it is for the metrics
         logger.exception("%s %s failed", request.method, request.path)
         known = isinstance(error, RingriftError) and not isinstance(error, InvariantError)
-        return error_answer(500, str(error) if known else "a fault of ours: see logs/coordination.log")
+        return error_answer(500, str(error) if known else "internal error: see logs/coordination.log")
 
 
 def _is_gone(request: web.Request) -> bool:
@@ -89,6 +89,6 @@ def parse_form(content: bytes, form: type[Form]) -> Form:
     except ValidationError as error:
         faults = error.errors(include_url=False, include_input=False)[:DETAILS_MAX]
         details = tuple(f"{'.'.join(map(str, it['loc'])) or 'body'}: {it['msg']}" for it in faults)
-        raise RequestError("the request body has wrong fields", 400, details) from None
+        raise RequestError("the request body has invalid fields", 400, details) from None
     except (ValueError, RecursionError):
         raise RequestError("the request body is not valid JSON") from None

@@ -31,5 +31,5 @@ def number_of(request: web.Request, name: str, least: int, most: int = LIMIT_MAX
     """A query parameter, `usual` if it is absent; RequestError if it is not a number from `least` to `most`."""
     text = request.query.get(name, str(usual))
     if not (text.isascii() and text.isdecimal() and len(text) < 19 and least <= int(text) <= most):
-        raise RequestError(f"{name} is {text[:20]!r}; write a number from {least} to {most}")
+        raise RequestError(f"{name} is {text[:20]!r}; use a number from {least} to {most}")
     return int(text)

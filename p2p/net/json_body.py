@@ -22,18 +22,18 @@ async def read_body(request: web.Request, limit_s: float, bytes_max: int) -> byt
     A body without Content-Length is read up to the limit of the aiohttp application before its length is checked.
     """
     if request.headers.get("Content-Encoding", "identity").strip().lower() != "identity":
-        raise RequestError("send the body as it is, without Content-Encoding", 415)
+        raise RequestError("send the body uncompressed, without Content-Encoding", 415)
     if (request.content_length or 0) > bytes_max:
         raise RequestError("the body is too long", 413)
     try:
         async with asyncio.timeout(limit_s):
             content = await request.read()
     except TimeoutError:
-        raise RequestError(f"the body has not come within {limit_s:g} s", 408) from None
+        raise RequestError(f"the body did not arrive within {limit_s:g} s", 408) from None
     except web.HTTPRequestEntityTooLarge:
         raise RequestError("the body is too long", 413) from None
     except (web.RequestPayloadError, web.HTTPException, ConnectionError) as error:
-        raise RequestError("the body is broken off or badly sent") from error
+        raise RequestError("the body is incomplete or malformed") from error
     if len(content) > bytes_max:
         raise RequestError("the body is too long", 413)
     return content
@@ -48,7 +48,7 @@ def check_json(content: bytes) -> None:
     try:
         json.loads(content.decode())
     except (ValueError, RecursionError):
-        raise RequestError("the body is no JSON") from None
+        raise RequestError("the request body is not valid JSON") from None
 
 
 def too_deep(content: bytes, depth_max: int) -> bool:

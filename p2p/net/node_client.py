@@ -20,7 +20,7 @@ WITH_TOKEN = {"not_leader", "no_credential"}  # error codes for commands that ne
 
 
 class NotRunning(RingriftError):  # noqa: N818 - an expected condition, which callers handle
-    """No node runs in the data folder."""
+    """No node is running in the data folder."""
 
 
 async def request(
@@ -33,7 +33,8 @@ async def request(
 ) -> dict[str, object]:
     """Send a request to the node in a data folder and return its response, a JSON object.
 
-    NotRunning if there is no node, RequestError with its message if it refuses, RingriftError if no valid answer comes.
+    NotRunning if no node is running, RequestError with its message if it refuses, RingriftError if no valid response
+    arrives.
     """
     connection = _Connection(data_dir, timeout_s)
     try:
@@ -43,7 +44,7 @@ async def request(
     finally:
         connection.abort()  # if this task is cancelled, nothing waits for the thread
     if not isinstance(found, dict):
-        raise RingriftError(f"the node in {data_dir} answers something else than this version expects; restart it")
+        raise RingriftError(f"the node in {data_dir} sent a response that this version does not understand; restart it")
     return found
 
 
@@ -104,7 +105,7 @@ def _fetched(
     except TimeoutError:
         raise RingriftError(f"{node} (process {connection.pid}) has not responded within {timeout_s:g} s") from None
     except (HTTPException, OSError) as error:
-        raise RingriftError(f"{node} broke off: {error}") from error
+        raise RingriftError(f"{node} closed the connection: {error}") from error
     if status < 400 or path == "/health":
         return content
     fault = fault_in(content)
@@ -115,5 +116,5 @@ def _fetched(
     from p2p.net.errors import RequestError  # noqa: PLC0415 - loads aiohttp, which commands do without
 
     if fault is None:
-        raise RequestError(f"the node refuses it with status {status}", status)
+        raise RequestError(f"the node refused the request with status {status}", status)
     raise RequestError(fault.text, status, code=fault.code)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ringrift_core.errors import RingriftError
 
-NO_PATH = "there is no such path"  # the whole message for an unknown path, by which callers tell an older version
+NO_PATH = "this path does not exist"  # the whole message for an unknown path, by which callers tell an older version
 OTHER_NAME = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH
 
 
@@ -58,7 +58,7 @@ def why_no_connection(error: BaseException) -> str:
         )
         return f"its certificate is not trusted: {error.verify_message.rstrip('.')}; {advice}"
     if isinstance(error, ssl.SSLError):  # its errno is not one of the operating system
-        return f"no TLS there: {(error.reason or 'unknown').lower().replace('_', ' ')}"
+        return f"it does not use TLS: {(error.reason or 'unknown').lower().replace('_', ' ')}"
     if isinstance(error, TimeoutError):
         return str(error) or "no answer in time"
     if isinstance(error, OSError):

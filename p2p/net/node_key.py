@@ -1,7 +1,7 @@
 """Creates and loads the Ed25519 key of a node, `<data_dir>/identity/node.key`; it is never overwritten.
 
 The file has three lines: a header, the private key and the public key (base64url without padding). Only its owner can
-read it. The public key is there to detect a damaged file. A node that has lost its key is unknown to its cluster.
+read it. The public key serves to detect a damaged file. A node that has lost its key is unknown to its cluster.
 """
 
 import base64

@@ -76,11 +76,11 @@ def make_private(folder: Path) -> None:
             folder.mkdir(mode=0o700)
         found = folder.lstat()
     except OSError as error:
-        raise StorageError(f"{folder}: cannot be made ({error.strerror})") from error
+        raise StorageError(f"{folder}: cannot be created ({error.strerror})") from error
     if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid():
-        raise StorageError(f"{folder}: is not a folder of this user; remove it")
+        raise StorageError(f"{folder}: is not a folder owned by this user; remove it")
     if stat.S_IMODE(found.st_mode) & 0o077:
-        raise StorageError(f"{folder}: others may enter it; chmod 700 it")
+        raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
 
 
 def write_record(data_dir: Path, socket: Path) -> None:

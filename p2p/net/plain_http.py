@@ -7,7 +7,7 @@ from aiohttp import web
 
 CODE = "plain_http"
 MESSAGE = (
-    "this port speaks https: write https:// in the URL; give all nodes of a cluster --tls-cert and --tls-key, or none"
+    "this port expects https: use https:// in the URL; give all nodes of a cluster --tls-cert and --tls-key, or none"
 )
 ALLOWED = "/cluster/relay"  # signed, without secrets; what follows is encrypted from end to end (relays.py)
 

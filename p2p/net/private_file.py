@@ -31,9 +31,11 @@ def read_private(path: Path, size_max: int) -> bytes:
         if not stat.S_ISREG(found.st_mode):
             raise StorageError(f"{path}: is not a file; move it away")
         if found.st_uid not in {os.getuid(), 0}:
-            raise StorageError(f"{path}: belongs to another user; make one of your own")
+            raise StorageError(f"{path}: belongs to another user; create your own")
         if stat.S_IMODE(found.st_mode) & OTHERS:
-            raise StorageError(f"{path}: others can read it: make a new one, or chmod 600 it if nobody has read it")
+            raise StorageError(
+                f"{path}: others can read it: create a new one, or run chmod 600 on it if nobody has read it"
+            )
         with os.fdopen(handle, "rb", closefd=False) as file:
             content = file.read(size_max + 1)
     except OSError as error:
@@ -41,7 +43,7 @@ def read_private(path: Path, size_max: int) -> bytes:
     finally:
         os.close(handle)
     if len(content) > size_max:
-        raise StorageError(f"{path}: larger than the {size_max} bytes that such a file may have")
+        raise StorageError(f"{path}: larger than the maximum of {size_max} bytes for such a file")
     return content
 
 
@@ -81,10 +83,10 @@ def make_private_folder(folder: Path) -> None:
         found = folder.stat()
     except OSError as error:
         advice = ADVICE.get(error.errno or 0, "check the disk")
-        raise StorageError(f"{folder}: cannot be made ({error.strerror}); {advice}") from error
+        raise StorageError(f"{folder}: cannot be created ({error.strerror}); {advice}") from error
     if not stat.S_ISDIR(found.st_mode):
-        raise StorageError(f"{folder}: a file stands where the folder should be; move it away")
+        raise StorageError(f"{folder}: is a file, not a folder; move it away")
     if found.st_uid != os.getuid():
         raise StorageError(f"{folder}: belongs to another user; choose another folder")
     if stat.S_IMODE(found.st_mode) & OTHERS:
-        raise StorageError(f"{folder}: others may enter it; chmod 700 it")
+        raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")

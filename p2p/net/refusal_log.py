@@ -79,7 +79,7 @@ class RefusalLog:
             self._unwritten = 0
             for peer in self._peers.values():
                 peer.unwritten = 0
-            logger.warning("refused %d more requests without a line each", count)
+            logger.warning("refused %d more requests that were not logged individually", count)
 
     @property
     def unwritten(self) -> int:
@@ -98,4 +98,4 @@ class RefusalLog:
 
 
 def _more(count: int) -> str:
-    return f" ({count} before it not written)" if count else ""
+    return f" ({count} earlier ones were not logged)" if count else ""

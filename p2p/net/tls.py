@@ -26,7 +26,9 @@ def server_context(cert: Path, key: Path) -> ssl.SSLContext:
         except OSError as error:
             raise ConfigError(f"{name}: {path} cannot be read ({error.strerror})") from error
         if path == key and stat.S_IMODE(mode) & EVERYBODY_READS:
-            raise ConfigError(f"{name}: everybody can read {path}; make a new key, or chmod 600 it if nobody has")
+            raise ConfigError(
+                f"{name}: everyone can read {path}; create a new key, or run chmod 600 on it if nobody has read it"
+            )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
@@ -35,10 +37,10 @@ def server_context(cert: Path, key: Path) -> ssl.SSLContext:
         if error.reason == "KEY_VALUES_MISMATCH":
             raise ConfigError(f"node.tls_key: {key} is not the key of {cert}") from error
         raise ConfigError(
-            f"node.tls_cert, node.tls_key: {cert} and {key} are no PEM certificate with its key ({error.reason})"
+            f"node.tls_cert, node.tls_key: {cert} and {key} are not a PEM certificate and its key ({error.reason})"
         ) from error
     except ValueError as error:
-        raise ConfigError(f"node.tls_key: {key} is encrypted; write it without a password") from error
+        raise ConfigError(f"node.tls_key: {key} is encrypted; save it without a password") from error
     return context
 
 
@@ -72,8 +74,8 @@ def warning_for(host: str, *, tls: bool, token: bool) -> str | None:
     if tls or not token or is_loopback(host):
         return None
     return (
-        f"tokens go over plain HTTP to {host}: whoever is on the way can read them and use them; "
-        "set node.tls_cert and node.tls_key, or listen on 127.0.0.1 and use a tunnel"
+        f"tokens are sent over plain HTTP to {host}, so anyone on the network path can read and use them; set "
+        "node.tls_cert and node.tls_key, or listen on 127.0.0.1 and use a tunnel"
     )
 
 

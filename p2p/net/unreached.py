@@ -14,12 +14,12 @@ ADVICE = "give all nodes of a cluster --tls-cert and --tls-key, or none"
 
 
 def what_happened(error: Exception, timeout_s: float) -> str:
-    """What an address does instead of answering, to follow its name: `does not answer in 5 s`."""
+    """What an address did instead of responding, to follow its name: `has not responded within 5 s`."""
     if isinstance(error, TooLargeError):
-        return f"answers with {error}"
+        return f"responded with {error}"
     if isinstance(error, TimeoutError):
         return f"has not responded within {timeout_s:g} s"
-    return f"cannot be asked: {why_unreached(error)}"
+    return f"cannot be reached: {why_unreached(error)}"
 
 
 def why_unreached(error: Exception) -> str:

@@ -130,7 +130,7 @@ class BoundedHandler(QueueHandler):
     def enqueue(self, record: logging.LogRecord) -> None:
         """Queue a record, or count it as lost if the queue is full; never waits."""
         if self.lost:
-            record.msg = f"{record.msg} [{self.lost} lines before this one are lost]"
+            record.msg = f"{record.msg} [{self.lost} lines before this one were lost]"
         try:
             self._waiting.put_nowait(record)
         except queue.Full:

@@ -24,7 +24,9 @@ from p2p.net.node_key import NodeKey
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import prepare_folder
 
-NOT_ALONE = "belongs to a node of a larger cluster, which must run for this: start it (ringrift-p2p) and ask it"
+NOT_ALONE = (
+    "belongs to a node of a larger cluster, which must be running for this: start it (ringrift-p2p), then try again"
+)
 
 
 class ConsensusMode(StrEnum):
@@ -129,6 +131,6 @@ def named_as_before(settings: Settings, known: object) -> Settings:
     if "node_id" in settings.node.model_fields_set:
         raise ConfigError(
             f"{settings.node.data_dir.absolute()} is the folder of the node {known}, not {settings.node.node_id}; "
-            "leave out node.node_id (RINGRIFT_NODE_ID), or choose another folder"
+            "remove node.node_id (RINGRIFT_NODE_ID), or choose another folder"
         )
     return settings.model_copy(update={"node": settings.node.model_copy(update={"node_id": known})})

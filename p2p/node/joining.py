@@ -76,7 +76,7 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
         handlers = {**service.handlers(), **cluster_reach_handlers(arrival.key, trials)}
         async with listening(ServerParts(handlers, access, gate, metrics), node, note, must_listen=arrival.must_listen):
             entry = await service.run()
-    note(f"{'founds' if entry.kind is EntryKind.FOUNDER else 'is let into'} the cluster {entry.cluster_id}")
+    note(f"{'founded' if entry.kind is EntryKind.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
     return entry
 
 
@@ -126,5 +126,5 @@ async def _newcomer(arrival: Arrival, peers: PeerCalls, note: Callable[[str], No
         locate=locate,
         wall=arrival.wall,
         nonce=lambda: secrets.token_bytes(NONCE_BYTES),
-        waits=lambda text: note(f"waits {text}"),
+        waits=lambda text: note(f"waiting {text}"),
     )

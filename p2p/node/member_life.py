@@ -110,16 +110,16 @@ class MemberLife:
             await pause.end(self._kept)
         self._pause_changed()
         if not order.paused:
-            return MemberAnswer(node=node, done=True, text=f"{node} gets jobs again")
+            return MemberAnswer(node=node, done=True, text=f"{node} is accepting jobs again")
         with suppress(TimeoutError):
             async with asyncio.timeout(FREE_S):
                 await self._until_free()
-        busy = tuple(f"{job} must end" for job in self._busy())
+        busy = tuple(f"{job} must stop" for job in self._busy())
         return MemberAnswer(node=node, done=not busy, text=f"{node} is {pause.reason}", waits=busy)
 
     async def hand_over(self, at_once: asyncio.Event) -> None:
         """Give everything to other nodes, because this machine is taken away; ends early when `at_once` is set."""
-        logger.warning("this machine is taken away: its jobs and files go to other nodes")
+        logger.warning("this machine is being reclaimed: its jobs and files are moving to other nodes")
         self._pipeline.pause.take_away()
         self._pause_changed()
         ends = {asyncio.ensure_future(self._give_away()), asyncio.ensure_future(at_once.wait())}
@@ -154,7 +154,7 @@ class MemberLife:
         self._pipeline.wake_controllers()
 
     async def _until_free(self, *, with_files: bool = False) -> None:
-        """Wait until no job runs here; `with_files` also until other nodes have copied what only this one has."""
+        """Wait until no job is running here; `with_files` also until other nodes have copied what only this one has."""
         exchange = self._exchange
         while True:
             if not self._busy() and not (
@@ -218,19 +218,19 @@ class MemberLife:
         pipeline = self._pipeline
         if not pipeline.leadership.leads:
             return
-        with suppress(StorageError):  # the next count decides anew
+        with suppress(StorageError):  # the next count decides again
             for body in self._policy.decide(pipeline.consensus.state, pipeline.clock(), silent_s).bodies:
                 answer = await self._forgetting.propose_once(body)
-                logger.info("a node that was silent for long is forgotten: %s %s", body, answer.reason)
+                logger.info("removed a node that had been silent for a long time: %s %s", body, answer.reason)
 
     async def write(self, body: Body) -> Result:
-        """Write an order of a person to the replicated state; StorageError if that is impossible now."""
+        """Write a user's request to the replicated state; StorageError if that is impossible now."""
         consensus = self._pipeline.consensus
         work = self._pipeline.proposer("MEMBERS").propose(body)
         try:
             return await wait_while_possible(work, lambda: consensus.write_problem, WRITE_S)
         except TimeoutError as error:
-            raise StorageError(f"{body.kind} cannot be written now: {error}; ask again") from None
+            raise StorageError(f"{body.kind} cannot be saved right now: {error}; try again") from None
 
 
 def _seconds(fact: Json) -> dict[str, float]:

@@ -220,7 +220,7 @@ class Mesh:
         return OrderTranslation(self._pipeline, self._exchange.catalogue).by_route
 
     def _doubt(self, leader: str) -> None:
-        """A leader does not answer: hear from another voter who leads now."""
+        """The leader is not responding: ask another voter who the leader is now."""
         if isinstance(self._consensus.engine, FollowingConsensus):
             self._consensus.engine.leave_voter(leader)
 
@@ -234,7 +234,7 @@ class Mesh:
     @property
     def remarks(self) -> tuple[str, ...]:
         """What a person should do so that the others reach this node and know it."""
-        cut_off = "this node misses many members at once: it, or a part of the network, may be cut off"
+        cut_off = "this node has lost contact with many members at once: it, or part of the network, may be cut off"
         is_cut_off = self._gossip.is_cut_off and len(nodes_in(self._consensus.state.members)) > PAIR
         own = (self._gossip.remark, cut_off if is_cut_off else "")
         return (*self.whereabouts.remarks, *(remark for remark in own if remark))
@@ -275,7 +275,7 @@ class Mesh:
         unreachable = ", ".join(it.node for it in members if not it.addresses)
         if not (waits and unreachable and len(members) > 1):
             return waits
-        return f"{waits}; without a vote, since no other node can dial them: {unreachable}"
+        return f"{waits}; these cannot vote, because no other node can connect to them: {unreachable}"
 
     def _addresses_of_key(self, public_key: str) -> tuple[str, ...]:
         """Addresses that may be tried for a key: the configured peers, and those in the member record with that key."""

@@ -157,7 +157,7 @@ class NodeFacade:
             return await wait_while_possible(work, lambda: consensus.write_problem, ORDER_S)
         except TimeoutError as error:
             raise StorageError(
-                f"{body.kind} cannot be written now ({error}); it may still take effect: ask again"
+                f"{body.kind} cannot be saved right now ({error}); it may still take effect: try again"
             ) from None
 
     def daemons(self) -> Mapping[str, ServiceStatus]:

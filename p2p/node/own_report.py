@@ -48,7 +48,7 @@ class OwnReport:
         )
 
     def is_calm(self) -> bool:
-        """Whether the leader needs no heartbeat now: no job runs here, and gossip shows every member to everybody."""
+        """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
         members, observed = nodes_in(self._pipeline.consensus.state.members), self._gossip.observations()
         return not self._pipeline.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
 

@@ -1,8 +1,8 @@
 """Promotes nets and rolls champions back for `ringrift promote`.
 
-If a node runs in the data folder, it is asked to do so; otherwise this process starts a node for the one command. The
-net may be any file: this process copies it into the registry, and only its digest is used from there on. With `http` a
-node elsewhere is asked, and the path of the net is one on that node.
+If a node is running in the data folder, it is asked to do so; otherwise this process starts a node for the one command.
+The net may be any file: this process copies it into the registry, and only its digest is used from there on. With
+`http` a remote node is asked, and the path of the net is one on that node.
 """
 
 import asyncio
@@ -118,7 +118,7 @@ async def games_with_champions(settings: Settings, http: NodeHttp | None = None)
 
 
 async def wait_distributed(settings: Settings, key: ConfigKey, sha256: str, http: NodeHttp | None = None) -> str:
-    """Wait until all living nodes have installed a champion, or time is over; returns a line on which nodes have."""
+    """Wait until all online nodes have installed a champion, or time is up; returns a line that lists them."""
     patience_s = settings.promotion.distribution_timeout_seconds
     try:
         return await promotion_client(http, settings.node.data_dir).spread(key, sha256, patience_s)
@@ -133,7 +133,7 @@ async def wait_distributed(settings: Settings, key: ConfigKey, sha256: str, http
 async def watch(settings: Settings, interval_s: float, show_message: ShowMessage, http: NodeHttp | None = None) -> None:
     """Judge and promote nets until the task is cancelled.
 
-    If a node runs already, it does that itself: then only print what it promotes, until it ends.
+    If a node is already running, it does that itself: then only print what it promotes, until it stops.
     """
     try:
         await _watch_node(promotion_client(http, settings.node.data_dir), interval_s, show_message)
@@ -193,7 +193,7 @@ async def _plan(settings: Settings, request: Request) -> GatePlan:
 
 
 async def _stored_state(settings: Settings) -> ClusterState:
-    """The state in a folder in which no node runs; an empty one if none has ever run there."""
+    """The state in a folder in which no node is running; an empty one if none has ever run there."""
     if not NodeFolder(settings.node.data_dir.absolute()).log.exists():
         return ClusterState()
     async with opened_state(settings) as consensus:
@@ -219,7 +219,7 @@ async def _watch_node(node: PromotionClient, interval_s: float, show_message: Sh
         try:
             latest = await node.last_evaluation()
         except NotRunning:
-            show_message("the loop has ended")
+            show_message("the loop has stopped")
             return
         if latest is not None and latest != previous:
             show_message(summary_line(latest))

@@ -50,7 +50,7 @@ def settings_of(
             overrides["games"] = games
         if config is None and DAEMON_CONFIG.is_file():
             config = DAEMON_CONFIG
-            typer.echo(f"note: settings of {config}", err=True)
+            typer.echo(f"note: using the settings in {config}", err=True)
     loaded = load(config, overrides=overrides, node_conf=NODE_CONF)
     for remark in loaded.remarks:
         typer.echo(f"note: {remark}", err=True)

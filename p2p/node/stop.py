@@ -32,13 +32,13 @@ class Stop:
     def signalled(self, number: signal.Signals, screen: MessageScreen) -> None:
         """Handle a signal."""
         if self.requested.is_set():
-            screen.show_message("stops at once")
+            screen.show_message("stopping immediately")
             self.at_once.set()
             self.kill_now()
             return
         self._number, self.code = number, 130 if number is signal.SIGINT else 0
         self.requested.set()
-        screen.show_message("stops: jobs return to the queue; a second signal stops at once")
+        screen.show_message("stopping: jobs return to the queue; a second signal stops immediately")
 
     def taken_away(self, *, spot: bool) -> bool:
         """Whether the signal means that the machine will soon be gone; on a spot machine SIGTERM means that."""

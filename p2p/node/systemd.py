@@ -2,8 +2,8 @@
 
     async with reporting(process_environment(), screen) as screen: ...
 
-The node is ready as soon as it runs, because it may wait for its cluster for hours. A node whose event loop stands
-still reports nothing, so `WatchdogSec=` restarts it. `systemctl status` shows the first sentence of the dashboard.
+The node is ready as soon as it runs, because it may wait for its cluster for hours. A node whose event loop is stalled
+reports nothing, so `WatchdogSec=` restarts it. `systemctl status` shows the first sentence of the dashboard.
 """
 
 import asyncio
@@ -64,7 +64,7 @@ class ReportingScreen:
         self._screen.show(status)
 
     def show_message(self, text: str) -> None:
-        """Pass on a message, and report it: until the node has a cluster, it says what the node waits for."""
+        """Pass on a message, and report it: until the node has a cluster, it says what the node is waiting for."""
         self._systemd.say(text)
         self._screen.show_message(text)
 

@@ -1,8 +1,8 @@
 """VoterChecks: whether this voter should lead, and what is wrong with the others.
 
-Raft has connections and a process of its own. Both go on when the rest of a node does not: its main process hangs, its
-clock is wrong, or its port is blocked. So a leader whom most nodes cannot call, or whose clock most others contradict,
-hands its leadership over; and it asks the other voters how they are, so that every node can say it.
+Raft has connections and a process of its own. Both keep working when the rest of a node does not: its main process
+hangs, its clock is wrong, or its port is blocked. So a leader whom most nodes cannot call, or whose clock most others
+contradict, hands its leadership over; and it asks the other voters for their health, so that every node can report it.
 """
 
 import math
@@ -20,11 +20,11 @@ from p2p.membership.voter_view import fetch_status
 from p2p.net.envelope import SKEW_S
 from p2p.net.node_calls import CallError
 
-SILENCE_S = 20.0  # without a heartbeat, however short the lease: a busy node may take so long
+SILENCE_S = 20.0  # without a heartbeat, however short the lease: a busy node may take this long
 CLOCK = "clock_off"  # code of a refusal
 LOOKS_PER_TURN = 3  # of which one asks a voter that seems well
 FAR_S = 1e9  # stands for the clocks of voters that refuse calls because of it, as if they agreed with each other
-SET_CLOCK = "its clock is wrong: set it (timedatectl set-ntp true)"
+SET_CLOCK = "its clock is wrong: correct it (timedatectl set-ntp true)"
 
 
 class VoterChecks:
@@ -100,11 +100,15 @@ class VoterChecks:
         if self._leads():
             self._others.troubles = await self._ask_voters()
         else:
-            found = {self._node: f"the leader does not hear it: {trouble}"} if trouble else self._outdated_nodes()
+            found = (
+                {self._node: f"its heartbeats are not reaching the leader: {trouble}"}
+                if trouble
+                else self._outdated_nodes()
+            )
             self._others.troubles = {node: text for node, text in found.items() if node == self._node}
 
     def _outdated_nodes(self) -> dict[str, str]:
-        """Nodes that had to be brought up to date lately, and why."""
+        """Nodes that had to be brought up to date recently, and why."""
         engine = self._consensus.engine
         return engine.outdated.reasons if isinstance(engine, RaftConsensus | FollowingConsensus) else {}
 
@@ -144,14 +148,14 @@ def is_outvoted(ahead_s: Collection[float]) -> bool:
 
 
 def trouble_of(answer: VoterReport | CallError, *, connected: bool) -> str:
-    """What is wrong with a voter that was asked how it is; "" for nothing, or for one that is gone altogether."""
+    """What is wrong with a voter that was asked for its health; "" for nothing, or for one that is gone altogether."""
     if isinstance(answer, VoterReport):
         return answer.trouble
     if CLOCK in answer.codes:
         return SET_CLOCK
     if connected:
         return (
-            "its main process does not answer, though its raft process does: it is stopped, overloaded or waits for "
-            "its disk; let it continue, or start the node again"
+            "its main process is not responding, although its raft process is: it is paused, overloaded or "
+            "waiting for its disk; resume or restart the node"
         )
     return ""

@@ -87,7 +87,7 @@ class VoterSync:
                 await self._follow()
             elif self._chooser.leads():
                 await self._change_group(engine, state)
-        elif state.voters and isinstance(engine, LocalConsensus):  # also if it is to leave the group at once
+        elif state.voters and isinstance(engine, LocalConsensus):  # even if it is to leave the group at once
             await self._found()
         elif chosen:
             await self._join()
@@ -117,22 +117,22 @@ class VoterSync:
         try:
             for node in after - present:
                 await engine.add_voter(node)
-                logger.info("voters: %s is added", node)
+                logger.info("voters: adding %s", node)
             for node in present - after:
                 await self._leave_out(engine, node)
             if after == present and (better := self._chooser.better_leader()) in heard & present:
                 await engine.transfer(better)
-                logger.info("voters: %s is to lead, because this node is a spot instance", better)
+                logger.info("voters: handing the lead to %s, because this node is a spot instance", better)
             self._last_problem = ""
         except (RulesError, StorageError) as error:  # one change at a time, none before a new leader's first entry
             if str(error) != self._last_problem:
-                logger.info("voters: %s; it is tried again", error)
+                logger.info("voters: %s; retrying", error)
             self._last_problem = str(error)
 
     async def _leave_out(self, engine: RaftConsensus[ClusterState, Result], node: str) -> None:
         if node != self._node:
             await engine.remove_voter(node)
-            logger.info("voters: %s is removed", node)
+            logger.info("voters: removing %s", node)
         else:
             await engine.transfer()  # a leader does not remove itself; the next leader does
 

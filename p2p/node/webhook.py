@@ -71,12 +71,12 @@ class Webhook:
             why = await self._try(http, message)
             if not why:
                 return
-        logger.warning("notify.url %s; this message is dropped: %s", why, notice.text)
+        logger.warning("notify.url %s; this message was dropped: %s", why, notice.text)
 
     async def _try(self, http: aiohttp.ClientSession, message: dict[str, object]) -> str:
         """Post a message; returns why it was not taken, "" if it was."""
         try:
             async with asyncio.timeout(TRY_S), http.post(self._url, json=message, allow_redirects=False) as answer:
-                return "" if answer.status in TAKEN else f"answers with status {answer.status}"
+                return "" if answer.status in TAKEN else f"responded with status {answer.status}"
         except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
             return what_happened(error, TRY_S)

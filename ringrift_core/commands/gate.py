@@ -53,7 +53,7 @@ def table(report: GateReport) -> str:
         condition = "proven above" if match.require_significance else "at least"
         lines.append(
             f"{'ok' if match.passes else 'FAILED':6} {match.name}: {match.wins} of {match.decisive_games} "
-            f"({match.win_rate:.1%}, {match.win_rate_ci_low:.1%}-{match.win_rate_ci_high:.1%}), wanted: {condition} "
-            f"{match.min_win_rate:.1%}{'' if match.blocking else ' (not blocking)'}"
+            f"({match.win_rate:.1%}, {match.win_rate_ci_low:.1%}-{match.win_rate_ci_high:.1%}), required: "
+            f"{condition} {match.min_win_rate:.1%}{'' if match.blocking else ' (not blocking)'}"
         )
     return "\n".join([*lines, f"{report.mode} gate, seed {report.seed}: {'passed' if report.passes else 'failed'}"])

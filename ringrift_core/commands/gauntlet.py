@@ -80,8 +80,8 @@ def progress_line(candidate: str, progress: RowProgress) -> str:
     """Describe the progress of a row in one line."""
     low, high = progress.bounds
     return (
-        f"{candidate} against {progress.opponent} ({progress.name}): {progress.wins} of {progress.games} games, at "
-        f"most {progress.cap}; LLR {progress.llr:.2f} of {low:.2f} .. {high:.2f}"
+        f"{candidate} against {progress.opponent} ({progress.name}): {progress.wins} of {progress.games} games "
+        f"won (up to {progress.cap} are played); LLR {progress.llr:.2f} of {low:.2f} .. {high:.2f}"
     )
 
 

@@ -25,7 +25,7 @@ def new_net(path: Path, game: str, size: str | None, seed: int, start: Path | No
     """
     key = ConfigKey.parse(game)
     if path.exists():
-        raise StorageError(f"{path} exists already; choose another name")
+        raise StorageError(f"{path} already exists; choose another name")
     torch.manual_seed(seed)
     known = None if start is None else load_checkpoint(start)
     if known is None:
@@ -42,7 +42,7 @@ def new_net(path: Path, game: str, size: str | None, seed: int, start: Path | No
     digest = save_checkpoint(path, net, head)
     made = "random weights" if known is None else f"the weights of a net for {known.net.key}"
     count = weights_of(str(key), net.arch.name)
-    return f"wrote {path}: {net.arch.name} net for {key} with {made}, {count} of them, sha256 {digest}"
+    return f"wrote {path}: {net.arch.name} net for {key} with {made}, {count} parameters, sha256 {digest}"
 
 
 def show_net(path: Path, *, as_json: bool) -> str:

@@ -18,7 +18,7 @@ from ringrift_core.game.explain import MEANINGS, ply_letters
 from ringrift_core.game.svg import SEAT_COLOURS
 from ringrift_core.game.text_board import LEGEND
 from ringrift_core.game.typed_ply import normalise_ply
-from ringrift_core.game.words import ending
+from ringrift_core.game.words import PASSES, ending
 from ringrift_core.players.names import player_name
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import player_of
@@ -37,9 +37,12 @@ Type a move as the list shows it, or one of:
 PHASE_HELP = {
     "ring_placement": "Place 1 to 3 rings on an empty cell or one ring on any stack, or skip this step if one of your "
     "stacks can move. You must move the stack that you just placed on.",
-    "movement": "Move a stack you control in a straight line, at least as far as it is high; it leaves a marker. "
-    "Or capture: jump over the first stack in line if your cap is at least as high as its cap. Foreign markers you "
-    "pass become yours, your own collapse to territory; landing on a marker costs your top ring.",
+    "movement": (
+        "Move a stack you control in a straight line, at least as far as it is high; it leaves a marker. Or "
+        "capture: jump over the first stack in line if your cap is at least as high as its cap. Opponents' "
+        "markers that you pass become yours, and your own collapse to territory; landing on a marker costs your "
+        "top ring."
+    ),
     "capture": "You may capture with the stack that just moved, or stop here.",
     "chain_capture": "The capturing stack must continue while it can.",
     "line_processing": "Your lines of markers become territory. Taking a whole line costs you the top ring of one of "
@@ -96,7 +99,7 @@ class Human:
                 self._console.print()
                 return None
             except UnicodeDecodeError:
-                raise StorageError("what is typed is not UTF-8; save a file of plies as UTF-8") from None
+                raise StorageError("the input is not UTF-8; save a file of plies as UTF-8") from None
             ply, command = normalise_ply(line), keyword(line)
             if ply in plies:
                 return ply
@@ -189,10 +192,10 @@ class TerminalTable:
     def _note_forced(self) -> None:
         first = len(self.game.plies)
         self.game.advance()
-        forced = self.game.plies[first:]
+        forced = [f"{PASSES[ply]} ({ply})" if ply in PASSES else ply for ply in self.game.plies[first:]]
         if forced:
             self.console.print(
-                f"      forced: {'; '.join(forced)}", style="dim", highlight=False, markup=False, soft_wrap=True
+                f"      automatic: {'; '.join(forced)}", style="dim", highlight=False, markup=False, soft_wrap=True
             )
 
     def _undo(self) -> None:

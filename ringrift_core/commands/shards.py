@@ -43,7 +43,7 @@ def list_shards(folder: Path, now_s: float, write: Write, *, as_json: bool) -> N
         if "error" in row:
             write(f"{row['name']}  BAD: {row['error']}")
     for path in unfinished:
-        write(f"{path}: left by a killed writer")
+        write(f"{path}: left over from a killed process")
     write(f"shards={len(good)} games={sum(row['games'] for row in good)} samples={sum(row['samples'] for row in good)}")
 
 
@@ -127,7 +127,7 @@ def _write_report(report: dict[str, Any], write: Write) -> None:
         write(f"ok {shard['path']}: {shard['games']} games{known}, {shard['samples']} samples")
         games += shard["games"]
     for path in report["leftovers"]:
-        write(f"{path}: left by a killed writer; it counts for nothing and may be deleted")
+        write(f"{path}: left over from a killed process; it is not used and can be deleted")
     write(f"shards={len(report['shards'])} games={games} wrong={report['wrong']}")
 
 

@@ -40,7 +40,10 @@ def tournament(arguments: TournamentArguments, out: Path, report: Callable[[str]
         if agent.identity.id not in entrants:
             entrants[agent.identity.id] = agent
         elif name in names:
-            report(f"{name} is the same agent as {printable(entrants[agent.identity.id].identity.name)}: plays once")
+            report(
+                f"{name} is the same agent as {printable(entrants[agent.identity.id].identity.name)}, so it plays "
+                "only once"
+            )
     play_tournament(
         Tournament(key, list(entrants.values()), arguments.games, arguments.seed),
         out,

@@ -16,7 +16,7 @@ from ringrift_core.jobs.spec import TrainingSpec, reasons
 from ringrift_core.training.run_folder import RUN, begun_settings
 
 SEED_BITS = 48
-# Settings for which the command has no option: a run that goes on keeps them, also if their defaults have changed.
+# Settings for which the command has no option: a run that is continued keeps them, even if their defaults have changed.
 WITHOUT_OPTION = ("weight_decay", "ema", "root_share", "ownership_weight", "score_weight")
 
 THREADS_MAX = 256  # of a spec
@@ -86,5 +86,5 @@ def summary(result: dict[str, Any]) -> str:
     losses = ", ".join(f"{name} {value:.4f}" for name, value in (result["validation"] or {}).items())
     return (
         f"{result['game']}: {result['candidate']}, sha256 {result['sha256']}\n{result['steps']} steps, seed "
-        f"{result['seed']}" + (f"; on games kept for validation: {losses}" if losses else "")
+        f"{result['seed']}" + (f"; on validation games: {losses}" if losses else "")
     )

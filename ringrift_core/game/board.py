@@ -66,7 +66,7 @@ class Board:
         """Number of the cell written "x,y"; RulesError when the board has no such cell."""
         match = CELL.fullmatch(str(text))
         if match is None:
-            raise RulesError(f"{text!r} is not a cell; write x,y such as {self.cell_text[0]}")
+            raise RulesError(f"{text!r} is not a cell; use x,y, for example {self.cell_text[0]}")
         cell = int(match[1]), int(match[2])
         if cell not in self.index:
             raise RulesError(f"{text} is not on {self.board_type} (R001)")

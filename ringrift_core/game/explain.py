@@ -35,7 +35,7 @@ MEANINGS = {
     "M": "move a stack: M from>to",
     "C": "capture: C from*over>to",
     "SC": "skip the capture",
-    "K": "capture on: K from*over>to",
+    "K": "continue capturing: K from*over>to",
     "NM": "no movement is possible",
     "RL1": "recovery slide, whole line collapses: RL1 from>to @stack that gives up a ring",
     "RL2": "recovery slide, only these cells collapse, free: RL2 from>to cells",
@@ -143,7 +143,7 @@ def _movement(position: Position, cells: list[int], _rest: str) -> str:
         return "the two cells are not on one ray (R091)"
     tall = len(rings_at(position.board, position.row, source))
     if len(between) + 1 < tall:
-        return f"a stack of height {tall} moves at least {tall}, this is {len(between) + 1} (R091)"
+        return f"a stack of height {tall} must move at least {tall} cells, but this move is {len(between) + 1} (R091)"
     return _blocked(position, [*between, landing])
 
 
@@ -164,13 +164,17 @@ def _capture(position: Position, cells: list[int], _rest: str) -> str:
     rings, targets = rings_at(position.board, position.row, source), rings_at(position.board, position.row, target)
     if not targets:
         return (
-            f"{position.board.cell_text[target]} holds {_content(position, target)}, there is nothing to capture (R101)"
+            f"{position.board.cell_text[target]} holds {_content(position, target)}, so nothing can be captured "
+            "there (R101)"
         )
     cap, other = (len(r) - len(r.rstrip(r[-1])) for r in (rings, targets))
     if cap < other:
         return f"a cap of {cap} cannot capture a cap of {other} (R101)"
     if len(between) + 1 < len(rings):
-        return f"a stack of height {len(rings)} must land at least {len(rings)} away, this is {len(between) + 1} (R101)"
+        return (
+            f"a stack of height {len(rings)} must land at least {len(rings)} cells away, but this is "
+            f"{len(between) + 1} (R101)"
+        )
     return _blocked(position, [cell for cell in (*between, landing) if cell != target])
 
 
@@ -192,7 +196,8 @@ def _slide(_position: Position, _cells: list[int], _rest: str) -> str:
 
 def _elimination(position: Position, cells: list[int], _rest: str) -> str:
     return (
-        f"{position.board.cell_text[cells[0]]} holds {_content(position, cells[0])}, it cannot pay (R122, R145, R100)"
+        f"{position.board.cell_text[cells[0]]} holds {_content(position, cells[0])}, so it cannot pay (R122, "
+        "R145, R100)"
     )
 
 

@@ -63,7 +63,7 @@ def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, Gam
     if len(content) > WHOLE_BYTES_MAX:
         raise StorageError(
             f"{path}:{first}: not a game on a line of its own in UTF-8, and such files are read up to "
-            f"{WHOLE_BYTES_MAX >> 20} MiB only; write each game on one line"
+            f"{WHOLE_BYTES_MAX >> 20} MiB only; put each game on one line"
         )
     try:
         text = read_text(content, str(path) if first == 1 else f"{path} from line {first} on")

@@ -91,7 +91,7 @@ def codes(board: Board, row: Row) -> list[int]:
 
 
 def rings_at(board: Board, row: Row, cell: int) -> str:
-    """The rings on a cell as owner digits, bottom to top; "" where there is no stack."""
+    """The rings on a cell as owner digits, bottom to top; "" if it has no stack."""
     n = board.cell_count
     base = at.CODE + 1
     if row[base + n + cell] == 0:

@@ -1,7 +1,7 @@
 """`python -m ringrift_core.registry MODELS FILE GAME TIME [adapt]`: adds a net to the registry and prints it as JSON.
 
 With `adapt` the net may be for a related game, and is adapted to this one. Exit code 2 with one line on standard error
-when the file is no such net.
+when the file is not such a net.
 """
 
 import os

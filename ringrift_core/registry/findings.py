@@ -36,7 +36,7 @@ def _of_blobs(files: ModelFiles, known: set[str]) -> Iterator[Finding]:
             yield Finding(Fault.DAMAGED_BLOB, path, "delete it and register the net again from another copy")
     for path in files.blobs():
         if path.stem not in known:
-            yield Finding(Fault.UNKNOWN_BLOB, path, "repair() registers it if it is sound")
+            yield Finding(Fault.UNKNOWN_BLOB, path, "repair() registers it if it is intact")
 
 
 def _of_canonical(files: ModelFiles, key: ConfigKey, production: str | None) -> Iterator[Finding]:
@@ -44,13 +44,13 @@ def _of_canonical(files: ModelFiles, key: ConfigKey, production: str | None) -> 
     present = digest_of(canonical)
     if present != production:
         if present is None:
-            yield Finding(Fault.MISSING_CANONICAL, canonical, "repair() makes it again")
+            yield Finding(Fault.MISSING_CANONICAL, canonical, "repair() recreates it")
         else:
             expected = "no version" if production is None else production[:16]
             yield Finding(
                 Fault.UNEXPECTED_CANONICAL, canonical,
-                f"its digest is {present[:16]}, in production is {expected}: register and install it, or install "
-                "the production version again",
+                f"its digest is {present[:16]}, but the production version is {expected}: register and install "
+                "it, or install the production version again",
             )  # fmt: skip
     if (present is not None or link.is_symlink()) and not (files.leads_to_canonical(key) and present):
         yield Finding(Fault.DANGLING_LINK, link, "repair() sets it")

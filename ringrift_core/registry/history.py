@@ -1,6 +1,6 @@
 """Writes the history of rollbacks to a JSON file for users: `jq '.[0:5]' data/rollback_history.json` shows the newest.
 
-The file is written anew from the events whenever one is added, so a lost or damaged file does no harm.
+The file is rewritten from the events whenever one is added, so a lost or damaged file does no harm.
 """
 
 import json
@@ -63,7 +63,7 @@ def write_history(path: Path, events: Iterable[RollbackEvent]) -> None:
 
 
 def read_history(path: Path) -> tuple[RollbackEvent, ...]:
-    """Read the events, newest first; none where there is no file. StorageError when it is damaged or another file."""
+    """Read the events, newest first; none without the file. StorageError if it is damaged or of another kind."""
     if not path.exists():
         return ()
     try:
@@ -72,8 +72,8 @@ def read_history(path: Path) -> tuple[RollbackEvent, ...]:
         found = error.errors()[0]
         place = ".".join(map(str, found["loc"]))
         raise StorageError(
-            f"{path}: no history of rollbacks: {place}: {found['msg']}; delete it: it is built again from the events"
+            f"{path}: not a valid rollback history: {place}: {found['msg']}; delete it: it is rebuilt from the events"
         ) from None
     if any(newer.timestamp < older.timestamp for newer, older in pairwise(events)):
-        raise StorageError(f"{path}: not newest first; delete it: it is built again from the events")
+        raise StorageError(f"{path}: not newest first; delete it: it is rebuilt from the events")
     return events

@@ -52,7 +52,7 @@ class PendingInstall:
 
 
 class RegistryIndex:
-    """The registry's SQLite file; it is opened anew for each `read` and `write`, so there is nothing to close."""
+    """The registry's SQLite file; it is reopened for each `read` and `write`, so there is nothing to close."""
 
     def __init__(self, path: Path) -> None:
         self._database = Database(path, FORM)
@@ -64,7 +64,7 @@ class RegistryIndex:
 
     @contextmanager
     def read(self) -> "Iterator[IndexRows]":
-        """Open a consistent view, an empty one where there is no index yet; StorageError when it is damaged."""
+        """Open a consistent view, an empty one if the index does not exist yet; StorageError when it is damaged."""
         with self._database.read() as connection:
             yield IndexRows(connection)
 
@@ -133,7 +133,9 @@ class IndexRows:
         try:
             self._db.execute(f"INSERT INTO versions VALUES ({', '.join('?' * len(row))})", row)  # noqa: S608
         except (OverflowError, UnicodeEncodeError) as error:
-            raise StorageError(f"{new.sha256[:16]}: its head holds what no index can keep: {error}") from None
+            raise StorageError(
+                f"{new.sha256[:16]}: its header contains something that the index cannot store: {error}"
+            ) from None
         self._note(Transition(new.sha256, None, new.stage, new.registered_at, reason))
         return _version(self._db.execute("SELECT * FROM versions WHERE sha256 = ?", (new.sha256,)).fetchone())
 
@@ -208,7 +210,7 @@ def _decoding() -> Iterator[None]:
     try:
         yield
     except (ValueError, TypeError, RulesError) as error:
-        raise StorageError(f"the index holds what no registry writes ({error}); {DAMAGED}") from error
+        raise StorageError(f"the index contains invalid data ({error}); {DAMAGED}") from error
 
 
 def _version(row: sqlite3.Row) -> ModelVersion:

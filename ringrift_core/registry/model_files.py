@@ -49,13 +49,13 @@ class ModelFiles:
         content = read_bounded(self.blob(sha256), SIZE_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:
             raise StorageError(
-                f"{self.blob(sha256)}: damaged: its content is not what its name says; "
-                "delete it and register the net again from another copy"
+                f"{self.blob(sha256)}: damaged: its content does not match the digest in its name; delete it and "
+                "register the net again from another copy"
             )
         return content
 
     def add_blob(self, sha256: str, content: bytes) -> None:
-        """Store the content of a version, unless its file is there already and undamaged."""
+        """Store the content of a version, unless its file already exists and is undamaged."""
         if digest_of(self.blob(sha256)) != sha256:
             write_verified(self.blob(sha256), content)
 
@@ -143,7 +143,9 @@ def write_verified(path: Path, content: bytes, before: Callable[[], None] = lamb
         with suppress(OSError):
             staged.unlink(missing_ok=True)
     if not is_right:
-        raise StorageError(f"{path}: what was written reads back as something else; check the disk and the memory")
+        raise StorageError(
+            f"{path}: reading it back gave different data than was written; check the disk and the memory"
+        )
     sync_folder(path.parent)
 
 

@@ -67,8 +67,8 @@ class ModelRegistry:
     ) -> ModelVersion:
         """Copy a checkpoint into the registry and give it a version number; the same content always has the same one.
 
-        Metrics are appended, also to a version that exists already; the stage of such a version does not change.
-        StorageError when the file is no checkpoint of this game, or not of the configuration `key`, if given.
+        Metrics are appended, even to a version that already exists; the stage of such a version does not change.
+        StorageError when the file is not a checkpoint of this game, or not of the configuration `key`, if given.
         """
         if stage not in {Stage.DEVELOPMENT, Stage.STAGING}:
             raise RulesError(f"a new version is in development or staging, not {stage.value}")
@@ -211,9 +211,12 @@ class ModelRegistry:
             if any(install.sha256 == chosen.sha256 for install in rows.pending(key)):
                 raise RulesError(f"{key} version {version} is being installed; call repair() or install it again")
             if stage not in LEGAL[chosen.stage]:
-                ways = ", ".join(sorted(way.value for way in LEGAL[chosen.stage])) or "nowhere but by another install"
+                ways = ", ".join(sorted(way.value for way in LEGAL[chosen.stage])) or (
+                    "no other stage, except by installing another version"
+                )
                 raise RulesError(
-                    f"{key} version {version} is in {chosen.stage.value}: from there to {ways}, not to {stage.value}"
+                    f"{key} version {version} is in {chosen.stage.value}: from there it can move to {ways}, not "
+                    f"to {stage.value}"
                 )
             rows.move(chosen, stage, now, reason)
             return _known(rows, key, version)
@@ -251,7 +254,7 @@ class ModelRegistry:
         return self._install(self.get(key, version), now, reason, force=force, restores=False)
 
     def restore_backup(self, key: ConfigKey, now: datetime, reason: str, *, force: bool = False) -> ModelVersion:
-        """Install the net in the backup; the replaced net becomes the backup. RulesError when there is no backup.
+        """Install the net in the backup; the replaced net becomes the backup. RulesError without a backup.
 
         If an earlier call was interrupted, finishes that one instead, so the call can be repeated until it returns.
         """
@@ -277,7 +280,7 @@ class ModelRegistry:
         with self._index.write() as rows:
             for path in self._files.leftovers():
                 self._files.remove(path)
-                done.append(f"removed {path.name}, left by a killed writer")
+                done.append(f"removed {path.name}, left over from a killed process")
             for key in CONFIG_KEYS:
                 done += self._restore(rows, key, now)
         return tuple(done)
@@ -384,13 +387,13 @@ class ModelRegistry:
         blob, sha256 = self._files.blob(production.sha256), production.sha256
         if digest_of(blob) != sha256 and present == sha256:
             self._files.add_blob(sha256, read_bounded(self._files.canonical(key), SIZE_MAX))
-            yield f"made {blob.name} again from the canonical file"
+            yield f"recreated {blob.name} from the canonical file"
         if present is None and digest_of(blob) == sha256:
             self._files.put_canonical(key, self._files.read_blob(sha256))
-            yield f"made {self._files.canonical(key).name} again"
+            yield f"recreated {self._files.canonical(key).name}"
         if self._files.canonical(key).exists() and not self._files.leads_to_canonical(key):
             self._files.set_link(key)
-            yield f"made {self._files.link(key).name} again"
+            yield f"recreated {self._files.link(key).name}"
 
 
 def _load(path: Path, sha256: str, key: ConfigKey | None) -> NetDescription:

@@ -88,13 +88,13 @@ class Fault(Enum):
     """The kinds of faults that the files and the index can have."""
 
     UNEXPECTED_CANONICAL = "the canonical file is not the production version"
-    MISSING_CANONICAL = "there is a production version and no canonical file"
+    MISSING_CANONICAL = "a version is in production, but the canonical file is missing"
     MISSING_BLOB = "the file of a version is missing"
-    DAMAGED_BLOB = "the file of a version is not what its name says"
+    DAMAGED_BLOB = "the file of a version does not match the digest in its name"
     UNKNOWN_BLOB = "a file among the versions that the index does not know"
-    DANGLING_LINK = "the link to the best net leads nowhere or elsewhere"
+    DANGLING_LINK = "the link to the best net is broken or points to another file"
     UNFINISHED_INSTALL = "an install was interrupted"
-    LEFTOVER = "an unfinished file of a killed writer"
+    LEFTOVER = "an unfinished file left by a killed process"
     DAMAGED_INDEX = "the index contradicts itself"
 
 

@@ -105,7 +105,7 @@ class PromotionPolicy:
         if candidate.sha256 in present.blocked:
             yield f"{candidate.sha256} is blocked"
         if candidate.sims != NET_SIMS:
-            yield f"judged with {candidate.sims} simulations, the gate judges with {NET_SIMS}"
+            yield f"tested with {candidate.sims} simulations, but the gate requires {NET_SIMS}"
         if not result.rows:
             yield "no games: the gauntlet has no rows"
         alpha = alpha_of(result.candidate_number)
@@ -135,9 +135,9 @@ def _row_refusals(row: GauntletRow, rule: GateRow, alpha: float) -> Iterator[str
         yield f"contradiction {who}: {row.outcome}, but {score} are {found or 'no test'}"
     known = BUILT_IN_PLAYERS.get(row.opponent)
     if known is not None and (row.agent.sha256, row.agent.sims) != (known.sha256, None):
-        yield f"{row.agent.sha256[:16]} played as {row.opponent}, and is not"
+        yield f"{row.agent.sha256[:16]} played as {row.opponent}, but is a different agent"
     if known is None and row.agent.sims != NET_SIMS:
-        yield f"{who} with {row.agent.sims} simulations, the gate judges with {NET_SIMS}"
+        yield f"{who} with {row.agent.sims} simulations, but the gate requires {NET_SIMS}"
 
 
 def _laxer(row: GauntletRow, rule: GateRow, alpha: float) -> bool:
@@ -173,7 +173,7 @@ def _refuse_state(key: ConfigKey, candidate: str, rules_digest: str, present: Pr
         (key != present.key, lambda: f"a net of {key} cannot be champion of {present.key}"),
         (
             rules_digest != present.rules_digest,
-            lambda: f"made for the rules {_short(rules_digest)}, ours are {_short(present.rules_digest)}",
+            lambda: f"made for the rules {_short(rules_digest)}, but this version has {_short(present.rules_digest)}",
         ),
         (candidate == present.champion, lambda: f"{_short(candidate)} is already champion"),
     )

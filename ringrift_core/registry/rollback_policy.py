@@ -182,15 +182,15 @@ class RollbackPolicy:
         if errors.rejecting:
             trigger, bound = Trigger.AUTO_ERROR, found.error_bound
             reason = (
-                f"{found.error_rate:.1%} of {found.error_games} games failed, surely more than "
+                f"{found.error_rate:.1%} of {found.error_games} games failed, significantly more than "
                 f"{limits.error_rate_threshold:.1%} by the test {errors.rejecting}"
             )
         elif strength.rejecting:
             trigger, bound = Trigger.AUTO_ELO, found.drop_bound_elo
             reason = (
-                f"about {found.drop_elo:.0f} Elo lost by {found.games} games, surely more than "
-                f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games by the test "
-                f"{strength.rejecting}"
+                f"about {found.drop_elo:.0f} Elo lost over {found.games} games, significantly more than "
+                f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games by the "
+                f"test {strength.rejecting}"
             )
         else:
             return RollbackDecision(Action.KEEP, None, self._why_kept(found), None, found)
@@ -205,8 +205,8 @@ class RollbackPolicy:
     def _why_kept(self, found: RollbackStatistics) -> str:
         least = self.thresholds.min_games_for_evaluation
         if found.games < least and found.error_games < least:
-            return f"{found.games} canary games and {found.error_games} games of jobs, {least} are needed"
-        return "no threshold is exceeded beyond doubt"
+            return f"{found.games} canary games and {found.error_games} games of jobs so far; {least} are needed"
+        return "no threshold is significantly exceeded"
 
 
 @dataclass(frozen=True, slots=True)
@@ -319,12 +319,12 @@ def _bound(scores: Scores, alpha: float, after: Callable[[FloatArray, float], Fl
 
 
 def _restrained(observations: Observations, now: datetime, decision: RollbackDecision) -> RollbackDecision:
-    """The wanted rollback, or a halt when recent ones did not help or there is no previous net."""
+    """The wanted rollback, or a halt when recent ones did not help or no previous net exists."""
     recent = sum(timedelta(0) <= now - at < DAY for at in observations.rollbacks)
     if recent >= ROLLBACKS_MAX:
         reason = f"{recent} rollbacks in the last 24 hours did not help; {decision.reason}"
     elif observations.previous is None:
-        reason = f"there is nothing to roll back to; {decision.reason}"
+        reason = f"no earlier champion is available to roll back to; {decision.reason}"
     else:
         return decision
     return RollbackDecision(Action.HALT, decision.trigger, reason, decision.bound, decision.statistics)

@@ -171,7 +171,7 @@ class GumbelSearch:
         if found != expected:
             raise RulesError(f"the judgement has the shapes {found}, expected are {expected}")
         if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
-            raise RulesError("a judgement is not a finite number; the net behind it is broken")
+            raise RulesError("an evaluation is NaN or infinite; the net that produced it is broken")
         values = np.zeros((len(asked), tree.AGENTS_MAX), np.float32)
         values[:, : self.players] = evaluation.values
         logits = np.ascontiguousarray(evaluation.logits, np.float32)
@@ -271,7 +271,7 @@ class GumbelSearch:
         left = np.arange(nodes - 1)  # simulations after the one that makes a node
         choices = min(nodes, self.settings.considered) + int(np.minimum(KEPT_SHARE * left, kept_max).sum())
         if self.slots * choices >= NUMBER_MAX:
-            raise RulesError(f"{self.slots} searches side by side of that size are too many; take fewer")
+            raise RulesError(f"{self.slots} parallel searches of that size are too many; use fewer")
         if decisions > self._decisions:
             self._decisions = 1 << (decisions - 1).bit_length()
         self._nodes, self._choices = nodes, choices

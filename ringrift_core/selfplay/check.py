@@ -59,7 +59,7 @@ def _check_games(arrays: Path, shard: Shard) -> None:
     if manifest.rules_digest != RULES_DIGEST:
         raise ShardError(
             ShardFault.FOREIGN_RULES,
-            f"{arrays}: played by rules {manifest.rules_digest[:16]}, ours are {RULES_DIGEST[:16]}",
+            f"{arrays}: played by rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}",
         )
     try:
         shard.replayer().check_all()
@@ -73,7 +73,7 @@ def _check_games(arrays: Path, shard: Shard) -> None:
 def check_folder(folder: Path, now_s: float) -> FolderCheck:
     """Check every shard of a folder, duplicates included; `now_s` is the time since the epoch.
 
-    Parts of a merged shard that are still there are no duplicates of it.
+    Parts of a merged shard that still exist are not duplicates of it.
     """
     known: dict[str, str] = {}
     verdicts = []

@@ -129,7 +129,7 @@ class Manifest:
         try:
             text = json.dumps(form, indent=1, allow_nan=False)
         except (TypeError, ValueError) as error:
-            raise InvariantError(f"the search settings are no JSON object: {error}") from error
+            raise InvariantError(f"the search settings are not a JSON object: {error}") from error
         content = (text + "\n").encode()
         try:
             Manifest.parse(content)
@@ -264,4 +264,4 @@ def _part(entry: object) -> ShardPart:
 
 
 def _no_constant(name: str) -> object:
-    raise ValueError(f"{name} is no JSON")
+    raise ValueError(f"{name} is not valid JSON")

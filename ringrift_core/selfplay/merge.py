@@ -45,7 +45,7 @@ def merge_folder(folder: Path, before: datetime) -> list[Path]:
 
 
 def groups(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
-    """Divide shards into those that become one: played alike, one after the other, and as many as fit.
+    """Group shards for merging: played with the same settings, consecutive, and as many as fit.
 
     The newest of a kind wait until there are enough of them.
     """

@@ -72,7 +72,7 @@ def judge_called(player: str, key: ConfigKey) -> Evaluator | None:
 
 
 def main() -> None:
-    """Answer questions until there are no more."""
+    """Answer requests until the input ends."""
     os.nice(NICE)
     numba.set_num_threads(1)
     answers = os.fdopen(os.dup(1), "w")

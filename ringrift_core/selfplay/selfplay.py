@@ -65,7 +65,7 @@ class ActiveGame:
 
     @staticmethod
     def of(game: PlayedGame) -> "ActiveGame":
-        """An unfinished game that goes on after its opening."""
+        """An unfinished game that continues after its opening."""
         return ActiveGame(
             number=game.number,
             seed=game.seed,
@@ -158,7 +158,7 @@ class Selfplay:
     def resume(self, games: Sequence[PlayedGame]) -> None:
         """Go on with unfinished games, as many as there are slots; call it before `play`.
 
-        RulesError if one of them cannot have been played; then none goes on.
+        RulesError if one of them cannot have been played; then none is continued.
         """
         games = games[: len(self._games)]
         self._batch.assign(range(len(games)), replayed(self._fresh, games))

@@ -62,7 +62,7 @@ class Shard:
     def batches(self, games: int) -> Iterator[Samples]:
         """Yield the training rows of all games, `games` games at a time; ShardError when one does not replay."""
         if games < 1:
-            raise InvariantError("a batch of samples needs a game at least")
+            raise InvariantError("a batch of samples needs at least one game")
         replayer = self.replayer()
         for first in range(0, len(self), games):
             yield self._samples(replayer, first, min(first + games, len(self)))
@@ -82,7 +82,7 @@ def write_shard(folder: Path, games: Sequence[PlayedGame], head: ShardHead) -> P
     InvariantError when a game is inconsistent or does not replay, StorageError when the files cannot be written.
     """
     if not games:
-        raise InvariantError("a shard needs a game at least")
+        raise InvariantError("a shard needs at least one game")
     if not 0 < len(head.players) <= PLAYERS_MAX:
         raise InvariantError(f"a shard needs a table of 1 to {PLAYERS_MAX} players")
     for game in games:
@@ -141,7 +141,7 @@ def read_shard(path: Path | str) -> Shard:
     if found.size_bytes < named.size_bytes:
         raise ShardError(ShardFault.TRUNCATED, f"{arrays}: truncated: {found.size_bytes} of {named.size_bytes} bytes")
     if found != named:
-        raise ShardError(ShardFault.DAMAGED, f"{arrays}: damaged: its digest is not the one in its manifest")
+        raise ShardError(ShardFault.DAMAGED, f"{arrays}: damaged: its digest does not match its manifest")
     try:
         return Shard(manifest, Columns.unpack(content, manifest))
     except StorageError as error:

@@ -6,7 +6,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM
 from ringrift_core.storage import TEMPORARY
 
-LEFTOVER_AGE_S = 3600.0  # an unfinished file that has not changed for so long has no writer any more
+LEFTOVER_AGE_S = 3600.0  # an unfinished file that has not changed for this long no longer has a writer
 
 
 def shards_in(folder: Path) -> list[Path]:

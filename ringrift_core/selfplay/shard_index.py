@@ -46,8 +46,8 @@ CREATE TABLE refused (
     PRIMARY KEY (folder, stem)) WITHOUT ROWID;
 """
 DAMAGED = (
-    "move it away (with its -wal and -shm files): the next scan builds it again, without the shards that were deleted "
-    "before"
+    "move it away (with its -wal and -shm files): the next scan rebuilds it, without the shards that were "
+    "deleted before"
 )
 FORM = DatabaseFormat("index of shards", APPLICATION_ID, 1, TABLES, DAMAGED)
 SUMS = """
@@ -62,7 +62,7 @@ class ShardState(StrEnum):
     """Whether a shard still exists."""
 
     KEPT = "kept"
-    DELETED = "deleted"  # in no folder any more; it still counts
+    DELETED = "deleted"  # no longer in any folder; it still counts
     QUARANTINED = "quarantined"  # moved away because it is faulty; it does not count
 
 
@@ -219,7 +219,7 @@ def _names(folder: Path) -> list[str]:
 
 
 def _version(path: Path) -> str | None:
-    """A text that changes when a file is replaced; None where there is no file."""
+    """A text that changes when a file is replaced; None if the file is missing."""
     try:
         state = path.stat()
     except OSError:
@@ -233,7 +233,9 @@ def _manifest(path: Path) -> Manifest:
     if manifest.stem != path.stem:
         raise StorageError(f"{path}: not named by its content, which is {manifest.stem}")
     if manifest.rules_digest != RULES_DIGEST:
-        raise StorageError(f"{path}: played by rules {manifest.rules_digest[:16]}, ours are {RULES_DIGEST[:16]}")
+        raise StorageError(
+            f"{path}: played by rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+        )
     return manifest
 
 

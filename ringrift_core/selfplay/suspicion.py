@@ -52,9 +52,9 @@ class Suspicion:
     def accuses(self, found: Comparison) -> str:
         """What the player does wrong; "" while nothing is proved."""
         for counts, wrong in (
-            (found.choices, "it plays other decisions than its net finds"),
-            (found.targets, "its policy targets are not those of its net"),
-            (found.values, "its winning chances are not those of its net"),
+            (found.choices, "its moves do not match those of its net"),
+            (found.targets, "its policy targets do not match those of its net"),
+            (found.values, "its winning chances do not match those of its net"),
         ):
             if self._test.outcome(counts) is SprtOutcome.PASSED:
                 return wrong

@@ -1,4 +1,4 @@
-"""Unfinished games: what a stopped selfplay job was playing, for the next one to go on with.
+"""Unfinished games: what a stopped selfplay job was playing, for the next one to continue.
 
     write_unfinished(folder, selfplay.unfinished(), head)
     selfplay.resume(take_unfinished(folder, key, players, now_s))  # in the next job
@@ -46,9 +46,9 @@ def write_unfinished(folder: Path, games: Sequence[PlayedGame], head: ShardHead)
 
 
 def take_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s: float) -> list[PlayedGame]:
-    """Remove the newest file and return its games; none if there is no valid one. `now_s`: unix seconds.
+    """Remove the newest file and return its games; none if no file is valid. `now_s`: unix seconds.
 
-    `players`: digests of the job that goes on, its learner first. Games against others are left out.
+    `players`: digests of the job that continues, its learner first. Games against others are left out.
     """
     for path in unfinished_in(folder, str(key)):
         try:
@@ -104,7 +104,7 @@ def _games_of(columns: Columns, players: int) -> list[PlayedGame]:
 
 
 def _seated(games: Sequence[PlayedGame], before: Sequence[str], now: Sequence[str]) -> list[PlayedGame]:
-    """The games whose opponents play on, with the numbers that these have now; any learner goes on for another."""
+    """The games whose opponents are still playing, with their new numbers; any learner can replace another."""
     numbers = {0: 0}
     numbers |= {old: now.index(digest, 1) for old, digest in enumerate(before) if old and digest in now[1:]}
     return [

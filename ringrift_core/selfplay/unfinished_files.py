@@ -17,7 +17,7 @@ def parts_of(content: bytes) -> tuple[Manifest, bytes]:
     line, _, arrays = content.partition(b"\n")
     manifest = Manifest.parse(line)
     if BlobRef.of(arrays) != manifest.blob:
-        raise StorageError("damaged: its digest is not the one in its manifest")
+        raise StorageError("damaged: its digest does not match its manifest")
     return manifest, arrays
 
 

@@ -1,4 +1,4 @@
-"""Limits the steps of a run by the number of rows: each row is used a few times, then training waits for new ones.
+"""Limits the steps of a run by the number of rows: each row is used a few times, then training waits for new rows.
 
 The samples of a net's ancestors count too, so a chain of short runs cannot overfit the same rows (KataGo's train
 bucket).
@@ -28,7 +28,8 @@ def steps_of_run(*, rows_total: int, window: int, samples_before: int, batch: in
     allowed = int((passes * rows_total - samples_before) // batch)
     if allowed < max(1, wanted):
         raise RulesError(
-            f"{rows_total} rows allow {max(0, allowed)} steps of {batch} after the {samples_before} samples that this "
-            f"net and its ancestors have seen ({passes:g} passes per row): make new games first, or raise --passes"
+            f"{rows_total} rows allow {max(0, allowed)} steps of {batch} after the {samples_before} samples that "
+            f"this net and its ancestors have seen ({passes:g} passes per row): play new games first, or raise "
+            "--passes"
         )
     return wanted or min(allowed, max(1, int(PASSES_OF_A_RUN * window // batch)))

@@ -87,7 +87,7 @@ def send(pipe: int, number: int) -> None:
 
 
 def receive(pipe: int) -> int:
-    """Read a number from a pipe; TrainingEnded when nobody can write one any more."""
+    """Read a number from a pipe; TrainingEnded when no writer is left."""
     content = os.read(pipe, NUMBER_BYTES)
     if not content:
         raise TrainingEnded

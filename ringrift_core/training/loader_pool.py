@@ -24,7 +24,7 @@ from ringrift_core.training.rank import Rank
 from ringrift_core.training.stream import SampleStream
 
 PROGRAM = ("-m", "ringrift_core.training.loader")
-SILENT_S = 600.0  # a loader that sends nothing for so long while it is waited for counts as stuck
+SILENT_S = 600.0  # a loader that sends nothing for this long while it is waited for counts as stuck
 END_S = 10.0  # for a loader that has closed its pipe to end
 ERROR_BYTES_MAX = 1 << 16
 
@@ -157,14 +157,14 @@ class LoaderProcess:
         try:
             code = self._process.wait(END_S)
         except subprocess.TimeoutExpired:
-            return TrainingError("the process that prepares batches has closed its pipe and still runs")
+            return TrainingError("the process that prepares batches has closed its pipe but is still running")
         said = os.pread(self._errors, ERROR_BYTES_MAX, 0).decode(errors="replace").strip()
         if code == 2 and "error: " in said:
             return StorageError(said.rpartition("error: ")[2])
         if code < 0:
             name = signal.Signals(-code).name
             memory = "; the system does this when memory runs out" if -code == signal.SIGKILL else ""
-            return TrainingError(f"the process that prepares batches was ended by {name}{memory}")
+            return TrainingError(f"the process that prepares batches was killed by {name}{memory}")
         return TrainingError(
             f"the process that prepares batches ended with exit code {code}: {said.rpartition(chr(10))[2]}"
         )

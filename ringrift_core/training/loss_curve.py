@@ -9,7 +9,7 @@ from pathlib import Path
 from ringrift_core.storage import read_bounded
 from ringrift_core.training.run_folder import JOURNAL, JOURNAL_BYTES_MAX
 
-OTHERS = frozenset({"step", "at", "rows_per_s", "learning_rate", "epoch"})  # numbers that are no losses
+OTHERS = frozenset({"step", "at", "rows_per_s", "learning_rate", "epoch"})  # numbers that are not losses
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +23,7 @@ class CurvePoint:
 
 
 def read_curve(folder: Path, points_max: int) -> tuple[CurvePoint, ...]:
-    """The points of a run, thinned out evenly, always with the last one; StorageError if there is no journal."""
+    """The points of a run, thinned out evenly, always with the last one; StorageError if the journal is missing."""
     points = tuple(_points(read_bounded(folder / JOURNAL, JOURNAL_BYTES_MAX)))
     every = -(-len(points) // points_max) or 1
     return tuple(reversed(points[::-1][::every]))

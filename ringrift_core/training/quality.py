@@ -24,7 +24,7 @@ def quality_problem(shard: Shard) -> str:
         if wins.max() > WIN_SHARE_MAX * len(shard):
             return f"agent {wins.argmax()} wins {wins.max()} of {len(shard)} games"
         if np.median(columns.counts) < CHOICES_MIN:
-            return f"its games have {np.median(columns.counts):.0f} choices in the median"
+            return f"its games have a median of {np.median(columns.counts):.0f} choices"
     rows = len(columns.policy_counts)
     if rows >= ROWS_MIN:
         offsets = offsets_of(columns.policy_counts)

@@ -36,7 +36,7 @@ def fixed_settings(content: bytes) -> object:
 
 
 def begun_settings(path: Path) -> Mapping[str, Any]:
-    """The spec in a run's `run.json`, empty where there is no such file; StorageError when it is damaged."""
+    """The spec in a run's `run.json`, empty if the file is missing; StorageError when it is damaged."""
     if not path.exists():
         return {}
     try:
@@ -91,6 +91,6 @@ def locked(folder: Path) -> Iterator[None]:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
             raise StorageError(
-                f"{folder}: another process trains in it: wait for it, or choose another folder"
+                f"{folder}: another process is training in this folder: wait for it, or choose another folder"
             ) from None
         yield

@@ -39,7 +39,7 @@ class ShardInspector:
             games = self._checks.pop(it.sha256).result()
             duplicates = tuple(number for number, game in enumerate(games) if self._is_known(game))
             if len(duplicates) == len(games):
-                raise StorageError("every game of it is in newer shards")  # noqa: TRY301 - as the other faults
+                raise StorageError("all its games are also in newer shards")  # noqa: TRY301 - as the other faults
         except StorageError as error:
             self.refused[it.sha256] = it.paths[0].name, reason_of(it.paths[-1], error)
             return False

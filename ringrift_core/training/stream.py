@@ -151,8 +151,8 @@ class SampleStream:
     def too_few_rows(self) -> StorageError:
         """The error for a window in which no block fills a batch."""
         return StorageError(
-            f"the window's {self.window.rows} rows, without the games that are there twice or kept for validation, "
-            f"do not fill a batch of {self.batch}: make more games, or choose a smaller batch"
+            f"the window's {self.window.rows} rows, without duplicates and validation games, do not fill a batch "
+            f"of {self.batch}: play more games, or choose a smaller batch"
         )
 
     def _block(self, epoch: int, block: int) -> list[StreamSegment]:

@@ -122,7 +122,9 @@ class Survey:
         if manifest.head.config_key != self._key:
             return None
         if manifest.rules_digest != RULES_DIGEST:
-            self.refused[path] = f"played by rules {manifest.rules_digest[:16]}, ours are {RULES_DIGEST[:16]}"
+            self.refused[path] = (
+                f"played by rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+            )
         elif manifest.counts.samples == 0:
             self.refused[path] = "no row in it has a policy target"
         elif path.stem != manifest.stem:

@@ -126,7 +126,7 @@ class Trainer:
             # outside the `except` block, because the error keeps the tensors of the batch alive
             torch.cuda.empty_cache()
             self._parts *= 2
-            logger.warning("too little memory on the GPU: a batch is learned in %d parts from now on", self._parts)
+            logger.warning("too little memory on the GPU: each batch is split into %d parts from now on", self._parts)
 
     def _add_gradients(self, forward: nn.Module, inputs: Inputs, targets: Targets, share: float) -> Losses:
         with self._precision:

@@ -97,7 +97,7 @@ class ThreadTuner:
         self._more = True  # the next try is with more threads
         self._pause_s = TRY_S
         self._speed = 0.0  # steps per second before the try
-        self._since: float | None = None  # None until the first step after a change, which is slower, is over
+        self._since: float | None = None  # None until the first step after a change, which is slower, has finished
         self._steps = 0
         torch.set_num_threads(count)
 

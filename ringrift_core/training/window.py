@@ -107,12 +107,12 @@ class Window(WindowRecord):
 
 
 def read_window(path: Path) -> Window:
-    """Read a committed window; StorageError when the file is no window."""
+    """Read a committed window; StorageError when the file is not a window."""
     try:
         return Window.model_validate_json(read_bounded(path, WINDOW_BYTES_MAX), strict=True)
     except ValidationError as error:
         found = error.errors()[0]
-        raise StorageError(f"{path}: no window: {'.'.join(map(str, found['loc']))}: {found['msg']}") from None
+        raise StorageError(f"{path}: not a valid window: {'.'.join(map(str, found['loc']))}: {found['msg']}") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,8 +126,8 @@ class ShardStore:
         paths = [folder / wanted.file for folder in self.folders if (folder / wanted.file).exists()]
         if not paths:
             raise StorageError(
-                f"{wanted.file} of the window is in none of {', '.join(map(str, self.folders))}; "
-                "bring it back, or start a new run"
+                f"{wanted.file} of the window is in none of {', '.join(map(str, self.folders))}; restore it, or "
+                "start a new run"
             )
         shard = read_any(paths)
         counts = shard.manifest.counts
@@ -172,7 +172,7 @@ def commit_window(
     if not chosen:
         where = f"no rows of {key} to train on in {', '.join(map(str, store.folders))}"
         if not refused:
-            raise StorageError(f"{where}; make some with `ringrift selfplay`")
+            raise StorageError(f"{where}; create some with `ringrift selfplay`")
         raise StorageError(f"{where}; {refused[0][0]}: {refused[0][1]}")
     newest = chosen[0].manifest.head.created_at
     if age_max is not None and now - newest > age_max:

@@ -64,7 +64,7 @@ CAUSES = {  # by number of the machine in each 50: kind, text, share of its spee
     24: ("disk", "its disk takes 6 MB/s: finished games wait 40 % of the time", 0.61),
     27: ("silent", "not heard for 14 minutes", 0.0),
     41: ("quota", "may use 8 of its 16 cores", 0.51),
-    49: ("clock", "its clock is 94 seconds behind the leader's: set it (timedatectl set-ntp true)", 0.97),
+    49: ("clock", "its clock is 94 seconds behind the leader's: correct it (timedatectl set-ntp true)", 0.97),
 }
 CHAMPIONS = {  # hours before, Elo, margin
     "hex8_2p": (
@@ -148,7 +148,7 @@ class Cluster:
             second="square19_2p has not for 9 hours.",
         )  # fmt: skip
         if self.state == "split":
-            text = "No majority: 2 of 5 voters answer."
+            text = "No majority: 2 of 5 voters are responding."
             head = Headline(id="majority", level="bad", text=text, second="Selfplay goes on, nothing is promoted.")
         troubles = (
             AdviceLine(

@@ -178,7 +178,7 @@ def test_bad_names_addresses_and_missing_tokens_are_refused(tmp_path: Path):
     assert lines[0].startswith("error: 'gpu 1' is no node id")
     assert lines[1].startswith("error: 'http://x;reboot' is no URL of a node")
     assert lines[2].startswith("error: RINGRIFT_CLUSTER_AUTH_TOKEN is missing: the token of the cluster")
-    assert lines[3] == "error: RINGRIFT_CLUSTER_AUTH_TOKEN has 5 characters; a token has at least 16"
+    assert lines[3] == "error: RINGRIFT_CLUSTER_AUTH_TOKEN has 5 characters; a token needs at least 16"
 
 
 def test_a_mac_is_set_up_by_launchd(tmp_path: Path):

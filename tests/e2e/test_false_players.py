@@ -28,7 +28,7 @@ def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path,
             await world.look("n1", "n2")
         await world.look("n1", "n2")
         accused = accused_by(world, "n1", "n2")
-        assert accused == {LIAR: "it plays other decisions than its net finds"}
+        assert accused == {LIAR: "its moves do not match those of its net"}
         assert world[HONEST].shards() <= world["n1"].shards() & world["n2"].shards()
         assert world[LIAR].shards().isdisjoint(world["n1"].shards() | world["n2"].shards()), "what it made is deleted"
         assert [it for it in caplog.messages if LIAR in it and "nor any other" in it]

@@ -86,7 +86,7 @@ def test_a_job_that_hangs_is_told_by_every_node_then_ended_and_done_again(cluste
     assert {job_of(it, "b")["id"] for it in told} == {name}
     assert min(job_of(it, "b")["silent_s"] for it in told) > 1.0
 
-    reason = "showed no activity for 5 seconds (jobs.hang_seconds); it is queued again"
+    reason = "showed no activity for 5 seconds (jobs.hang_seconds); it was queued again"
     again = cluster.until(
         lambda found: all(
             job_of(it, "b").get("status") == "running" and any(reason in str(row) for row in rows(it, "recent"))
@@ -209,7 +209,7 @@ def test_a_leader_whose_disk_hangs_gives_way_and_every_node_names_it(cluster: Cl
     hung, victim, other = with_odd_disks(cluster, HUNG_DISK)
     hung.touch()
     cluster.ask(victim, "POST", "/admin/halt", {})  # it finds out when it writes
-    reason = "the raft process has not answered"
+    reason = "the raft process has not responded"
     told = cluster.until(lambda found: all(reason in str(it["health"]) for it in found))
     assert {it["leader_id"] for it in told if it["node_id"] != victim}.isdisjoint({victim, None})
     assert "seq" in cluster.ask(other, "POST", "/admin/resume", {})

@@ -353,7 +353,7 @@ def test_a_job_runs_once_at_a_time(tmp_path: Path):
         node = Node(tmp_path)
         async with node.launcher:
             child = await node.start()
-            with pytest.raises(RulesError, match="runs here already"):
+            with pytest.raises(RulesError, match="is already running here"):
                 await node.start()
             with pytest.raises(RulesError, match="sweep before"):
                 await node.launcher.sweep()

@@ -102,7 +102,7 @@ def test_a_loop_is_run_asked_halted_resumed_and_ended(loop: Running):
 
     second = ringrift("--data-dir", folder)
     assert second.returncode == 2
-    assert f"a loop works there already (process {loop.process.pid})" in second.stderr
+    assert f"a loop is already running there (process {loop.process.pid})" in second.stderr
 
     halted = typed("loop", "--data-dir", folder, "--halt", "--reason", "a test", "--json")
     assert json.loads(halted.stdout) == {"changed": True, "reason": ""}

@@ -188,7 +188,7 @@ async def the_story(cluster: Cluster, folder: Path) -> None:
             await liar.beat()
             await asyncio.sleep(1)
         why = (await liar.ask(f"/jobs/{again[0]['id']}"))["why"]
-        assert f"{liar.name}: the gauntlet {gauntlet['id']} does not hold up" in why
+        assert f"{liar.name}: the gauntlet {gauntlet['id']} failed verification" in why
         assert not (await liar.ask("/status"))["champions"]
     assert not list((cluster.folder / "own" / "models").glob("canonical_*"))
 

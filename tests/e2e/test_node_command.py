@@ -88,7 +88,7 @@ def test_a_bare_folder_becomes_a_node_that_is_asked_and_ended(node: Running):
     second = said(*command(node.folder, free_port()))
     assert second.returncode == 2
     assert second.stderr.count("\n") == 1
-    assert f"works there already (process {node.process.pid})" in second.stderr
+    assert f"is already running there (process {node.process.pid})" in second.stderr
 
     taken = said(*command(node.folder.with_name("other"), node.port))
     assert taken.returncode == 2

@@ -58,7 +58,9 @@ def opened(folder: Path) -> None:
 
 def test_a_second_node_is_told_which_process_is_the_first_and_a_killed_one_leaves_no_lock(tmp_path: Path):
     with holder(tmp_path) as (pid, child):
-        with pytest.raises(InUseError, match=f"process {pid} keeps its log there: stop it, or choose another folder"):
+        with pytest.raises(
+            InUseError, match=f"process {pid} is using the log in this folder: stop it, or choose another folder"
+        ):
             opened(tmp_path)
         os.kill(pid, signal.SIGKILL)
         os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)

@@ -116,8 +116,8 @@ async def stop_the_leader(group: Group) -> None:
     others = [group.served[node] for node in group.nodes if node != leader]
     os.kill(group.pid(leader), signal.SIGSTOP)
     await write(others[0], b"without it")
-    await until(lambda: "has not answered" in served.write_problem)
-    with pytest.raises(TimeoutError, match="the raft process has not answered for"):
+    await until(lambda: "has not responded" in served.write_problem)
+    with pytest.raises(TimeoutError, match="the raft process has not responded for"):
         await served.propose(b"late", 0.1)
     assert served.state == state
     os.kill(group.pid(leader), signal.SIGCONT)
@@ -173,7 +173,7 @@ async def alone(group: Group) -> None:
         await write(served, b"z")
         assert served.state == (b"from", b"before", b"x", b"y", b"z")
         group.ports["a"] = free_ports(1)[0]
-        with pytest.raises(StorageError, match="keeps its log there"):
+        with pytest.raises(StorageError, match="is using the log in this folder"):
             await group.consensus("a", "a").__aenter__()
 
 

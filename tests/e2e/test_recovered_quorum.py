@@ -100,7 +100,7 @@ def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three
     assert "error" in cluster.ask(survivor, "POST", "/admin/resume", {})
     folder = str(cluster.folder / survivor)
     running = cluster.command("voters", "recover", "--data-dir", folder, "--yes")
-    assert (running.returncode, "keeps its log there" in running.stderr) == (2, True), running.stderr
+    assert (running.returncode, "is using the log in this folder" in running.stderr) == (2, True), running.stderr
 
     cluster.stop(survivor)
     refused = cluster.command("voters", "recover", "--data-dir", folder, typed="something else\n")

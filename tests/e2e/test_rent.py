@@ -19,7 +19,7 @@ async def rent_and_end(folder: Path) -> None:
         try:
             await owner.until(lambda costs: joined(costs) == 2, seconds=120)
             assert len(cloud.market.existing()) == 2
-            assert "it is proven that no machine is left" in await owner.end_all()
+            assert "the providers confirm that no machine is left" in await owner.end_all()
             assert cloud.market.existing() == []
             costs = await owner.costs()
             assert costs is not None

@@ -124,7 +124,7 @@ def test_two_nodes_come_one_comes_back_and_after_ctrl_c_nobody_is_left(cluster: 
     for node in cluster.nodes:
         with urllib.request.urlopen(f"https://{node['address']}/status", timeout=10, context=trust) as answer:
             assert json.loads(answer.read())["node_id"] == node["node_id"]
-    assert cluster.said[0].startswith(f"watch it and play: https://{cluster.nodes[0]['address']}/dashboard")
+    assert cluster.said[0].startswith(f"dashboard: https://{cluster.nodes[0]['address']}/dashboard")
     token = cluster.folder / "cluster.token"
     assert [it.stat().st_mode & 0o077 for it in (token, cluster.folder / "cluster.key")] == [0, 0]
     for pid in cluster.pids():

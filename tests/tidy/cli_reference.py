@@ -82,7 +82,7 @@ NOTES = {
         "`require_significance`, `blocking`, `passes`."
     ),
     "ringrift promote": (
-        "Uses the node that runs in the data folder, or else starts one that only runs gauntlets "
+        "Uses the node running in the data folder, or else starts one that only runs gauntlets "
         "([runbook](../guide/promotion.md)). Exit code 0 if the net is champion (with `--dry-run`: would be), "
         "1 if not, 130 after Ctrl-C. With `--json`: `game`, `promoted`, `passed`, `dry_run`, `how` (gate or "
         "manual), `sha256`, `replaces`, `canonical_path` or null, `failure_reason` or null, `remark`, `win_rates` "
@@ -133,7 +133,7 @@ NOTES = {
     "ringrift loop": (
         "How to run, watch and halt it: [the loop](../guide/node.md). Settings: "
         "[configuration](configuration.md). Only one loop can run in a folder. `--status`, `--watch`, `--halt` "
-        "and `--resume` contact it; if none runs, all but `--watch` use the folder itself. With `--json`: the "
+        "and `--resume` contact it; if none is running, all but `--watch` use the folder itself. With `--json`: the "
         "loop prints one object per outcome and line (`at`, `event`, `game`, `job`, `node`, `weight`, `text`); "
         "`--status` and `--watch` print the [status](../formats/status.md); `--halt` and `--resume` print "
         "`changed` and `reason`. Exit codes: 0 after SIGTERM, `--minutes` or `--champions`, 130 after Ctrl-C, 1 "
@@ -164,14 +164,14 @@ NOTES = {
         "apply to `ringrift-p2p` without a command; the commands below have their own."
     ),
     "ringrift-p2p up": (
-        "Files and endings: [a cluster on one machine](../guide/cluster.md). Exit code 0 when `--until-champion` "
-        "is reached, after `--minutes` without it, or after SIGTERM; 1 when `--until-champion` was not reached in "
-        "time or every node failed for good; 130 after Ctrl-C; 2 when it cannot start. With `--json` each line is "
-        "an outcome as in `ringrift loop` (`event` is `said` for plain messages), or has the `event` `cluster`: "
-        "`at`, `uptime_s`, `leader_id`, `epoch`, `cluster_ids` (one, once the nodes have found each other), "
-        "`games_per_s`, `champions` (digest by game), `missing` (texts), `nodes` (`node_id`, `address`, "
+        "Files and ways to stop: [a cluster on one machine](../guide/cluster.md). Exit code 0 when `--until-champion` "
+        "is reached, after `--minutes` without it, or after SIGTERM; 1 when `--until-champion` was not reached "
+        "in time or every node failed for good; 130 after Ctrl-C; 2 when it cannot start. With `--json` each "
+        "line is an outcome as in `ringrift loop` (`event` is `said` for plain messages), or has the `event` "
+        "`cluster`: `at`, `uptime_s`, `leader_id`, `epoch`, `cluster_ids` (one, once the nodes have found each "
+        "other), `games_per_s`, `champions` (digest by game), `missing` (texts), `nodes` (`node_id`, `address`, "
         "`data_dir`, `process`: running, starting, starts again, given up or ended, `pid`, `alive`: yes, halted, "
-        "failing, or why it does not answer, `role`, `cores`, `jobs`, `games_per_h`, `installed` (digest by "
+        "failing, or why it is not responding, `role`, `cores`, `jobs`, `games_per_h`, `installed` (digest by "
         "game), `restarts`), printed at every change and every 5 s. The last line has the `event` `ended`: "
         "`code`, `reached`, `seconds`, `cpu_s` (of all processes that were started), `files` (canonical nets by "
         "game)."
@@ -180,7 +180,7 @@ NOTES = {
         "This command and those below contact the first of these nodes: `--url`; the socket of `--data-dir`; "
         "`RINGRIFT_P2P_URL`, `P2P_ORCHESTRATOR_URL` or `RINGRIFT_COORDINATOR_URL`; the node in this folder; "
         "`http://localhost:8770`. Over HTTP they send `RINGRIFT_ADMIN_TOKEN` if it is set. With `--json`: the "
-        "[status](../formats/status.md). Exit code 3 if no node answers, 2 if it refuses."
+        "[status](../formats/status.md). Exit code 3 if no node responds, 2 if it refuses."
     ),
     "ringrift-p2p events": (
         "Columns: number, time, type ([events](events.md)), source, payload. `--follow` polls every second, "

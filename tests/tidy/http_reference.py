@@ -40,11 +40,11 @@ An error is `{"error": {"code", "message", "details"}}`:
 |---|---|
 | 400 | invalid request; the message says what to change |
 | 401, 403 | no valid credential; not allowed for it (see the table) |
-| 404, 409 | not found; not possible in the present state |
-| 408, 413, 415 | the body came too slowly, is too large, or has the wrong type |
+| 404, 409 | not found; not possible in the current state |
+| 408, 413, 415 | the body arrived too slowly, is too large, or has the wrong type |
 | 421 | the `Host` header does not name this node |
 | 500 | a bug; `logs/coordination.log` has the details |
-| 503 | something that the request needs is not available now, or did not answer in time |
+| 503 | something that the request needs is not available now, or did not respond in time |
 
 | route | who | answer | meaning |
 |---|---|---|---|
@@ -77,33 +77,35 @@ events are missing. A client that falls too far behind is disconnected after a c
 MACHINES = """\
 ## Machines
 
-Only the leader knows all machines, so other nodes pass its answer to `GET /nodes` on. Without a leader they say what
-they know themselves.
+Only the leader knows all machines, so other nodes pass on its response to `GET /nodes`. Without a leader they report
+what they know themselves.
 
-`expected_per_h` is what alike machines reach that nothing holds back, else the cores of a machine times what the
-others reach per core; null if no other machine shows it. Cores with other jobs than selfplay, drained and paused nodes
-should play nothing. `causes` name what holds a machine back, each with a figure as proof:
+`expected_per_h` is the speed of comparable machines that nothing holds back, or else a machine's cores times the
+others' speed per core; null without another machine to compare with. No games are expected from drained or paused
+nodes, or from cores that run jobs other than selfplay.
+
+`causes` name what holds a machine back, each with a figure as evidence:
 
 | `kind` | `value` | meaning |
 |---|---|---|
 | `silent` | seconds | no heartbeat for a whole lease |
-| `heat` | degrees Celsius of a GPU, or a share of the time for the processor | it slows down |
+| `heat` | degrees Celsius of a GPU, or a share of the time for the processor | it is being throttled |
 | `quota` | share of the time | a CPU quota stops its jobs |
 | `disk`, `memory` | free bytes | too little for jobs, or soon |
 | `clock` | seconds ahead of the leader's | other nodes refuse its calls |
-| `twin` | cores that are offered in all | it runs twice, or several nodes offer more cores than their machine has |
-| `network` | nodes that cannot call it, or seconds for an answer of the leader | |
-| `version` | | it is too old, or plays by other rules |
-| `work` | idle cores | the cluster has no work for it, or its owner has paused it: no fault of the machine |
+| `twin` | cores offered in total | it runs twice, or several nodes offer more cores than their machine has |
+| `network` | nodes that cannot reach it, or seconds for a response from the leader | |
+| `version` | | it is too old, or runs another version of the game rules |
+| `work` | idle cores | the cluster has no work for it, or its owner has paused it: the machine is not at fault |
 
 `remedy` is a button: a request (`method`, `path`, `body`), or a `view` of the dashboard.
 
 ## Logs of jobs
 
 `GET /jobs/{id}/log` gives whole lines. `next` is `from` for the lines after them. If `node` changes, the job has moved,
-and its log there begins at byte 0. `ended`: the job has ended and all lines have come.
+and its log there begins at byte 0. `ended`: the job has ended and all lines have been sent.
 
-With `Accept: text/event-stream` the same objects come as server-sent events, also when the job moves. `event: end`
+With `Accept: text/event-stream` the same objects come as server-sent events, even when the job moves. `event: end`
 ends the stream, and a client should not connect again. Such streams count with those of `GET /events`.
 """
 PLAY_ROWS = (play.PlyRow, play.SearchedPly, play.LegalPly, play.PlayerRow, play.DecidedPosition)

@@ -20,7 +20,7 @@ def test_options_go_before_variables_and_those_before_this_folder(tmp_path: Path
     monkeypatch.chdir(tmp_path)
     variables = {"P2P_ORCHESTRATOR_URL": "http://b:1", "RINGRIFT_COORDINATOR_URL": "http://c:1"}
     assert choose_node("https://a:1/", None, variables) == NodeTarget(
-        NodeHttp("https://a:1", url_advice="say another --url")
+        NodeHttp("https://a:1", url_advice="use another --url")
     )
     assert choose_node(None, tmp_path, variables) == NodeTarget(data_dir=tmp_path)
     for said, url in (
@@ -40,7 +40,7 @@ def test_options_go_before_variables_and_those_before_this_folder(tmp_path: Path
     ["gpu-1:8770", "ftp://a", "http://", "http://me:secret@a", "http://a/?x=1", "http://a:0", "http://a:x", "a b"],
 )
 def test_what_is_no_url_is_refused(url: str):
-    with pytest.raises(ConfigError, match="write a URL such as") as option:
+    with pytest.raises(ConfigError, match="use a URL such as") as option:
         choose_node(url, None, {})
     with pytest.raises(ConfigError, match="RINGRIFT_P2P_URL") as variable:
         choose_node(None, None, {"RINGRIFT_P2P_URL": url})
@@ -54,7 +54,7 @@ def test_one_node_is_asked():
 
 def test_where_no_node_answers_it_is_said_what_to_do(tmp_path: Path):
     with pytest.raises(
-        NodeUnreachable, match=r"Connection refused.*start one with `ringrift-p2p`, or say another --url"
+        NodeUnreachable, match=r"Connection refused.*start one with `ringrift-p2p`, or use another --url"
     ):
         answer(choose_node("http://127.0.0.1:1", None, {}), "/status")
     with pytest.raises(NodeUnreachable, match=f"no node is running in {tmp_path}; start it: ringrift-p2p --data-dir"):
@@ -90,7 +90,7 @@ def test_a_path_that_a_node_does_not_know_is_one_of_another_version():
 
     ask(answering(FakeDoor()), use)
     with RecordedNode() as node:
-        with pytest.raises(RingriftError, match="knows no /d: it is of another version"):
+        with pytest.raises(RingriftError, match="does not know the path /d: it runs another version of RingRift"):
             answer(choose_node(node.url, None, {}), "/d?x=1")
-        with pytest.raises(RingriftError, match="knows no /status/d: leave /status out of its URL"):
+        with pytest.raises(RingriftError, match="does not know the path /status/d: remove /status from its URL"):
             answer(choose_node(f"{node.url}/status", None, {}), "/d?x=1")

@@ -58,11 +58,11 @@ def test_outcomes_stand_first():
     lines = [line.rstrip() for line in text.splitlines()]
     assert lines[0].startswith("RingRift loop here  process 77, up 3 min, seq ")
     assert lines[1].startswith(f"Training {GAME}: champion v1, Elo 1410, ")
-    assert lines[2].split() == ["game", "champion", "Elo", "won", "against", "games", "per", "h", "newest", "rows/row"]
+    assert lines[2].split() == ["game", "champion", "Elo", "won", "against", "games", "per", "h", "newest", "reuse"]
     assert lines[3].split()[:4] == [GAME, "0000000000", "(gate)", "1410"]
     assert "random 96 % (88-99)" in lines[3]
     assert any(line.startswith("expected  hex8_2p: next training starts:") for line in lines)
-    assert any(line == "waits     hex8_2p: training: 12 of 1500 new games" for line in lines)
+    assert any(line == "waiting   hex8_2p: training: 12 of 1500 new games" for line in lines)
     assert any("31 games" in line and line.split()[-2:] == ["12", "300"] for line in lines)
 
 

@@ -54,7 +54,7 @@ def test_a_variable_that_cannot_be_read_is_bad_input(monkeypatch: pytest.MonkeyP
     monkeypatch.setenv("RINGRIFT_GAUNTLET_GAMES", "many")
     done = typed("gauntlet", "random")
     assert (done.returncode, done.stdout) == (2, "")
-    assert "error: RINGRIFT_GAUNTLET_GAMES is 'many'; write a number of games" in done.stderr
+    assert "error: RINGRIFT_GAUNTLET_GAMES is 'many'; use a number of games" in done.stderr
 
 
 def test_verify_traces_ends_with_the_counts():

@@ -122,7 +122,7 @@ def run(node: RecordedNode, *arguments: str) -> str:
 
 def test_options_of_the_list_of_voters_stand_behind_what_they_are_for():
     done = CliRunner().invoke(app, ["voters", "--json", "recover"])
-    assert (done.exit_code, "write options after recover" in done.output) == (2, True)
+    assert (done.exit_code, "put options after recover" in done.output) == (2, True)
 
 
 @pytest.mark.parametrize(
@@ -138,9 +138,9 @@ def test_options_of_the_list_of_voters_stand_behind_what_they_are_for():
         ),
         (["nodes"], "/nodes", NODES, ["here (this one)", "yes", "8", "ringrift 0.1.0, protocol 0, rules ababababab"]),
         (["nodes"], "/nodes", NODES, ["H100", "37 %", "60.0 of 80.0 GiB", "selfplay-1", "MIG 1g", "unknown"]),
-        (["nodes"], "/nodes", NODES, ["should be", "412", "800", "GPU 0 is 91 °C hot"]),
+        (["nodes"], "/nodes", NODES, ["expected", "412", "800", "GPU 0 is 91 °C hot"]),
         (["voters"], "/cluster/voters", VOTERS, ["leader a, term 4, epoch 9", "nobody can take", "it is down", "41 s"]),
-        (["voters", "list"], "/cluster/voters", VOTERS, ["as a sees it"]),
+        (["voters", "list"], "/cluster/voters", VOTERS, ["as seen by a"]),
         (["models"], "/models", MODELS, ["ababababab", "champion", "1432", "2001-09-09"]),
         (["config"], "/config", CONFIG, ["seed: 7 (command line)", "later.new: null (x): unknown to this version"]),
         (["config", "training"], "/config", CONFIG, ["training.steps: 1500 (node.yaml:3): steps of a later run"]),
@@ -165,7 +165,7 @@ def test_a_question_is_one_request_and_a_picture(command: list[str], path: str, 
 def test_a_status_says_what_the_node_is_in_its_cluster():
     place = {"role": "follower", "leader_id": "gpu-1", "term": 3, "epoch": 7, "alive_peer_count": 2}
     with RecordedNode({"GET /status": {**json.loads(STATUS), **place}}) as node:
-        assert "role follower, leader gpu-1, term 3, epoch 7, 2 other nodes alive" in run(node, "status")
+        assert "role follower, leader gpu-1, term 3, epoch 7, other nodes online: 2" in run(node, "status")
 
 
 def test_what_only_newer_nodes_say_is_left_out():
@@ -190,7 +190,7 @@ def test_a_node_of_another_version_is_said_to_be_one(command: list[str], answer:
     with RecordedNode({f"GET /{command[0]}": answer}) as node:
         done = CliRunner().invoke(app, [*command, "--url", node.url])
         assert isinstance(done.exception, RingriftError)
-        assert "of another version" in str(done.exception)
+        assert "runs another version" in str(done.exception)
 
 
 def test_what_a_node_says_does_not_steer_the_terminal():
@@ -257,7 +257,7 @@ def test_daemons_are_shown_and_told():
         (["STATUS_BOARD"], "give a daemon and an action"),
         (["STATUS_BOARD", "kill"], "use start, stop or restart"),
         (["../halt", "stop"], "unknown daemon"),
-        (["STATUS_BOARD", "stop", "--status"], "leave out the name"),
+        (["STATUS_BOARD", "stop", "--status"], "omit the name"),
     ],
 )
 def test_what_no_daemon_can_do_is_refused_before_anybody_is_asked(arguments: list[str], message: str):
@@ -269,7 +269,7 @@ def test_what_no_daemon_can_do_is_refused_before_anybody_is_asked(arguments: lis
 def test_a_net_is_told_to_grow():
     with RecordedNode({"POST /admin/train": (202, {"job": "training-7"})}) as node:
         assert run(node, "models", "--game", "hex8_3p", "--grow", "micro") == (
-            "training-7 trains the net of hex8_3p as a micro net\n"
+            "training-7 will train the net of hex8_3p as a micro net\n"
         )
         assert node.asked[-1].body == {"board_type": "hex8", "num_players": 3, "size": "micro"}
         done = CliRunner().invoke(app, ["models", "--grow", "micro", "--url", node.url])
@@ -290,7 +290,7 @@ def test_where_no_node_answers_the_exit_code_is_3(
 def test_options_of_the_node_before_a_command_are_refused():
     done = CliRunner().invoke(app, ["--node-id", "here", "status"])
     assert done.exit_code == 2
-    assert "--node-id before a command does nothing" in " ".join(done.output.replace("│", " ").split())
+    assert "--node-id has no effect before a command" in " ".join(done.output.replace("│", " ").split())
 
 
 def test_peers_are_a_list_and_the_node_itself_is_no_stranger():

@@ -60,9 +60,9 @@ def test_a_drain_says_what_is_left_and_waits_only_if_asked():
     steps = [answer("gpu-1 is draining", "job-1 must finish")] * 2 + [answer("gpu-1 is drained")]
     with RecordedNode({f"POST {ORDER}/drain": steps}) as node:
         done = CliRunner().invoke(app, ["nodes", "drain", "gpu-1", "--url", node.url])
-        assert done.output == "gpu-1 is draining\n  waits: job-1 must finish\n"
+        assert done.output == "gpu-1 is draining\n  waiting: job-1 must finish\n"
         done = CliRunner().invoke(app, ["nodes", "drain", "gpu-1", "--wait", "--url", node.url])
-        assert done.output == "gpu-1 is draining\n  waits: job-1 must finish\ngpu-1 is drained\n"
+        assert done.output == "gpu-1 is draining\n  waiting: job-1 must finish\ngpu-1 is drained\n"
 
 
 def test_a_removal_goes_on_while_another_node_becomes_leader():

@@ -36,7 +36,7 @@ def test_without_a_name_all_deprecated_ones_are_told():
         ("JobManager", "managers.jobs.job_manager.JobManager"),
         ("get_daemon_status", "get_daemon_manager"),
         ("EVALUATION_COMPLETED", "the event EVALUATION_COMPLETED"),
-        ("RINGRIFT_GAUNTLET_GAMES", "the same variable: least games"),
+        ("RINGRIFT_GAUNTLET_GAMES", "the same variable: minimum number of games"),
     ],
 )
 def test_a_name_is_found_by_any_part_of_it(name, words):

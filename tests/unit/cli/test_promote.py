@@ -86,13 +86,13 @@ def run(*arguments: str) -> tuple[int, str]:
         ([], "use only one of --model"),
         (["--model", "a.pth", "--candidate", "b.pth"], "use only one of --model"),
         (["--model", "a.pth", "--rollback"], "use only one of --model"),
-        (["--force", "--rollback"], "--force belongs to --model"),
-        (["--force", "--candidate", "a.pth"], "--force belongs to --model"),
-        (["--force", "--model", "a.pth", "--dry-run"], "--force belongs to --model"),
-        (["--daemon", "--dry-run"], "belong to --model or --candidate"),
-        (["--url", "http://x:1", "--data-dir", "d", "--rollback"], "--url asks a node elsewhere"),
-        (["--url", "http://x:1", "--model", "a.pth", "--dry-run"], "--url asks a node elsewhere"),
-        (["--model", "a.pth", "--to-version", "1"], "--to-version belongs to --rollback"),
+        (["--force", "--rollback"], "--force needs --model"),
+        (["--force", "--candidate", "a.pth"], "--force needs --model"),
+        (["--force", "--model", "a.pth", "--dry-run"], "--force needs --model"),
+        (["--daemon", "--dry-run"], "need --model or --candidate"),
+        (["--url", "http://x:1", "--data-dir", "d", "--rollback"], "--url is for a remote node"),
+        (["--url", "http://x:1", "--model", "a.pth", "--dry-run"], "--url is for a remote node"),
+        (["--model", "a.pth", "--to-version", "1"], "--to-version needs --rollback"),
         (["--model", "a.pth", "--games", "0"], "--games"),
         (["--model", "a.pth", "--game", "hex8_2p", "--num-players", "2"], "use either --game, or"),
     ],
@@ -119,7 +119,7 @@ def test_the_exit_code_says_whether_the_net_is_champion(monkeypatch, tmp_path, r
     arguments = ["--gauntlet", "--board-type", "hex8", "--num-players", "2", "--games", "50", "--sync-to-cluster"]
     found, output = run("--model", "models/my_model.pth", *arguments, "--data-dir", str(tmp_path))
     assert found == code
-    assert asked == [wish(Path("models/my_model.pth"), 50, reason="by hand, with ringrift promote")]
+    assert asked == [wish(Path("models/my_model.pth"), 50, reason="manually, with ringrift promote")]
     assert "--sync-to-cluster: bbbb is at n" in output
     found, output = run("--candidate", "a.pth", "--json", "--data-dir", str(tmp_path))
     assert (found, json.loads(output)["promoted"]) == (code, result.promoted)
@@ -270,7 +270,9 @@ def test_without_a_loop_the_command_is_the_node(tmp_path, nets):
     events = [line.split()[2] for line in lines if " champion_" in line]
     assert events == ["champion_promoted", "champion_promoted", "champion_rolled_back"]
     refused = promoted(root, wish(nets[1].path), said.append)
-    assert refused.failure_reason == f"{nets[1].sha256[:16]} is blocked (weak); only force promotes it"
+    assert refused.failure_reason == (
+        f"{nets[1].sha256[:16]} is blocked (weak); only a forced promotion can make it champion"
+    )
 
 
 def test_a_file_that_is_no_net_changes_nothing(tmp_path):
@@ -383,7 +385,7 @@ def test_the_daemon_watches_a_loop_until_it_ends(tmp_path, monkeypatch):
     said: list[str] = []
     asyncio.run(promotion._watch_node(PromotionClient(answer), 0.0, said.append))
     assert [line for line in said if "too weak" in line] == [f"hex8_2p {B[:16]}: not promoted: too weak"]
-    assert said[-1] == "the loop has ended"
+    assert said[-1] == "the loop has stopped"
 
 
 def a_node(answers: Iterable[tuple[tuple[str, ...], tuple[str, ...]]]) -> PromotionClient:

@@ -28,7 +28,7 @@ def test_every_port_that_is_taken_is_named(tmp_path: Path):
 
 
 def test_a_folder_has_one_cluster_at_a_time(tmp_path: Path):
-    refused = pytest.raises(RingriftError, match="a local cluster is up there already")
+    refused = pytest.raises(RingriftError, match="a local cluster is already running there")
     with locked_for_cluster(tmp_path), refused, locked_for_cluster(tmp_path):
         pass
     with locked_for_cluster(tmp_path):
@@ -70,9 +70,9 @@ def test_certificates_are_refused(tmp_path: Path):
 def test_the_last_words_name_the_files_and_how_to_play(tmp_path: Path):
     ending = ClusterResult(0, True, 600.0, LocalClusterView((), ("hex8_2p",), 600.0))
     words = last_words(ending, 900.0, {"hex8_2p": ("/a/canonical_hex8_2p.pth", "/b/canonical_hex8_2p.pth")})
-    assert words[0] == "it took 10 min, and 15 min of CPU time of all processes"
+    assert words[0] == "took 10 min, and 15 min of CPU time across all processes"
     assert words[1:3] == [
         "champion of hex8_2p: /a/canonical_hex8_2p.pth",
         "champion of hex8_2p: /b/canonical_hex8_2p.pth",
     ]
-    assert words[3] == "play it: ringrift play --game hex8_2p --agents human,/a/canonical_hex8_2p.pth:64"
+    assert words[3] == "play against it: ringrift play --game hex8_2p --agents human,/a/canonical_hex8_2p.pth:64"

@@ -70,9 +70,9 @@ def test_outcomes_stand_before_the_nodes_and_what_is_missing_is_named():
     rows = {line.split()[0]: line.split() for line in lines if "127.0.0." in line}
     assert rows["node-1"][1:] == ["follower", "127.0.0.1:8770", "yes", "2", "0", "360", "-", "0"]
     assert rows["node-2"][1:] == ["leader", "127.0.0.2:8770", "yes", "1", "1", "360", CHAMPION[:10], "0"]
-    assert rows["node-3"][1:] == ["-", "127.0.0.3:8770", "starts", "again", "1", "0", "360", "-", "2"]
+    assert rows["node-3"][1:] == ["-", "127.0.0.3:8770", "restarting", "1", "0", "360", "-", "2"]
     assert "leader    node-2, epoch 5" in lines
-    assert f"waits     the champion {CHAMPION[:10]} of {GAME} is not installed on node-1, node-3" in lines
+    assert f"waiting   the champion {CHAMPION[:10]} of {GAME} is not installed on node-1, node-3" in lines
 
 
 def test_the_cluster_is_told_of_by_the_node_that_leads_whoever_has_the_highest_epoch():
@@ -86,7 +86,7 @@ def test_the_cluster_is_told_of_by_the_node_that_leads_whoever_has_the_highest_e
 def test_nothing_is_missing_once_every_node_says_that_it_has_the_champion():
     everybody = [said(plan.name) for plan in PLANS]
     assert list(missing_champions(sight(*everybody))) == []
-    assert list(missing_champions(sight(None, None, None))) == ["no node answers yet"]
+    assert list(missing_champions(sight(None, None, None))) == ["no node has responded yet"]
     other = said("node-3").model_copy(
         update={"champions": {GAME: everybody[0].champions[GAME].model_copy(update={"sha256": digest(2)})}}
     )
@@ -110,7 +110,7 @@ def test_nodes_that_have_not_found_each_other_are_said_to():
 
 def test_a_cluster_of_which_nobody_answers_has_a_picture_too():
     lines = shown(sight(None, None, None))
-    assert "leader    none: no node answers yet" in lines
+    assert "leader    none: no node has responded yet" in lines
 
 
 def test_plain_lines_tell_each_outcome_once_whoever_leads():
@@ -125,7 +125,7 @@ def test_plain_lines_tell_each_outcome_once_whoever_leads():
             screen.show(found)
     lines = out.getvalue().splitlines()
     assert [line[9:] for line in lines if line.endswith((": one", ": two"))] == [f"{GAME}: one", f"{GAME}: two"]
-    assert sum("1 of 3 nodes answer" in line for line in lines) == 1
+    assert sum("1 of 3 nodes responding" in line for line in lines) == 1
 
 
 def test_json_lines_hold_the_cluster_when_it_has_changed():
@@ -138,7 +138,7 @@ def test_json_lines_hold_the_cluster_when_it_has_changed():
             screen.show(found)
     found_lines = [json.loads(line) for line in out.getvalue().splitlines()]
     clusters = [it for it in found_lines if it["event"] == "cluster"]
-    assert [it["missing"] for it in clusters] == [[], ["no node answers yet"]]
+    assert [it["missing"] for it in clusters] == [[], ["no node has responded yet"]]
     assert [node["installed"] for node in clusters[0]["nodes"]] == [{GAME: CHAMPION}] * 3
     assert clusters[1]["nodes"][0]["alive"] == "starts again"
 

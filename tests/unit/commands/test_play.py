@@ -37,7 +37,7 @@ def test_a_person_plays_against_random():
     game = Game.start("hex8_2p")
     shown = session(game, ["human"], ["P 0,0 1", "M 0,0>1,0"])
     assert game.plies[:2] == ["P 0,0 1", "M 0,0>1,0"]
-    assert "forced: NL; NT" in shown
+    assert "automatic: has no line (NL); has no region to claim (NT)" in shown
     assert game.player == 1  # the computer has answered
     assert "stopped after" in shown
 

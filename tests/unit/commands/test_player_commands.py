@@ -36,7 +36,7 @@ def test_a_match_needs_two_agents_or_as_many_as_seats(agents):
 def test_a_net_is_made_once_and_shown(tmp_path: Path):
     path = tmp_path / "models" / "nano.pth"
     assert "nano net for square8_3p" in new_net(path, "square8_3p", "nano", 4)
-    with pytest.raises(StorageError, match="exists already"):
+    with pytest.raises(StorageError, match="already exists"):
         new_net(path, "square8_3p", "nano", 4)
     form = json.loads(show_net(path, as_json=True))
     assert (form["config_key"], form["arch"], form["version"]) == ("square8_3p", "nano", 0)

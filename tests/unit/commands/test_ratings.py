@@ -20,7 +20,7 @@ def test_a_tournament_is_played_stored_and_rated(tmp_path: Path):
     tournament(
         TournamentArguments("hex8_2p", "greedy,greedy", 2, 1, baselines=True), tmp_path / "results", lines.append
     )
-    assert lines[0] == "greedy is the same agent as greedy: plays once"
+    assert lines[0] == "greedy is the same agent as greedy, so it plays only once"
     assert len(lines) == 1 + 3
     form = json.loads(standings("hex8_2p", tmp_path / "results", as_json=True))
     assert {row["name"] for row in form["agents"]} == {"random", "greedy", "heuristic-v1"}
@@ -63,7 +63,7 @@ def test_a_curve_is_text_json_and_a_picture(tmp_path: Path):
 def test_a_picture_that_cannot_be_written_is_an_error(tmp_path: Path):
     write_match(tmp_path, stored([net(1, version=1), HEURISTIC], [0, 1]))
     (tmp_path / "file").write_text("")
-    with pytest.raises(StorageError, match="a file stands where the folder should be"):
+    with pytest.raises(StorageError, match="the path is a file, not a folder"):
         curve([tmp_path], str(tmp_path / "file" / "curve.svg"), None, as_json=False)
 
 

@@ -34,7 +34,7 @@ def test_ls_shows_shards_and_bad_manifests(path):
     assert lines[0].split() == ["name", "game", "games", "samples", "players", "bytes", "created"]
     assert lines[1].split()[:3] == [path.stem, "hex8_2p", "3"]
     assert lines[2].startswith("f000000000000000  BAD: ")
-    assert "left by a killed writer" in lines[3]
+    assert "left over from a killed process" in lines[3]
     assert lines[4].startswith("shards=1 games=3 samples=")
     form = json.loads(lines_of(list_shards, path.parent, 1e12, as_json=True)[0])
     assert {row["name"]: row.get("games") for row in form["shards"]} == {path.stem: 3, "f000000000000000": None}

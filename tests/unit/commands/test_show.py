@@ -50,7 +50,7 @@ def test_a_game_is_found_by_an_id_that_is_a_number(tmp_path):
 @pytest.mark.parametrize(
     ("suffix", "error", "message"),
     [
-        (":nobody", StorageError, "holds no game 'nobody'; it holds hex8-2p-pub-000, .* and 61 more"),
+        (":nobody", StorageError, "has no game 'nobody'; it contains hex8-2p-pub-000, .* and 61 more"),
         ("::999999", RulesError, "plies, not 999999"),
         ("::x", RulesError, "'x' is not the number of a ply"),
         ("::-1", RulesError, "'-1' is not the number of a ply"),

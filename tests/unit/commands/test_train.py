@@ -150,9 +150,7 @@ def test_the_line_of_a_run_under_way(tmp_path):
 
 def test_the_summary_names_the_candidate_and_its_losses():
     result = {"game": KEY, "seed": 3, **DONE}
-    assert summary(result) == (
-        f"{KEY}: c.pth, sha256 {'cd' * 32}\n6 steps, seed 3; on games kept for validation: policy 1.5000"
-    )
+    assert summary(result) == (f"{KEY}: c.pth, sha256 {'cd' * 32}\n6 steps, seed 3; on validation games: policy 1.5000")
     assert summary({**result, "validation": {}}).endswith("6 steps, seed 3")
     assert summary({"game": KEY}) == f"{KEY}: stopped; run the same command to continue"
 

@@ -125,7 +125,7 @@ def test_words_for_false(text):
 
 @pytest.mark.parametrize("text", ["maybe", "2", "t", "x" * 5000, "\udcff"])
 def test_another_word_for_a_boolean_is_said(text):
-    with pytest.raises(ConfigError, match=r"^RINGRIFT_DEBUG is .*; write true or false$") as raised:
+    with pytest.raises(ConfigError, match=r"^RINGRIFT_DEBUG is .*; use true or false$") as raised:
         value_of("RINGRIFT_DEBUG", {"RINGRIFT_DEBUG": text})
     assert len(str(raised.value)) < 120
 
@@ -135,13 +135,13 @@ def test_a_node_has_the_same_names_by_variable_and_by_file(text):
     with pytest.raises(ValueError, match="node_id"):
         NodeSettings(node_id=text)
     if text:
-        with pytest.raises(ConfigError, match="write a name of up to 64"):
+        with pytest.raises(ConfigError, match="use a name of up to 64"):
             value_of("RINGRIFT_NODE_ID", {"RINGRIFT_NODE_ID": text})
 
 
 def test_what_does_nothing_is_remarked_and_foreign_names_are_not():
     assert environment_remarks({"RINGRIFT_UNIFIED_LOOP_LEGACY": "1", "RINGRIFT_DEBUG": "1", "HOME": "/"}) == [
-        "RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: nothing needs it here"
+        "RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: it is no longer needed"
     ]
     assert environment_remarks({"RINGRIFT_PROMOTION_RANDOM_WINRATE": "0.9"}) == [
         "'RINGRIFT_PROMOTION_RANDOM_WINRATE' is ignored; did you mean RINGRIFT_PROMOTION_RANDOM_WIN_RATE?"
@@ -164,7 +164,7 @@ def test_the_rates_of_the_gate_can_be_moved(monkeypatch: pytest.MonkeyPatch):
 @pytest.mark.parametrize("text", ["85", "0", "1", "-0.5", "nan", "inf", "60%", "much"])
 def test_a_rate_that_is_no_share_is_said(text, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setenv("RINGRIFT_PROMOTION_RANDOM_WIN_RATE", text)
-    with pytest.raises(ConfigError, match=r"RINGRIFT_PROMOTION_RANDOM_WIN_RATE is .*; write a share above 0"):
+    with pytest.raises(ConfigError, match=r"RINGRIFT_PROMOTION_RANDOM_WIN_RATE is .*; use a share above 0"):
         promotion_rates()
 
 
@@ -175,7 +175,7 @@ def test_the_games_of_a_gauntlet_can_be_chosen(monkeypatch: pytest.MonkeyPatch):
     assert gauntlet_games() == 200
     for text in ("0", "-5", "50.0", "many", "9" * 5000):
         monkeypatch.setenv("RINGRIFT_GAUNTLET_GAMES", text)
-        with pytest.raises(ConfigError, match="write a number of games"):
+        with pytest.raises(ConfigError, match="use a number of games"):
             gauntlet_games()
 
 
@@ -195,7 +195,7 @@ def test_the_games_of_a_gauntlet_can_be_chosen(monkeypatch: pytest.MonkeyPatch):
     ],
 )
 def test_what_a_node_cannot_be_told_is_said(name, text, write):
-    with pytest.raises(ConfigError, match=f"^{name} is .*; write {write}$"):
+    with pytest.raises(ConfigError, match=f"^{name} is .*; use {write}$"):
         list(overridden({name: text}))
 
 
@@ -229,7 +229,7 @@ def test_the_url_of_this_process_is_read_where_none_is_given(monkeypatch: pytest
              "http://a?b", "http://a#b", "http://a b", "http://a\nb", "http://[::1"],
 )  # fmt: skip
 def test_what_is_no_url_is_said(text):
-    with pytest.raises(ConfigError, match=r"^P2P_ORCHESTRATOR_URL is .*; write a URL such as"):
+    with pytest.raises(ConfigError, match=r"^P2P_ORCHESTRATOR_URL is .*; use a URL such as"):
         p2p_url({"P2P_ORCHESTRATOR_URL": text})
 
 

@@ -145,47 +145,46 @@ def test_numbers_and_folders_as_people_write_them(said):
         ("batch_size: 3", "loop.yaml:1: unknown setting 'batch_size'; did you mean training.batch_size?"),
         ("safety: {zzz: 3}", "loop.yaml:1: unknown setting 'safety.zzz'; safety has min_memory_gb, "
          "max_consecutive_failures"),
-        ("seed: 1\nssh: {enabled: true}", "loop.yaml:2: leave out ssh: machines that are reached over SSH are in "
+        ("seed: 1\nssh: {enabled: true}", "loop.yaml:2: remove ssh: machines that are reached over SSH are in "
          "config/distributed_hosts.yaml, for deploy/deploy_cluster_resilience.py"),
-        ("slurm: {options: [a b]}", "loop.yaml:1: slurm.options is ['a b']; write a list such as "
+        ("slurm: {options: [a b]}", "loop.yaml:1: slurm.options is ['a b']; use a list such as "
          "['--partition=gpu', '--gres=gpu:1', '--time=60']"),
-        ("data_ingestion:", "loop.yaml:1: leave out data_ingestion: nodes exchange games, nets and ratings by "
-         "themselves; the section exchange has the limits"),
-        ("replay_buffer: {capacity: 5}", "loop.yaml:1: leave out replay_buffer: the section training says which games "
+        ("data_ingestion:", "loop.yaml:1: remove data_ingestion: nodes exchange games, nets and ratings "
+         "automatically; the section exchange has the limits"),
+        ("replay_buffer: {capacity: 5}", "loop.yaml:1: remove replay_buffer: the section training decides which games "
          "a net learns from"),
-        ("execution_backend: p2p", "loop.yaml:1: execution_backend is 'p2p'; every node works in its cluster; write "
+        ("execution_backend: p2p", "loop.yaml:1: execution_backend is 'p2p'; every node works in its cluster; use "
          "auto"),
-        ("execution_backend: moon", "loop.yaml:1: execution_backend is 'moon'; write auto, local or slurm"),
-        ("profile: prod", "loop.yaml:1: profile is 'prod'; write local, demo or production"),
-        ("profile: [demo]", "loop.yaml:1: profile is ('demo',); write local, demo or production"),
-        ("training: 3", "loop.yaml:1: training is a section; write its settings below it, each as NAME: VALUE"),
-        ("training:\n  batch_size: many", "loop.yaml:2: training.batch_size is 'many'; write a whole number from 2 to "
+        ("execution_backend: moon", "loop.yaml:1: execution_backend is 'moon'; use auto, local or slurm"),
+        ("profile: prod", "loop.yaml:1: profile is 'prod'; use local, demo or production"),
+        ("profile: [demo]", "loop.yaml:1: profile is ('demo',); use local, demo or production"),
+        ("training: 3", "loop.yaml:1: training is a section; put its settings below it, each as NAME: VALUE"),
+        ("training:\n  batch_size: many", "loop.yaml:2: training.batch_size is 'many'; use a whole number from 2 to "
          "65536 or auto"),
-        ("training: {batch_size: 1}", "loop.yaml:1: training.batch_size is 1; write a whole number from 2 to 65536 "
+        ("training: {batch_size: 1}", "loop.yaml:1: training.batch_size is 1; use a whole number from 2 to 65536 or "
+         "auto"),
+        ("training: {steps: yes}", "loop.yaml:1: training.steps is true; use a whole number from 0 to 10000000 or "
+         "auto"),
+        ("training: {steps: }", "loop.yaml:1: training.steps is null; use a whole number from 0 to 10000000 or auto"),
+        ("training: {steps: {a: 1}}", "loop.yaml:1: training.steps is {'a': 1}; use a whole number from 0 to 10000000 "
          "or auto"),
-        ("training: {steps: yes}", "loop.yaml:1: training.steps is true; write a whole number from 0 to 10000000 "
-         "or auto"),
-        ("training: {steps: }", "loop.yaml:1: training.steps is null; write a whole number from 0 to 10000000 "
-         "or auto"),
-        ("training: {steps: {a: 1}}", "loop.yaml:1: training.steps is {'a': 1}; write a whole number from 0 to "
-         "10000000 or auto"),
-        ("promotion: {auto_promote: 2}", "loop.yaml:1: promotion.auto_promote is 2; write true or false"),
-        ("promotion: {random_win_rate: 85}", "loop.yaml:1: promotion.random_win_rate is 85; write a number above 0 and "
+        ("promotion: {auto_promote: 2}", "loop.yaml:1: promotion.auto_promote is 2; use true or false"),
+        ("promotion: {random_win_rate: 85}", "loop.yaml:1: promotion.random_win_rate is 85; use a number above 0 and "
          "below 1"),
-        ("training: {passes: .nan}", "loop.yaml:1: training.passes is nan; write a number above 0 and at most 1000"),
-        ("training: {passes: .inf}", "loop.yaml:1: training.passes is inf; write a number above 0 and at most 1000"),
-        ("node: {data_dir: ''}", "loop.yaml:1: node.data_dir is ''; write a folder"),
-        ("node: {data_dir: [3]}", "loop.yaml:1: node.data_dir is [3]; write a folder"),
-        ("node: {data_dir: $HOME}", "loop.yaml:1: node.data_dir is '$HOME'; variables are not replaced in settings; "
-         "write ~ for the home folder, or a whole path"),
-        ("node: {data_dir: \u201cx\u201d}", "loop.yaml:1: node.data_dir is '\u201cx\u201d'; typographic quotes "
-         "would belong to the name; write a folder in straight quotes or in none"),
-        ("games: [hex8_2p, hex8_2p]", "loop.yaml:1: games is ['hex8_2p', 'hex8_2p']; write each game once"),
+        ("training: {passes: .nan}", "loop.yaml:1: training.passes is nan; use a number above 0 and at most 1000"),
+        ("training: {passes: .inf}", "loop.yaml:1: training.passes is inf; use a number above 0 and at most 1000"),
+        ("node: {data_dir: ''}", "loop.yaml:1: node.data_dir is ''; use a folder"),
+        ("node: {data_dir: [3]}", "loop.yaml:1: node.data_dir is [3]; use a folder"),
+        ("node: {data_dir: $HOME}", "loop.yaml:1: node.data_dir is '$HOME'; variables are not expanded in settings; "
+         "use ~ for the home folder, or a complete path"),
+        ("node: {data_dir: \u201cx\u201d}", "loop.yaml:1: node.data_dir is '\u201cx\u201d'; typographic quotes would "
+         "become part of the name; put a folder in straight quotes, or use none"),
+        ("games: [hex8_2p, hex8_2p]", "loop.yaml:1: games is ['hex8_2p', 'hex8_2p']; list each game only once"),
         ("games: [hex8_2p]\nconfigurations: [{board_type: hex8, num_players: 2}]",
          "loop.yaml:2: configurations is already set in loop.yaml:1; keep one of them"),
         ("selfplay: {previous_share: 0.6}\n\ntraining:\nselfplay.heuristic_share: 0.5",
-         "loop.yaml:1, loop.yaml:4: selfplay: previous_share and heuristic_share sum to more than 1; write less for "
-         "one of them"),
+         "loop.yaml:1, loop.yaml:4: selfplay: previous_share and heuristic_share add up to more than 1; lower one of "
+         "them"),
         ("training: {steps: 1}\ntraining.steps: 2", "loop.yaml:2: training.steps is already set in loop.yaml:1; keep "
          "one of them"),
     ],
@@ -198,7 +197,7 @@ def test_a_mistake_is_one_line_that_says_where_and_what_to_write(refused, text, 
     "text", ["games: hex8", "games: []", "games:", "games: [hex9_2p]", "games: [3]", "configurations: []"]
 )
 def test_games_are_a_list_of_known_ones(refused, text):
-    assert "write a list such as [hex8_2p]" in refused(text)
+    assert "use a list such as [hex8_2p]" in refused(text)
 
 
 @pytest.mark.parametrize(
@@ -215,17 +214,17 @@ def test_configurations_are_a_list_of_boards_with_players(refused, entry):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("- training", "no settings; write sections"),
-        ("training", "no settings; write sections"),
-        ("a: 1\na: 2", "loop.yaml:2: 'a' is there twice, first in loop.yaml:1; keep one of them"),
-        ("training: {steps: 1, steps: 1}", "'steps' is there twice"),
-        ("a: &x 1\nb: *x", "loop.yaml:2: no YAML: an alias is not read; write the value itself"),
+        ("- training", "contains no settings; add sections"),
+        ("training", "contains no settings; add sections"),
+        ("a: 1\na: 2", "loop.yaml:2: 'a' appears twice, first in loop.yaml:1; keep one of them"),
+        ("training: {steps: 1, steps: 1}", "'steps' appears twice"),
+        ("a: &x 1\nb: *x", "loop.yaml:2: invalid YAML: aliases are not supported; use the value itself"),
         ("<<: {a: 1}", "'<<' is not a plain value"),
         ("? [a]\n: 3", "a key is not a name"),
         ("1: 2", "a key is not a name"),
         ("true: 2", "a key is not a name"),
-        ("training: !!python/object/apply:os.system [ls]", "is not known; write it without a tag"),
-        ("training: !!set {steps}", "is not known; write it without a tag"),
+        ("training: !!python/object/apply:os.system [ls]", "is not supported; remove the tag"),
+        ("training: !!set {steps}", "is not supported; remove the tag"),
         ("training: {steps: !!binary aGk=}", "is not a plain value; remove its tag"),
         ("training: {steps: !!int x}", "cannot be read as a value of type int"),
         ("training: {steps: !!bool x}", "cannot be read as a value of type bool"),
@@ -233,20 +232,23 @@ def test_configurations_are_a_list_of_boards_with_players(refused, entry):
         (f"training: {{steps: 0x{'f' * 5000}}}", "cannot be read as a value of type int"),
         ("training: {steps: 0x_}", "cannot be read as a value of type int"),
         (f"training: {{steps: {'9' * 5000}}}", "cannot be read as a value of type int"),
-        ("training: 'x", "loop.yaml:1: no YAML: while scanning a quoted scalar found unexpected end of stream"),
-        ("training: {steps: 1", "loop.yaml:1: no YAML: while parsing a flow mapping"),
-        ("--- {}\n--- {}", "loop.yaml:2: no YAML: expected a single document"),
-        ("training: \x01", "no YAML"),
+        ("training: 'x", "loop.yaml:1: invalid YAML: while scanning a quoted scalar found unexpected end of stream"),
+        ("training: {steps: 1", "loop.yaml:1: invalid YAML: while parsing a flow mapping"),
+        ("--- {}\n--- {}", "loop.yaml:2: invalid YAML: expected a single document"),
+        ("training: \x01", "invalid YAML"),
         (
             "training:\n\tsteps: 1",
-            "loop.yaml:2: no YAML: while scanning for the next token found character '\\t' that "
-            "cannot start any token; indent with spaces, not with a tab",
+            "loop.yaml:2: invalid YAML: while scanning for the next token found character '\\t' that cannot start any "
+            "token; indent with spaces, not tabs",
         ),
-        ("```yaml\nseed: 1\n```", "take out the line with ```"),
-        ('node: {data_dir: "C:\\Users"}', "write the value in single quotes"),
+        ("```yaml\nseed: 1\n```", "remove the line with ```"),
+        ('node: {data_dir: "C:\\Users"}', "put the value in single quotes"),
         ("[" * 100_000, "nested too deeply"),
-        ("a: " * 3, "no YAML"),
-        (b"training: \xff", "byte 10 (line 1) is not UTF-8, as in a code page of Windows; save the file as UTF-8"),
+        ("a: " * 3, "invalid YAML"),
+        (
+            b"training: \xff",
+            "byte 10 (line 1) is not UTF-8; it may be from a Windows code page; save the file as UTF-8",
+        ),
         (b"#" * (FILE_BYTES_MAX + 1), "larger than 256 KiB"),
     ],
 )
@@ -262,8 +264,8 @@ def test_the_depth_of_a_file_is_bounded(refused):
 def test_a_file_that_cannot_be_read_is_said(tmp_path: Path):
     for path, message in (
         (tmp_path / "none.yaml", "this file does not exist"),
-        (tmp_path, "no file; write the path of a YAML file"),
-        (Path("/dev/zero"), "no file; write the path of a YAML file"),
+        (tmp_path, "not a file; use the path of a YAML file"),
+        (Path("/dev/zero"), "not a file; use the path of a YAML file"),
         (tmp_path / "a\nb", r"'.*a\\nb': this file does not exist"),
     ):
         with pytest.raises(ConfigError, match=message):
@@ -272,20 +274,20 @@ def test_a_file_that_cannot_be_read_is_said(tmp_path: Path):
 
 def test_a_variable_is_refused_by_its_name(refused):
     assert refused("", environment={"RINGRIFT_AUTO_PROMOTE": "maybe"}) == (
-        "RINGRIFT_AUTO_PROMOTE is 'maybe'; write true or false"
+        "RINGRIFT_AUTO_PROMOTE is 'maybe'; use true or false"
     )
 
 
 def test_what_does_not_fit_together_names_both_sources(refused):
     assert refused("evaluation: {games_max: 20}", environment={"RINGRIFT_GAUNTLET_GAMES": "60"}) == (
-        "loop.yaml:1, RINGRIFT_GAUNTLET_GAMES: evaluation: games_max is 20, games is 60; write at least 60 for "
-        "games_max, or less for games"
+        "loop.yaml:1, RINGRIFT_GAUNTLET_GAMES: evaluation: games_max is 20, but games is 60; raise games_max to "
+        "at least 60, or lower games"
     )
 
 
 def test_remarks_come_with_the_settings():
     assert load(environment={"RINGRIFT_UNIFIED_LOOP_LEGACY": "1"}).remarks == (
-        "RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: nothing needs it here",
+        "RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: it is no longer needed",
     )
 
 
@@ -306,9 +308,9 @@ def test_an_override_that_says_nothing_is_refused(text):
 
 @pytest.mark.parametrize(
     ("path", "message"),
-    [("training", "command line: training is a section; write its settings below it, each as NAME: VALUE"),
+    [("training", "command line: training is a section; put its settings below it, each as NAME: VALUE"),
      ("training.stepz", "command line: unknown setting 'training.stepz'; did you mean training.steps?"),
-     ("pbt.size", "command line: leave out pbt: RingRift learns without it; training.size chooses among nets of fixed "
+     ("pbt.size", "command line: remove pbt: RingRift learns without it; training.size chooses among nets of fixed "
       "sizes")],
 )  # fmt: skip
 def test_overrides_are_settings(path, message):
@@ -323,7 +325,7 @@ def test_a_setting_is_explained_with_its_source(said, tmp_path: Path):
         f"training.batch_size: 512 ({tmp_path}/loop.yaml:2; default auto): "
         "samples per step; auto: 256, and up to 4,096 in long runs"
     )
-    assert loaded.explain("seed") == "seed: 1 (default): from which the seeds of all jobs are derived"
+    assert loaded.explain("seed") == "seed: 1 (default): seed from which the seeds of all jobs are derived"
     assert len(loaded.explain("scheduler").splitlines()) == 6
     with pytest.raises(ConfigError, match=r"did you mean training\.steps"):
         loaded.explain("training.stepz")

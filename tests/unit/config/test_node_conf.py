@@ -82,21 +82,24 @@ def test_quotes_and_backslashes_are_those_of_systemd(written, value, tmp_path: P
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("\nsecret", "node.conf:2: no setting; write NAME=VALUE, or `#` before a comment"),
-        ("PATH=/bin", "unknown variable 'PATH'; docs/reference/configuration.md lists those that there are"),
+        ("\nsecret", "node.conf:2: not a setting; use NAME=VALUE, or put `#` before a comment"),
+        ("PATH=/bin", "unknown variable 'PATH'; docs/reference/configuration.md lists all variables"),
         ("=x", "unknown variable ''; docs/"),
-        ("RINGRIFT_P2PPORT=1", "unknown variable 'RINGRIFT_P2PPORT'; write RINGRIFT_P2P_PORT=..."),
-        ("set RINGRIFT_P2P_PORT=1", "unknown variable 'set RINGRIFT_P2P_PORT'; write RINGRIFT_P2P_PORT=..."),
-        ("ringrift_p2p_port=1", "unknown variable 'ringrift_p2p_port'; write RINGRIFT_P2P_PORT=..."),
-        ("RINGRIFT_P2P_PORT=x", "node.conf:1: RINGRIFT_P2P_PORT is 'x'; write a port from 1 to 65534"),
-        ("RINGRIFT_DEBUG=true#why", "node.conf:1: RINGRIFT_DEBUG is 'true#why'; write true or false"),
+        ("RINGRIFT_P2PPORT=1", "unknown variable 'RINGRIFT_P2PPORT'; did you mean RINGRIFT_P2P_PORT?"),
+        ("set RINGRIFT_P2P_PORT=1", "unknown variable 'set RINGRIFT_P2P_PORT'; did you mean RINGRIFT_P2P_PORT?"),
+        ("ringrift_p2p_port=1", "unknown variable 'ringrift_p2p_port'; did you mean RINGRIFT_P2P_PORT?"),
+        ("RINGRIFT_P2P_PORT=x", "node.conf:1: RINGRIFT_P2P_PORT is 'x'; use a port from 1 to 65534"),
+        ("RINGRIFT_DEBUG=true#why", "node.conf:1: RINGRIFT_DEBUG is 'true#why'; use true or false"),
         ("RINGRIFT_P2P_PORT=1\nRINGRIFT_P2P_PORT=2", "node.conf:2: RINGRIFT_P2P_PORT is already set in node.conf:1"),
         ("RINGRIFT_NODE_ID='a", "node.conf:1: a quote is not closed"),
         ('RINGRIFT_NODE_ID="a\\"', "node.conf:1: a quote is not closed"),
         ("RINGRIFT_NODE_ID='a'b", "node.conf:1: there is text after the closing quote"),
-        ("RINGRIFT_NODE_ID=a\\\nb", "node.conf:1: a backslash at the end"),
-        ("RINGRIFT_NODE_ID=a\x1b", "node.conf:1: RINGRIFT_NODE_ID has a control character"),
-        (b"\n\nRINGRIFT_NODE_ID=\xff", "node.conf: byte 19 (line 3) is not UTF-8, as in a code page of Windows; save"),
+        ("RINGRIFT_NODE_ID=a\\\nb", "node.conf:1: the line ends with a backslash"),
+        ("RINGRIFT_NODE_ID=a\x1b", "node.conf:1: RINGRIFT_NODE_ID contains a control character"),
+        (
+            b"\n\nRINGRIFT_NODE_ID=\xff",
+            "node.conf: byte 19 (line 3) is not UTF-8; it may be from a Windows code page; save",
+        ),
         (b"#" * (FILE_BYTES_MAX + 1), "node.conf: larger than 64 KiB"),
     ],
 )
@@ -139,7 +142,8 @@ def test_what_counts_in_the_environment_only_is_remarked_unless_it_stands_there(
     conf = "RINGRIFT_P2P_URL=http://a:1\n"
     (remark,) = said(conf).remarks
     assert (
-        "node.conf:1: RINGRIFT_P2P_URL counts in the environment only; start the node with EnvironmentFile=" in remark
+        "node.conf:1: RINGRIFT_P2P_URL only takes effect as an environment variable; set it in the environment, "
+        "or start the node with EnvironmentFile=" in remark
     )
     assert said(conf, environment={"RINGRIFT_P2P_URL": "http://a:1"}).remarks == ()
 
@@ -153,7 +157,7 @@ def test_the_file_at_the_standard_place_need_not_be_there(tmp_path: Path, monkey
 
 
 def test_a_folder_and_an_impossible_path_are_refused(tmp_path: Path):
-    with pytest.raises(ConfigError, match="no file; write the path"):
+    with pytest.raises(ConfigError, match="not a file; use the path"):
         read_node_conf(tmp_path)
     with pytest.raises(ConfigError):
         read_node_conf(Path("a\0b"))

@@ -54,7 +54,7 @@ def test_peers_are_a_list_or_a_text_of_addresses_and_urls(said):
 
 
 def test_a_peer_over_https_needs_a_node_with_tls():
-    with pytest.raises(ConfigError, match=r"'https://a:1' needs TLS, which this node has not; write http://, or set"):
+    with pytest.raises(ConfigError, match=r"'https://a:1' needs TLS, which is off on this node; use http://, or set"):
         load(overrides={"node.peers": "https://a:1"}, environment={})
     tls = {"node.tls_cert": "cert.pem", "node.tls_key": "key.pem"}
     assert load(overrides={"node.peers": "https://a:1", **tls}, environment={}).settings.node.peers == ("a:1",)
@@ -62,12 +62,13 @@ def test_a_peer_over_https_needs_a_node_with_tls():
 
 def test_the_refusal_says_what_to_write():
     with pytest.raises(
-        ConfigError, match=r"'::1:8770' may end in a port; write the IPv6 address in brackets: \[::1\]:8770"
+        ConfigError,
+        match=r"'::1:8770' is ambiguous, because it may end in a port; put the IPv6 address in brackets: \[::1\]:8770",
     ):
         load(overrides={"node.peers": ("::1:8770",)}, environment={})
     with pytest.raises(ConfigError, match=r"node\.advertise is 'a'; 'a' is not an address; use HOST:PORT"):
         load(overrides={"node.advertise": "a"}, environment={})
-    with pytest.raises(ConfigError, match=r"node\.host is '1\.2'; '1\.2' is no IPv4 address"):
+    with pytest.raises(ConfigError, match=r"node\.host is '1\.2'; '1\.2' is not an IPv4 address"):
         load(overrides={"node.host": "1.2"}, environment={})
 
 
@@ -91,7 +92,7 @@ def test_gossip_can_be_left_out_and_raft_by_a_single_node_only():
     assert load(environment=off, overrides={"node.peers": ("a:8770",)}).settings.node.swim_enabled is False
     off = {"RINGRIFT_RAFT_ENABLED": "false"}
     assert load(environment=off).settings.node.raft_enabled is False
-    with pytest.raises(ConfigError, match="raft_enabled is false, and there are peers; write true, or leave out"):
+    with pytest.raises(ConfigError, match="raft_enabled is false, but peers are set; set it to true, or remove"):
         load(environment=off, overrides={"node.peers": ("a:8770",)})
 
 

@@ -19,5 +19,5 @@ def test_a_url_is_kept_and_not_shown():
 
 @pytest.mark.parametrize("text", ["hooks.example.org/x", "ftp://example.org", "https://", "https://[x", "https://a:b/"])
 def test_what_is_no_web_address_is_refused_with_an_example(text: str):
-    with pytest.raises(ConfigError, match=r"notify\.url is .*; write a URL such as https://"):
+    with pytest.raises(ConfigError, match=r"notify\.url is .*; use a URL such as https://"):
         load(overrides={"notify.url": text}, environment={})

@@ -36,5 +36,5 @@ def test_accents_of_macos_name_the_folder_that_is_there(tmp_path: Path):
 
 
 def test_a_name_longer_than_a_path_is_refused_at_once():
-    with pytest.raises(ConfigError, match=r"write a folder$"):
+    with pytest.raises(ConfigError, match=r"use a folder$"):
         load(overrides={"node.data_dir": "\u00fc/" * 100_000}, environment={})

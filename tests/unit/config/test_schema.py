@@ -129,9 +129,9 @@ def test_the_least_shares_of_all_games_never_exceed_the_whole():
 
 
 def test_sections_say_what_does_not_fit_together():
-    with pytest.raises(ValidationError, match="sum to more than 1"):
+    with pytest.raises(ValidationError, match="add up to more than 1"):
         SelfplaySettings(previous_share=0.6, heuristic_share=0.5)
-    with pytest.raises(ValidationError, match="games_max is 20, games is 50"):
+    with pytest.raises(ValidationError, match="games_max is 20, but games is 50"):
         EvaluationSettings(games_max=20)
 
 

@@ -54,13 +54,13 @@ def test_a_clear_value_is_read(said, path, written, value):
         ("node.node_id", "0123", 'is 0123, which YAML reads as a number; put it in quotes: "0123"'),
         ("node.node_id", "no", 'is no, which YAML reads as true or false; put it in quotes: "no"'),
         ("node.data_dir", "~", 'is ~, which YAML reads as null; put it in quotes: "~"'),
-        ("node.cores", "010", "is '010'; write 10, without a 0 before it"),
-        ("training.steps", "1.500", "is '1.500'; write 1500, or 1 if the point is before decimals"),
-        ("training.steps", "'1.000'", "is '1.000'; write 1000, or 1 if the point is before decimals"),
-        ("training.steps", "1,500", "is '1,500'; write a point before decimals, nothing between thousands"),
-        ("training.learning_rate", "0,002", "is '0,002'; write a point before decimals, nothing between thousands"),
-        ("training.steps", "''", "is ''; write a whole number from 0 to 10000000"),
-        ("training.steps", f"'{'9' * 5000}'", "write a whole number from 0 to 10000000"),
+        ("node.cores", "010", "is '010'; use 10, without a leading 0"),
+        ("training.steps", "1.500", "is '1.500'; use 1500, or 1 if you meant a decimal point"),
+        ("training.steps", "'1.000'", "is '1.000'; use 1000, or 1 if you meant a decimal point"),
+        ("training.steps", "1,500", "is '1,500'; use a point before decimals, and no thousands separator"),
+        ("training.learning_rate", "0,002", "is '0,002'; use a point before decimals, and no thousands separator"),
+        ("training.steps", "''", "is ''; use a whole number from 0 to 10000000"),
+        ("training.steps", f"'{'9' * 5000}'", "use a whole number from 0 to 10000000"),
     ],
 )
 def test_a_value_that_is_not_clear_is_refused_with_what_to_write(said, path, written, message):
@@ -77,5 +77,5 @@ def test_json_with_tabs_is_yaml(tmp_path: Path):
 
 def test_a_name_on_the_command_line_needs_no_quotes_of_yaml():
     assert parse_override("node.node_id=0123") == ("node.node_id", "0123")
-    with pytest.raises(ConfigError, match=r"^command line:1: training\.steps is '1\.000'; write 1000"):
+    with pytest.raises(ConfigError, match=r"^command line:1: training\.steps is '1\.000'; use 1000"):
         parse_override("training.steps=1.000")

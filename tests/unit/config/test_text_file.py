@@ -29,14 +29,14 @@ def test_a_text_is_the_same_in_every_encoding_that_it_names_and_with_every_line_
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (b"a\r\nb\xf6c", "f: byte 4 (line 2) is not UTF-8, as in a code page of Windows; save the file as UTF-8"),
+        (b"a\r\nb\xf6c", "f: byte 4 (line 2) is not UTF-8; it may be from a Windows code page; save the file as UTF-8"),
         (b"\xf6", "f: byte 0 (line 1) is not UTF-8"),
         (b"a\r\r\xf6", "f: byte 3 (line 3) is not UTF-8"),
         (TEXT.encode("utf-16-le"), "f: byte 4 (line 1) is not UTF-8"),
-        ("a: 1".encode("utf-16-le"), "f: no text, or UTF-16 without a byte-order mark; save the file as UTF-8"),
+        ("a: 1".encode("utf-16-le"), "f: not a text file, or UTF-16 without a byte-order mark; save the file as UTF-8"),
         (
             "a: 1".encode("utf-16")[:-1],
-            "f: its byte-order mark says UTF-16, but byte 8 is something else; save the file",
+            "f: its byte-order mark says UTF-16, but byte 8 does not match that; save the file",
         ),
         (b"\xef\xbb\xbf\xff", "f: its byte-order mark says UTF-8, but byte"),
     ],

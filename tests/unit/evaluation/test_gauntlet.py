@@ -172,7 +172,7 @@ def test_a_folder_that_cannot_be_made_or_written_is_said_before_the_first_game(
         with pytest.raises(StorageError, match="make the folder writable"):
             run(tmp_path / "new", agent(Cheat), [GauntletOpponent(OpponentRole.ANCHOR, weak())])
     (tmp_path / "file").touch()
-    with pytest.raises(StorageError, match="a file stands where the folder should be"):
+    with pytest.raises(StorageError, match="the path is a file, not a folder"):
         run(tmp_path / "file", agent(Cheat), [GauntletOpponent(OpponentRole.ANCHOR, weak())])
 
 

@@ -43,5 +43,5 @@ def test_a_changed_value_and_another_name_are_refused_with_the_right_name(tmp_pa
     with pytest.raises(StorageError, match="damaged or renamed"):
         read_match(path)
     path.write_bytes(path.read_bytes().replace(b"match", b"m\xe4tch"))
-    with pytest.raises(StorageError, match="is not UTF-8, as in a code page of Windows; save the file as UTF-8"):
+    with pytest.raises(StorageError, match="is not UTF-8; it may be from a Windows code page; save the file as UTF-8"):
         read_match(path)

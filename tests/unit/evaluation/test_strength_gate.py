@@ -125,5 +125,5 @@ def test_what_the_gate_cannot_do_is_said_before_it_plays(tmp_path: Path):
     with pytest.raises(StorageError, match="this file does not exist"):
         command.gate("ci", "hex8_2p", tmp_path / "none.pth", 1, None)
     (tmp_path / "file").touch()
-    with pytest.raises(StorageError, match="a file stands where the folder should be"):
+    with pytest.raises(StorageError, match="the path is a file, not a folder"):
         command.gate("ci", None, None, 1, tmp_path / "file" / "gate.json")

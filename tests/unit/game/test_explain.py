@@ -21,13 +21,13 @@ def middle() -> Game:
         ("M 2,2>2,3", "2,2 holds a marker of seat 2"),
         ("M 5,5>5,6", "5,5 holds the stack 2 of seat 2"),
         ("M 7,7>7,6", "7,7 holds territory of seat 2"),
-        ("M 0,0>1,0", r"a stack of height 2 moves at least 2, this is 1 \(R091\)"),
+        ("M 0,0>1,0", r"a stack of height 2 must move at least 2 cells, but this move is 1 \(R091\)"),
         ("M 0,0>1,2", r"the two cells are not on one ray \(R091\)"),
         ("M 0,0>4,0", r"3,0 on the way holds the stack 222 of seat 2 \(R091\)"),
         ("M 0,0>0,4", "0,3 on the way holds territory of seat 1"),
         ("M 0,0>9,9", r"9,9 is not on square8 \(R001\)"),
         ("C 0,0*3,0>4,0", r"a cap of 2 cannot capture a cap of 3 \(R101\)"),
-        ("C 0,0*1,1>3,3", "1,1 holds nothing, there is nothing to capture"),
+        ("C 0,0*1,1>3,3", "1,1 holds nothing, so nothing can be captured there"),
         ("C 0,0*5,5>2,2", r"must lie on one ray in this order \(R101\)"),
         ("P 0,0 1", r"P \(place rings: P cell count\) is not possible in movement \(R070\); now possible: M, C"),
         ("NL", r"NL \(no line to process\) is not possible in movement"),
@@ -64,7 +64,7 @@ def test_a_due_payment_is_named():
     play(game, "NP", "M 0,0>0,5", "L 0,0 1,0 2,0 3,0")
     with pytest.raises(RulesError, match=r"a line payment is due \(R123\); now possible: EL"):
         game.play("NL")
-    with pytest.raises(RulesError, match="7,7 holds the stack 2 of seat 2, it cannot pay"):
+    with pytest.raises(RulesError, match="7,7 holds the stack 2 of seat 2, so it cannot pay"):
         game.play("EL 7,7")
 
 

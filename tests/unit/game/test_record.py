@@ -58,7 +58,7 @@ def test_games_have_the_line_where_they_begin(tmp_path):
     [
         (
             b'{"id": "caf\xe9"}',
-            r"byte 11 \(line 1\) is not UTF-8, as in a code page of Windows; save the file as UTF-8",
+            r"byte 11 \(line 1\) is not UTF-8; it may be from a Windows code page; save the file as UTF-8",
         ),
         (b'{"id": 1}\n{"id": "caf\xe9"}', "from line 2 on: .* is not UTF-8"),
         ("{}".encode("utf-16-le"), "UTF-16 without a byte-order mark; save the file as UTF-8"),
@@ -86,7 +86,7 @@ def test_games_before_a_bad_line_are_read(tmp_path):
 def test_only_what_is_not_one_game_a_line_has_a_size_limit(tmp_path, monkeypatch):
     monkeypatch.setattr(record_file, "WHOLE_BYTES_MAX", len(LINES.encode()) // 2 + 40)
     assert games_of(tmp_path / "games.json", LINES.encode() * 9) == GAMES * 9
-    with pytest.raises(StorageError, match=r"games\.json:1: not a game on a line .* write each game on one line"):
+    with pytest.raises(StorageError, match=r"games\.json:1: not a game on a line .* put each game on one line"):
         games_of(tmp_path / "games.json", PRETTY.encode())
 
 

@@ -468,7 +468,7 @@ def test_a_parent_that_does_not_fit_is_refused_before_any_work(tmp_path, data, m
     ("changes", "error", "message"),
     [
         ({"size": "pico"}, RulesError, "unknown net size 'pico'"),
-        ({"steps": 10**9}, RulesError, "make new games first, or raise --passes"),
+        ({"steps": 10**9}, RulesError, "play new games first, or raise --passes"),
         ({"batch": 512, "steps": 1}, RulesError, "74 rows allow 0 steps of 512"),
         ({"game": "hex8_3p"}, StorageError, "no rows of hex8_3p"),
         ({"max_age_hours": 0.5}, StorageError, "or use --max-age-hours 0"),
@@ -647,7 +647,7 @@ def test_what_killed_writers_left_in_the_folder_does_not_pile_up(tmp_path, data)
 
 def test_an_output_folder_that_cannot_be_made_is_said(tmp_path, data):
     (tmp_path / "file").write_text("")
-    with pytest.raises(StorageError, match="a file stands where the folder should be"):
+    with pytest.raises(StorageError, match="the path is a file, not a folder"):
         train(spec(data, tmp_path / "file"))
     with pytest.raises(StorageError, match="cannot be written"):
         train(spec(data, Path("/proc/nowhere")))

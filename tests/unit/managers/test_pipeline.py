@@ -17,7 +17,7 @@ from tests.unit.managers.deciding import GAME, Cluster, settings_of
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.virtual_time import run_virtual
 
-FULL = Resources(0, 1, 1, 1, 0.0, 1, 0, unfit="disk: 0.0 GB are free")
+FULL = Resources(0, 1, 1, 1, 0.0, 1, 0, unfit="disk: 0.0 GB free")
 
 
 class Leading:

@@ -255,7 +255,7 @@ def test_only_legal_transitions_happen_and_each_is_noted(registry, nets, start, 
         step = registry.transitions(KEY, 1)[-1]
         assert (step.from_stage, step.to_stage, step.at, step.reason) == (start, end, NOW + HOUR, "why")
     else:
-        with pytest.raises(RulesError, match=f"from there to .*, not to {end.value}"):
+        with pytest.raises(RulesError, match=f"from there it can move to .*, not to {end.value}"):
             registry.transition(KEY, 1, end, NOW, "why")
         assert registry.get(KEY, 1).stage is start
 
@@ -263,7 +263,7 @@ def test_only_legal_transitions_happen_and_each_is_noted(registry, nets, start, 
 def test_production_is_neither_entered_nor_left_by_a_transition(filled):
     assert all(Stage.PRODUCTION not in ways for ways in LEGAL.values())
     for stage in Stage:
-        with pytest.raises(RulesError, match="nowhere but by another install"):
+        with pytest.raises(RulesError, match="no other stage, except by installing another version"):
             filled.transition(KEY, 2, stage, NOW, "why")
 
 
@@ -446,7 +446,7 @@ def test_a_link_that_cannot_be_made_leaves_an_install_to_finish(filled, nets, mo
 
 def test_a_disk_that_changes_what_is_written_is_noticed_before_the_file_takes_its_name(filled, nets, monkeypatch):
     monkeypatch.setattr(model_files, "write_whole", lambda path, content: path.write_bytes(content[:-1] + b"?"))
-    with pytest.raises(StorageError, match="reads back"):
+    with pytest.raises(StorageError, match="reading it back"):
         filled.install(KEY, 3, NOW, REASON)
     monkeypatch.undo()
     assert digests(filled) == (nets[1].sha256, nets[0].sha256)
@@ -500,7 +500,7 @@ def test_an_index_whose_pages_are_overwritten_is_no_answer(filled):
 def test_a_database_of_another_program_or_of_a_later_version_is_refused_untouched(filled):
     index = filled.files.root / "registry.sqlite"
     execute(filled, "PRAGMA user_version = 2")
-    with pytest.raises(StorageError, match="of version 2, this program reads version 1"):
+    with pytest.raises(StorageError, match="has format version 2, but this program reads version 1"):
         filled.versions(KEY)
     index.unlink()
     execute(filled, "CREATE TABLE recipes (name TEXT)")
@@ -541,11 +541,11 @@ def test_an_unexpected_canonical_file_is_reported_and_never_overwritten(filled, 
 def test_what_is_missing_is_found_and_made_again(filled, nets):
     filled.files.canonical(KEY).unlink()
     assert faults(filled) == [Fault.MISSING_CANONICAL, Fault.DANGLING_LINK]
-    assert filled.repair(NOW) == ("made canonical_hex8_2p.pth again",)
+    assert filled.repair(NOW) == ("recreated canonical_hex8_2p.pth",)
     filled.files.link(KEY).unlink()
     filled.files.link(KEY).symlink_to("nowhere.pth")
     assert faults(filled) == [Fault.DANGLING_LINK]
-    assert filled.repair(NOW) == ("made ringrift_best_hex8_2p.pth again",)
+    assert filled.repair(NOW) == ("recreated ringrift_best_hex8_2p.pth",)
     filled.files.blob(nets[1].sha256).unlink()
     assert faults(filled) == [Fault.MISSING_BLOB]
     filled.repair(NOW)
@@ -559,7 +559,7 @@ def test_leftovers_and_unknown_files_are_found(filled, nets):
     assert sorted(fault.name for fault in faults(filled)) == ["LEFTOVER", "UNKNOWN_BLOB", "UNKNOWN_BLOB"]
     done = filled.repair(NOW)
     assert done[0] == f"indexed {nets[3].sha256[:16]} as hex8_2p version 4"
-    assert done[1] == "removed .tmp-half, left by a killed writer"
+    assert done[1] == "removed .tmp-half, left over from a killed process"
     assert faults(filled) == [Fault.UNKNOWN_BLOB], "the text is nobody's net and stays"
 
 

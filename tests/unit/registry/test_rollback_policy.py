@@ -65,7 +65,8 @@ def test_a_net_that_loses_everything_is_taken_back_at_the_least_number_of_games(
     assert decision.bound is not None
     assert decision.bound > 50
     assert decision.reason == (
-        "about 2000 Elo lost by 50 games, surely more than 50 Elo or 10.0% of the games by the test since the install"
+        "about 2000 Elo lost over 50 games, significantly more than 50 Elo or 10.0% of the games by the test "
+        "since the install"
     )
     assert (decision.statistics.games, decision.statistics.share, decision.statistics.expected_share) == (50, 0.0, 0.5)
 
@@ -103,7 +104,7 @@ def test_games_of_another_net_before_the_install_or_still_to_come_do_not_count()
     decision = POLICY.should_rollback(replace(EMPTY, blocks=other + before + later), NOW + 13 * HOUR)
     assert decision.action is Action.KEEP
     assert decision.statistics.games == 0
-    assert decision.reason == "0 canary games and 0 games of jobs, 50 are needed"
+    assert decision.reason == "0 canary games and 0 games of jobs so far; 50 are needed"
 
 
 def test_a_win_rate_threshold_can_speak_before_the_elo_threshold():
@@ -241,7 +242,7 @@ def test_without_anything_to_go_back_to_a_person_is_called():
     bad = replace(BAD, previous=None, baselines=(Baseline(PREVIOUS, (0, 100, 0)),))
     decision = decided(bad)
     assert decision.action is Action.HALT
-    assert decision.reason.startswith("there is nothing to roll back to; about")
+    assert decision.reason.startswith("no earlier champion is available to roll back to; about")
 
 
 def test_a_manual_rollback_needs_only_a_reason():

@@ -33,7 +33,7 @@ def test_what_is_written_is_read_again():
         (b"", "not JSON"),
         (b"\xff\xfe", "not JSON"),
         (b"[" * 100_000, "not JSON"),
-        (b'{"schema": NaN}', "NaN is no JSON"),
+        (b'{"schema": NaN}', "NaN is not valid JSON"),
         (b"9" * 5000, "not JSON"),
         (b"[]", "not one of a shard"),
         (b'{"schema": "other"}', "not one of a shard"),

@@ -74,7 +74,7 @@ def test_an_honest_player_is_the_farther_one_half_of_the_time(honest):
 def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path):
     comparison = found(played(tmp_path, HeuristicEvaluator(), RandomMoves))
     assert shares(comparison) == pytest.approx([0.5, 0.5], abs=0.12)
-    assert "other decisions" in Suspicion().accuses(comparison)
+    assert "its moves do not match" in Suspicion().accuses(comparison)
 
 
 def test_who_searches_with_another_net_is_found(tmp_path):

@@ -108,12 +108,12 @@ def test_a_game_that_is_not_one_is_not_written(tmp_path, spoil, message):
 
 
 def test_an_empty_shard_and_a_head_that_cannot_be_read_back_are_refused(tmp_path):
-    with pytest.raises(InvariantError, match="a game at least"):
+    with pytest.raises(InvariantError, match="at least one game"):
         write_shard(tmp_path, [], shard_head())
     naive = shard_head().created_at.replace(tzinfo=None)
     with pytest.raises(InvariantError, match="time zone"):
         write_shard(tmp_path, played_games(count=1), shard_head(created_at=naive))
-    with pytest.raises(InvariantError, match="no JSON object"):
+    with pytest.raises(InvariantError, match="not a JSON object"):
         write_shard(tmp_path, played_games(count=1), shard_head(search={"x": float("nan")}))
     with pytest.raises(InvariantError, match="host: must be a printable text"):
         write_shard(tmp_path, played_games(count=1), shard_head(host="a\nb"))
@@ -155,7 +155,7 @@ def test_a_full_disk_leaves_nothing_that_counts(tmp_path, monkeypatch, step):
 
 def test_a_file_in_place_of_the_folder_is_said(tmp_path):
     (tmp_path / "data").write_text("")
-    with pytest.raises(StorageError, match="a file stands where the folder should be"):
+    with pytest.raises(StorageError, match="the path is a file, not a folder"):
         write_shard(tmp_path / "data", played_games(count=1), shard_head())
 
 

@@ -119,7 +119,7 @@ def test_what_is_refused_is_said_and_not_counted(index, folder):
     assert found.totals == {}
     assert len(reasons) == 3
     assert reasons[f"{'c' * 16}.json"] == f"not named by its content, which is {manifest(1).stem}"
-    assert reasons[f"{manifest(2).stem}.json"].startswith("played by rules dddddddddddddddd, ours are")
+    assert reasons[f"{manifest(2).stem}.json"].startswith("played by rules dddddddddddddddd, but this version has")
     assert reasons[f"{'e' * 16}.json"].startswith("manifest: not JSON")
     assert str(folder) not in "".join(reasons.values())
 
@@ -175,7 +175,7 @@ def test_a_folder_that_is_none_changes_nothing(index, folder, tmp_path):
 def test_a_damaged_index_is_said_with_what_to_do(folder, tmp_path, content):
     path = tmp_path / "shards.sqlite"
     path.write_bytes(content)
-    with pytest.raises(StorageError, match=r"shards\.sqlite: .*move it away .*the next scan builds it again"):
+    with pytest.raises(StorageError, match=r"shards\.sqlite: .*move it away .*the next scan rebuilds it"):
         ShardIndex(path).scan(folder)
 
 

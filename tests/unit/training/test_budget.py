@@ -43,9 +43,9 @@ def test_a_run_makes_as_many_steps_as_the_rows_allow(changes, expected):
         ({"samples_before": 40_000, "passes": 1.0}, "allow 0 steps"),  # drawn when the limit was higher
         (
             {"rows_total": 20, "window": 20},
-            r"20 rows allow 0 steps of 100 .*\(4 passes per row\): make new games first",
+            r"20 rows allow 0 steps of 100 .*\(4 passes per row\): play new games first",
         ),
-        ({"passes": 0.5, "wanted": 51}, r"\(0.5 passes per row\): make new games first, or raise --passes"),
+        ({"passes": 0.5, "wanted": 51}, r"\(0.5 passes per row\): play new games first, or raise --passes"),
     ],
 )
 def test_a_run_that_would_wear_the_rows_out_is_refused_with_what_to_do(changes, message):

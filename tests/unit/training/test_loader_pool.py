@@ -139,8 +139,8 @@ def test_a_shard_that_vanished_is_named_in_one_line(data):
 @pytest.mark.parametrize(
     ("program", "message"),
     [
-        ("import os; os.kill(os.getpid(), 9)", "batches was ended by SIGKILL; the system does this when memory runs"),
-        ("import os; os.kill(os.getpid(), 11)", "batches was ended by SIGSEGV$"),
+        ("import os; os.kill(os.getpid(), 9)", "batches was killed by SIGKILL; the system does this when memory runs"),
+        ("import os; os.kill(os.getpid(), 11)", "batches was killed by SIGSEGV$"),
         ("raise KeyError('x')", "batches ended with exit code 1: KeyError: 'x'"),
     ],
 )
@@ -157,7 +157,7 @@ def test_a_loader_that_is_killed_on_the_way_is_noticed(data):
         next(batches)
         for it in psutil.Process().children():
             it.kill()
-        with pytest.raises(TrainingError, match="ended by SIGKILL"):
+        with pytest.raises(TrainingError, match="killed by SIGKILL"):
             list(islice(batches, 2000))
 
 

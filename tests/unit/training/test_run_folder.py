@@ -22,7 +22,11 @@ def test_the_settings_of_a_run_that_was_begun_are_found(tmp_path):
 
 
 def test_a_folder_takes_one_process_at_a_time(tmp_path):
-    with locked(tmp_path), pytest.raises(StorageError, match="another process trains in it"), locked(tmp_path):
+    with (
+        locked(tmp_path),
+        pytest.raises(StorageError, match="another process is training in this folder"),
+        locked(tmp_path),
+    ):
         pass
     with locked(tmp_path):
         pass

@@ -229,7 +229,7 @@ def test_root_values_as_float16_sum_to_one_with_four_seats(tmp_path):
 def test_a_window_smaller_than_a_batch_is_an_error_that_says_so(tmp_path):
     shard(tmp_path, games(count=4))
     stream = stream_of(tmp_path, batch=4096)
-    with pytest.raises(StorageError, match=rf"window's {stream.window.rows} rows.* do not fill a batch of 4096: make"):
+    with pytest.raises(StorageError, match=rf"window's {stream.window.rows} rows.* do not fill a batch of 4096: play"):
         next(stream.batches())
 
 

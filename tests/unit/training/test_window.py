@@ -206,13 +206,13 @@ BAD = {
     foreign: "played by rules 0000000000000000",
     without_targets: "no row in it has a policy target",
     with_other_winners: "game 0 does not replay: winner",
-    damaged: "damaged: its digest is not the one in its manifest",
+    damaged: "damaged: its digest does not match its manifest",
     truncated: "truncated: ",
     missing: "this file does not exist",
     no_archive: "damaged: BadZipFile",
     unreadable: "manifest: not JSON",
     misnamed: "not named by its content",
-    duplicate: "every game of it is in newer shards",
+    duplicate: "all its games are also in newer shards",
 }
 
 
@@ -269,7 +269,9 @@ def test_a_folder_without_shards_is_an_error_that_says_what_to_do(tmp_path, make
     (tmp_path / "data").mkdir()
     if make is not None:
         make(tmp_path / "data")
-    with pytest.raises(StorageError, match=f"no rows of {KEY} to train on in .*data; make some with `ringrift selfpl"):
+    with pytest.raises(
+        StorageError, match=f"no rows of {KEY} to train on in .*data; create some with `ringrift selfpl"
+    ):
         window_of(tmp_path / "data")
 
 
@@ -379,10 +381,10 @@ def test_what_is_no_window_is_refused(tmp_path):
     window, path = window_of(tmp_path), tmp_path / "window.json"
     for name, text in garbage(window).items():
         path.write_text(text)
-        with pytest.raises(StorageError, match=r"window\.json: no window"):
+        with pytest.raises(StorageError, match=r"window\.json: not a valid window"):
             print(name, read_window(path))  # which one was taken, if any
     path.write_bytes(b"\xff\x00" + window.dump())
-    with pytest.raises(StorageError, match="no window"):
+    with pytest.raises(StorageError, match="not a valid window"):
         read_window(path)
     with pytest.raises(StorageError, match="this file does not exist"):
         read_window(tmp_path / "nowhere.json")

@@ -176,12 +176,12 @@ def test_a_node_that_leaves_during_the_look_is_left_out():
 
 
 def test_a_silent_node_is_asked_directly_and_left_alone_after_a_while():
-    probe = FakeProbe(b=ProbeError("http://b/health cannot be asked: refused"), c=OK, d=Health(status="halted"))
+    probe = FakeProbe(b=ProbeError("http://b/health cannot be reached: refused"), c=OK, d=Health(status="halted"))
     checks = checks_of(probe)
     assert asyncio.run(checks.ask_silent({"b", "c", "d", "gone"})) == {
-        "b": "http://b/health cannot be asked: refused", "c": "it answers", "d": "halted"
+        "b": "http://b/health cannot be reached: refused", "c": "it answers", "d": "halted"
     }  # fmt: skip
     for _ in range(3):
         found = asyncio.run(checks.ask_silent(["b"]))
-    assert found["b"] == "not asked for 300 s: failed 3 times, last: http://b/health cannot be asked: refused"
+    assert found["b"] == "not asked for 300 s: failed 3 times, last: http://b/health cannot be reached: refused"
     assert probe.asked.count("b") == 3

@@ -56,7 +56,7 @@ def test_members_that_left_are_forgotten_and_the_number_is_bounded(monkeypatch: 
         (report(), ""),
         (report(protocol=0), "speaks protocol 0"),
         (report(rules="f" * 64), "plays by other rules (ffffffffffff"),
-        (report(unfit="disk: 1 GB are free"), "disk: 1 GB are free"),
+        (report(unfit="disk: 1 GB free"), "disk: 1 GB free"),
     ],
 )
 def test_older_protocols_other_rules_and_short_machines_get_no_jobs(told: NodeReport, why: str):

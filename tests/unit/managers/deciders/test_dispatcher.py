@@ -118,7 +118,7 @@ def test_draining_unfit_and_coreless_nodes_get_nothing():
     name = cluster.queued(selfplay())
     cluster.do(Drain(node="a"))
     assert decide(cluster) == [f"+{name} b"]
-    assert decide(cluster, {"b": "disk: 0.1 GB are free"}) == []
+    assert decide(cluster, {"b": "disk: 0.1 GB free"}) == []
 
 
 def test_selfplay_of_a_draining_node_ends_and_what_else_it_has_goes_on():

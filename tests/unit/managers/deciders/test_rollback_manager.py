@@ -103,7 +103,7 @@ def test_with_nothing_to_go_back_to_a_person_is_called():
     state = with_learner(reigning(A), seen=seen(LOST, HEURISTIC), baselines=(baseline,))
     (body,) = decided(state).bodies
     assert isinstance(body, HoldRollbacks)
-    assert "nothing to roll back to" in body.reason
+    assert "no earlier champion is available to roll back to" in body.reason
 
 
 def test_a_third_rollback_in_a_day_is_left_to_a_person():

@@ -94,7 +94,7 @@ def test_a_job_that_only_others_may_have_reserves_no_machine_that_may_not(cluste
 
 
 def test_who_is_doubted_trains_and_judges_nothing_and_still_plays(cluster: Cluster):
-    trust = Trust(doubted={RENTED: "its gauntlet does not hold up"})
+    trust = Trust(doubted={RENTED: "its gauntlet failed verification"})
     assert takers(cluster, cluster.queued(training()), trust) == {OWN}
     assert takers(cluster, cluster.queued(selfplay()), trust) == {OWN, RENTED, INVITED}
 

@@ -214,7 +214,7 @@ def test_one_that_waits_too_long_is_cancelled_and_hurts_nobody():
     ours = run(body)
     assert served == [0, 30]
     assert [(letter.event.seq, letter.error) for letter in ours.dead_letters()] == [
-        (1, "TimeoutError: not done after 30 s")
+        (1, "TimeoutError: not finished after 30 s")
     ]
 
 
@@ -235,7 +235,7 @@ def test_one_that_goes_on_when_it_is_cancelled_is_disabled_until_it_ends():
         ours.publish(resumed(2))
         await passing(50)
         assert ours.subscribers()[0].failing
-        assert "still runs" in str(ours.subscribers()[0].disabled)
+        assert "still running" in str(ours.subscribers()[0].disabled)
         await passing(100)
         assert not ours.subscribers()[0].failing
 
@@ -537,7 +537,7 @@ def test_a_flood_from_a_thread_is_bounded(monkeypatch: pytest.MonkeyPatch):
     ("kind", "payload", "message"),
     [
         ("TRAINING_COMPLETD", PAYLOAD, "did you mean TRAINING_COMPLETED"),
-        ("*", {}, "there is no event"),
+        ("*", {}, "unknown event"),
         (DONE, {}, "TRAINING_COMPLETED: config_key: Field required"),
         (DONE, {"config": "hex9_2p"}, "config_key: .*hex9_2p"),
         (DONE, {**PAYLOAD, "final_loss": "low"}, "final_loss"),
@@ -558,7 +558,7 @@ def test_unknown_kinds_and_too_many_subscribers_are_refused(monkeypatch: pytest.
 
     async def main() -> None:
         ours = router()
-        with pytest.raises(RulesError, match="no event"):
+        with pytest.raises(RulesError, match="unknown event"):
             ours.subscribe("TRAINING", reader([]))
         ours.subscribe("*", lambda _: None)
         with pytest.raises(RulesError, match="at most 1 plain function"):

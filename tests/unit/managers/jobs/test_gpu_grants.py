@@ -95,8 +95,8 @@ def test_a_device_on_which_a_job_failed_rests_for_a_while():
         ("MIG-a", "GPU-of-its-card", ""),
         ("0", "GPU-a", ""),
         ("GPU-a", "cpu", "install a torch that is built for CUDA"),
-        ("MIG-a", "cpu", "computes on CPU cores"),
-        ("GPU-a", "GPU-b", "was granted GPU-a and computes on GPU-b"),
+        ("MIG-a", "cpu", "is running on CPU cores"),
+        ("GPU-a", "GPU-b", "was granted GPU-a but is running on GPU-b"),
         ("", "GPU-b", "which it was not granted"),
     ],
 )

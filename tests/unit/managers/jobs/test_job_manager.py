@@ -263,8 +263,8 @@ def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
         running = node.manager.running[name]
         await until(lambda: running.device == device)
         assert running.gpu == 0
-        assert ("computes on CPU cores" in node.manager.device_trouble) == found
-        assert ("computes on CPU cores" in caplog.text) == found
+        assert ("is running on CPU cores" in node.manager.device_trouble) == found
+        assert ("is running on CPU cores" in caplog.text) == found
         for it in node.launcher.children:
             it.end(EndCause.FAILED, "it broke")
 
@@ -321,7 +321,7 @@ def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path
 
     run(main)
     (line,) = (it.getMessage() for it in caplog.records if "ab.json" in it.getMessage())
-    assert line.startswith(f"gauntlet {name}: part ab.json is not taken: it is")
+    assert line.startswith(f"gauntlet {name}: part ab.json was rejected: it is")
     assert "\n" not in line
     assert len(line) < 600
 

@@ -104,7 +104,7 @@ def test_a_guess_is_no_rating_and_there_are_not_too_many():
     ],
 )
 def test_a_report_that_is_not_what_it_should_be_is_a_failed_job(kind, changes):
-    with pytest.raises(InvariantError, match=f"^{kind}-1 reported what it should not: "):
+    with pytest.raises(InvariantError, match=f"^{kind}-1 reported an invalid result: "):
         outcome(kind, **changes)
 
 

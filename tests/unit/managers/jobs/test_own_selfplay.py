@@ -14,7 +14,7 @@ from managers.state.ports import EndCause
 from tests.unit.managers.deciding import A, B, Cluster, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, assigned, run, until
 
-TROUBLE = "the raft process has not answered for 11 s"
+TROUBLE = "the raft process has not responded for 11 s"
 
 
 class Alone(Node):
@@ -80,7 +80,7 @@ def test_a_core_whose_job_has_ended_goes_on_with_the_same_net_and_ends_when_ther
         await asyncio.sleep(0)
         await node.look(group, after_s=1.0)
         (wait,) = node.own.waits
-        assert wait.why == f"plays on by itself (7 games): {TROUBLE}"
+        assert wait.why == f"playing on its own (7 games): {TROUBLE}"
         assert len(node.played) == 1, "a node with one core has one"
         await node.look(group, trouble="")
         assert own.stops == 1

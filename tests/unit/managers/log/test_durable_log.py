@@ -111,7 +111,7 @@ def test_an_end_that_is_torn_after_the_log_was_opened_again_is_an_error(tmp_path
     path = only(tmp_path, "log-*")
     opened(tmp_path)._release()
     path.write_bytes(path.read_bytes()[:-1])
-    with pytest.raises(StorageError, match="damaged behind record 0"):
+    with pytest.raises(StorageError, match="damaged after record 0"):
         opened(tmp_path)
 
 
@@ -123,7 +123,7 @@ def test_damage_before_a_sound_record_is_an_error_and_changes_nothing(tmp_path):
     path = only(tmp_path, "log-*")
     content = path.read_bytes().replace(b"one", b"ONE")
     path.write_bytes(content)
-    with pytest.raises(StorageError, match=r"log-0*1: damaged behind record 0; restore the folder from a copy"):
+    with pytest.raises(StorageError, match=r"log-0*1: damaged after record 0; restore the folder from a copy"):
         opened(tmp_path)
     assert path.read_bytes() == content
 
@@ -145,7 +145,7 @@ def test_a_missing_file_is_an_error_unless_nothing_needs_it(tmp_path, pattern):
     if pattern == "log-*3":
         assert DurableLog(DiskFiles(tmp_path)).recover().records == (b"5", b"6")
     else:
-        with pytest.raises(StorageError, match="damaged behind record 4"):
+        with pytest.raises(StorageError, match="damaged after record 4"):
             opened(tmp_path)
 
 
@@ -190,7 +190,9 @@ def test_what_is_too_large_is_refused_and_the_log_goes_on(tmp_path):
 
 def test_one_process_has_the_log(tmp_path):
     log = opened(tmp_path)
-    with pytest.raises(InUseError, match=f"process {os.getpid()} keeps its log there: stop it, or choose another"):
+    with pytest.raises(
+        InUseError, match=f"process {os.getpid()} is using the log in this folder: stop it, or choose another"
+    ):
         opened(tmp_path)
     log.close()
     opened(tmp_path).close()
@@ -209,7 +211,7 @@ def test_one_process_has_the_log(tmp_path):
 def test_who_has_the_log_is_named_as_far_as_the_lock_says_it(tmp_path, content, holder):
     log = opened(tmp_path)
     (tmp_path / "lock").write_bytes(content)
-    with pytest.raises(InUseError, match=f": {holder} keeps its log there"):
+    with pytest.raises(InUseError, match=f": {holder} is using the log in this folder"):
         opened(tmp_path)
     log.close()
 
@@ -274,9 +276,9 @@ def test_after_a_failed_fsync_nothing_is_taken_until_the_log_is_opened_again(tmp
         patch.setattr(os, "fsync", failing)
         with pytest.raises(StorageError, match="Input/output error"):
             log.append([b"two"])
-    with pytest.raises(StorageError, match="has an fsync that failed"):
+    with pytest.raises(StorageError, match="had a failed fsync"):
         log.append([b"three"])
-    with pytest.raises(StorageError, match="has an fsync that failed"):
+    with pytest.raises(StorageError, match="had a failed fsync"):
         log.compact(b"state")
     log.close()
     log = DurableLog(DiskFiles(tmp_path))
@@ -335,7 +337,7 @@ def test_a_snapshot_is_given_up_when_the_log_breaks_between_its_steps(tmp_path, 
         patch.setattr(os, "fsync", failing)
         with pytest.raises(StorageError):
             log.append([b"two"])
-    with pytest.raises(StorageError, match="has an fsync that failed"):
+    with pytest.raises(StorageError, match="had a failed fsync"):
         next(steps)
     assert not list(tmp_path.glob("*snapshot*"))
 

@@ -199,7 +199,7 @@ def test_a_damaged_snapshot_is_logged_and_replaced_soon(caplog):
     newest = max(name for name in disk.cached if name.startswith("snapshot"))
     disk.cached[newest].cached[-1] ^= 1
     asyncio.run(run(disk, 12))
-    assert "damaged; the snapshot before it and its records were read instead" in caplog.text
+    assert "damaged; the previous snapshot and its records were read instead" in caplog.text
     assert newest not in disk.cached
 
 
@@ -339,7 +339,9 @@ def test_a_hung_disk_delays_closing_only_as_agreed_and_its_proposals_are_refused
             behind = asyncio.create_task(served.propose(b"b", WAIT_S))
             await asyncio.sleep(0)
         found = await asyncio.gather(waiting, behind, return_exceptions=True)
-        assert ["this may have been written or not" in str(found[0]), "could be written" in str(found[1])] == [True] * 2
+        assert ["the change may or may not have been saved" in str(found[0]), "could be written" in str(found[1])] == [
+            True
+        ] * 2
         assert served.state == ()
         files.released.set()
 
@@ -349,7 +351,7 @@ def test_a_hung_disk_delays_closing_only_as_agreed_and_its_proposals_are_refused
 def test_another_log_in_the_same_folder_is_refused_and_the_first_goes_on(tmp_path):
     async def run() -> None:
         async with consensus(DiskFiles(tmp_path)) as served:
-            with pytest.raises(StorageError, match="keeps its log there"):
+            with pytest.raises(StorageError, match="is using the log in this folder"):
                 async with consensus(DiskFiles(tmp_path)):
                     pass
             assert await served.propose(b"a", WAIT_S) == 0

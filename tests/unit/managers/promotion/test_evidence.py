@@ -94,7 +94,7 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
     desk = Desk(tmp_path, judge, helper)
 
     async def story() -> None:
-        assert "are being checked" in desk.decided
+        assert "are being verified" in desk.decided
         await asyncio.sleep(0.1)
         assert not desk.launcher.children, "its files are not here yet"
         desk.bring_files()
@@ -102,7 +102,7 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
         (child,) = desk.launcher.children
         blocks = json.loads(child.order.spec)["blocks"]
         assert blocks == ([[row, 0, 1 << 30] for row in range(3)] if judge == GUEST else [[0, 25, 57]])
-        assert "are being checked" in desk.decided
+        assert "are being verified" in desk.decided
         child.say({"event": "done", "fault": "", "decisions": 100})
         child.end()
         await until(lambda: desk.decided == "promote")
@@ -118,7 +118,7 @@ def test_who_lies_is_named_and_the_net_is_judged_again(tmp_path: Path, judge: st
 
     async def story() -> None:
         desk.bring_files()
-        assert "are being checked" in desk.decided
+        assert "are being verified" in desk.decided
         assert not again.decide(desk.cluster.state, desk.cluster.now).bodies
         await until(lambda: bool(desk.launcher.children))
         faults = [FAULT, "" if judge == GUEST else FAULT]  # the second check finds out who it was
@@ -159,10 +159,10 @@ def test_a_check_that_cannot_be_made_is_tried_again_and_blames_nobody(tmp_path: 
 
     async def story() -> None:
         desk.bring_files()
-        assert "are being checked" in desk.decided
+        assert "are being verified" in desk.decided
         await until(lambda: desk.cluster.now + AGAIN_S in desk.evidence._asked_at.values())
         desk.launcher.full = False
-        assert "are being checked" in desk.decided
+        assert "are being verified" in desk.decided
         desk.cluster.later(AGAIN_S)
         await until(lambda: bool(desk.launcher.children))
         assert not desk.doubts.present(desk.cluster.now)
@@ -174,9 +174,9 @@ def test_games_that_no_node_has_count_as_never_played(tmp_path: Path):
     desk = Desk(tmp_path, GUEST)
 
     async def story() -> None:
-        assert "are being checked" in desk.decided
+        assert "are being verified" in desk.decided
         await until(lambda: bool(desk.evidence._asked_at))
         desk.cluster.later(MISSING_S + 1)
-        await until(lambda: "its games are on no node" in desk.decided)
+        await until(lambda: "its games are only on nodes that are not responding" in desk.decided)
 
     desk.run(story)

@@ -77,4 +77,4 @@ def test_a_champion_that_cannot_be_read_is_logged_and_changes_nothing(cluster, t
     NodeFolder(tmp_path).net(champion).write_bytes(b"no net")
     assert not looked(cluster, NodeFolder(tmp_path), HEX, MORE)
     (line,) = [it.message for it in caplog.records]
-    assert line.startswith(f"{MORE} cannot begin with the champion of {HEX}: ")
+    assert line.startswith(f"{MORE} cannot start from the champion of {HEX}: ")

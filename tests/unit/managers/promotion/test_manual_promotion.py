@@ -204,7 +204,7 @@ def test_a_blocked_net_is_refused_with_its_reason():
         return await desk.evaluate(B)
 
     _, result = asked(ask, champions=(A, B))
-    assert result.failure_reason == f"{B[:16]} is blocked (it was weak); only force promotes it"
+    assert result.failure_reason == f"{B[:16]} is blocked (it was weak); only a forced promotion can make it champion"
 
 
 def test_a_halted_node_plays_no_gauntlet_and_says_so():
@@ -234,7 +234,7 @@ def test_when_the_champion_changes_meanwhile_the_net_is_not_promoted():
     faster = Promote(game=GAME, candidate=C, expected=A, how="manual", reason="faster")
     desk, result = asked(lambda desk: desk.evaluate(B), before=(added, faster), champions=(A,))
     assert not result.promoted
-    assert "the champion has changed" in str(result.failure_reason)
+    assert "the champion changed during the gauntlet" in str(result.failure_reason)
     assert desk.learner.champion == C
 
 
@@ -452,7 +452,7 @@ def test_too_many_requests_are_refused():
         desk.intake.find = lambda path, _key: asyncio.sleep(0, (Path(path), path))  # type: ignore[method-assign]
         for net in nets[:-1]:
             await desk.promotion.submit(request(net))
-        with pytest.raises(BusyError, match="waiting already"):
+        with pytest.raises(BusyError, match="already waiting"):
             await desk.promotion.submit(request(nets[-1]))
 
     asked(ask, blocks=None)

@@ -36,14 +36,17 @@ def test_machines_count_in_every_phase():
     for phase in Phase:
         rentals = {name: rental.model_copy(update={"phase": phase}) for name, rental in it.ledger.rentals.items()}
         count, why = decider.growth(it.ledger.model_copy(update={"rentals": rentals}), WORK, it.now)
-        assert (count, why) == (0, "there are 4 machines, and 4 are allowed")
+        assert (count, why) == (0, "the limit is reached: 4 machines are rented, and 4 are allowed")
 
 
 @pytest.mark.parametrize(
     ("changes", "why"),
     [
-        ({"end_all_at": 1.0}, "all machines are being ended"),
-        ({"trusted_from": 1_000_100.0}, "another node may have rented machines; lists have them in 100 s"),
+        ({"end_all_at": 1.0}, "all machines are being shut down"),
+        (
+            {"trusted_from": 1_000_100.0},
+            "another node may have rented machines; the providers will list them within 100 s",
+        ),
         (
             {"failed_starts": 4, "failed_at": 999_990.0},
             "4 machines in a row did not start; the next one is tried in 110 s",
@@ -95,7 +98,7 @@ def test_a_provider_that_wants_a_person_is_left_alone_for_a_while():
     name = it.order("aa")
     it.list()
     it.ledger = refused(it.ledger, name, it.now, closed="no money")
-    assert scaling(it).obstacle(it.ledger, WISH, it.offer(), it.now) == "vast rejects new rentals: no money"
+    assert scaling(it).obstacle(it.ledger, WISH, it.offer(), it.now) == "vast is rejecting new rentals: no money"
 
 
 def test_offers_with_most_games_for_their_money_come_first():

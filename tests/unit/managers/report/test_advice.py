@@ -42,7 +42,7 @@ def everything() -> Status:
         findings=(
             Finding(game=GAME, what="missing", text="this node does not have the champion's net"),
             Finding(what="gpu", node="d", text="GPU 0 of d idles while training-1 waits; ringrift-p2p jobs says why"),
-            Finding(what="member", node="guest.12345678", text="what it handed in does not hold up"),
+            Finding(what="member", node="guest.12345678", text="what it handed in failed verification"),
             Finding(game=GAME, what="net", text="its newest net is on no machine that answers"),
             Finding(what="copies", text="only gpu-1 has the state", advice="start a node"),
         ),
@@ -106,22 +106,22 @@ def test_what_an_owner_wants_is_no_trouble():
 
 
 def test_this_machine_counts_too_and_without_any_machine_all_stands_still():
-    own = status().self.model_copy(update={"unfit": "disk: 1.0 GB are free"})
+    own = status().self.model_copy(update={"unfit": "disk: 1.0 GB free"})
     line = only(status(board(hours=1), self=own))
     assert (line.text, line.why, line.level) == (
         "No machine is accepting jobs.",
-        "gpu-1: disk: 1.0 GB are free.",
+        "gpu-1: disk: 1.0 GB free.",
         "bad",
     )
 
 
 def test_a_machine_without_cores_for_jobs_keeps_nothing_going():
     own = status().self.model_copy(update={"cores": 0})
-    full = machine("gpu-2", unfit="disk: 1.0 GB are free")
+    full = machine("gpu-2", unfit="disk: 1.0 GB free")
     line = only(status(board(hours=1), self=own, peers=(full, machine("c", cores=0))))
     assert (line.text, line.why, line.level) == (
         "No machine is accepting jobs.",
-        "gpu-2: disk: 1.0 GB are free.",
+        "gpu-2: disk: 1.0 GB free.",
         "bad",
     )
     more = status(board(hours=1), self=own, peers=(full,)).model_copy(update={"alive_peer_count": 60})
@@ -131,9 +131,9 @@ def test_a_machine_without_cores_for_jobs_keeps_nothing_going():
 def test_where_memory_is_missing_machines_without_jobs_are_named_too():
     why = "training-1 needs 8.00 GB of memory; b has the most for jobs, 4.00: start a node with more"
     waits = (Wait(game=GAME, what="training", why=why, is_trouble=True, lacks_memory=True),)
-    peers = machine("b"), machine("trainer", unfit="disk: 0.1 GB are free")
+    peers = machine("b"), machine("trainer", unfit="disk: 0.1 GB free")
     line = next(it for it in troubles_of(status(board(hours=1), waits=waits, peers=peers)) if it.game == GAME)
-    assert line.why == f"{why}. Machines without jobs: trainer: disk: 0.1 GB are free."
+    assert line.why == f"{why}. Machines without jobs: trainer: disk: 0.1 GB free."
 
 
 def test_candidates_that_do_not_pass_cost_the_selfplay_of_their_board():

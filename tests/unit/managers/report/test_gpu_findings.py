@@ -36,7 +36,7 @@ def test_a_gpu_that_idles_is_no_finding_until_work_has_waited_for_it(cluster: Cl
     assert found(cluster, gpu()) == []
     cluster.later(IDLE_S)
     assert found(cluster, gpu(), gpu(1)) == [
-        f"GPU 0, 1 of a idles while {name} waits; ringrift-p2p jobs {name} says what it waits for"
+        f"GPU 0, 1 of a is idle while {name} is waiting; `ringrift-p2p jobs {name}` shows what it is waiting for"
     ]
 
 
@@ -50,9 +50,9 @@ def test_a_gpu_that_has_a_job_or_is_broken_does_not_idle(cluster: Cluster, devic
 @pytest.mark.parametrize(
     ("free_bytes", "why"),
     [
-        (70 * GIB, "it had failed or was taken when the job began"),
-        (None, "it had failed or was taken when the job began"),  # unknown is not 0
-        (GIB // 2, "0.5 GB of its memory are free: end what else uses it"),
+        (70 * GIB, "the GPU had failed or was in use when the job started"),
+        (None, "the GPU had failed or was in use when the job started"),  # unknown is not 0
+        (GIB // 2, "only 0.5 GB of its memory is free: stop other programs that use it"),
     ],
 )
 def test_a_net_that_computes_on_cores_beside_an_idle_gpu_is_told_with_the_reason(
@@ -63,7 +63,7 @@ def test_a_net_that_computes_on_cores_beside_an_idle_gpu_is_told_with_the_reason
     cluster.leased(on_cores)
     cluster.later(IDLE_S)
     (text,) = found(cluster, gpu(0, on_gpu), gpu(1, free_bytes=free_bytes))
-    assert text.startswith(f"GPU 1 of a idles while {on_cores} computes on cores there; {why}")
+    assert text.startswith(f"GPU 1 of a is idle while {on_cores} is running on CPU cores there; {why}")
 
 
 def test_a_node_that_only_coordinates_may_idle(cluster: Cluster):

@@ -16,10 +16,10 @@ VOTERS = ("a", "b", "c", "d", "e")
 HALT = Halt(by="admin", reason="the fan is loud", at=NOW - 2 * HOUR_S)
 BACK = board(champion=champion(0.5, kind="rollback", version=13, reason="v14 lost 60 Elo"))
 OWN = status().self
-FULL = "disk: 0.1 GB are free, node.disk_floor_gb wants 2: free some space"
+FULL = "disk: 0.1 GB free, but node.disk_floor_gb requires 2: free some space"
 CRASHES = "failed 3 times in a row (the process was killed by signal 11); next attempt in 3,400 s"
 MEMORY = "training-1 needs 0.70 GB of memory; b has the most for jobs, 0.30: start a node with more"
-FAILING = Health(status="failing", reasons=("the state cannot be written: disk full",))
+FAILING = Health(status="failing", reasons=("the cluster's state cannot be saved: disk full",))
 
 
 def headline(found: Status) -> Headline:
@@ -34,7 +34,7 @@ def words(found: Status) -> str:
 def test_without_a_majority_it_says_how_many_voters_answer():
     found = status(board(hours=1), voters=VOTERS, missing_voters=("a", "b", "c"))
     assert words(found) == (
-        "No majority: 2 of 5 voters answer. Selfplay continues, but no net can be promoted. Restart a, b "
+        "No majority: 2 of 5 voters are responding. Selfplay continues, but no net can be promoted. Restart a, b "
         "and c, or fix the connection to this node."
     )
     assert headline(found).level == "bad"
@@ -48,7 +48,7 @@ def test_half_of_the_voters_are_no_majority():
 
 def test_a_node_that_fails_says_why():
     found = status(board(hours=1), health=FAILING)
-    assert words(found) == "gpu-1 is failing. The state cannot be written: disk full."
+    assert words(found) == "gpu-1 is failing. The cluster's state cannot be saved: disk full."
 
 
 def test_a_halt_is_named_with_who_why_and_since_when():

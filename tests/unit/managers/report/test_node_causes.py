@@ -124,9 +124,12 @@ def test_nothing_is_expected_of_a_machine_alone_or_in_a_drain():
 def test_a_silent_machine_says_what_it_does_when_it_is_asked_and_can_be_removed():
     fleet = Fleet(a=8, b=8)
     fleet.silent = {"a": "silent for 900 s"}
-    fleet.seen = {"heard_ago_s": {"a": 900.0}, "probed": {"a": "http://10.0.0.7:8770/health cannot be asked: refused"}}
+    fleet.seen = {
+        "heard_ago_s": {"a": 900.0},
+        "probed": {"a": "http://10.0.0.7:8770/health cannot be reached: refused"},
+    }
     (cause,) = fleet.rows()["a"].causes
-    assert cause.text == "no contact for 15 minutes; http://10.0.0.7:8770/health cannot be asked: refused"
+    assert cause.text == "no contact for 15 minutes; http://10.0.0.7:8770/health cannot be reached: refused"
     assert (cause.kind, cause.value, cause.since) == ("silent", 900, fleet.loop.now + LATER_S - 900)
     assert cause.remedy is not None
     assert (cause.remedy.method, cause.remedy.path, cause.remedy.body) == ("POST", "/admin/nodes/a/remove", {})
@@ -157,14 +160,14 @@ def test_what_a_machine_notices_itself_is_passed_on_with_its_beginning():
 def test_an_older_node_says_only_why_it_takes_no_jobs(kind: str):
     fleet = Fleet(a=8)
     del fleet.machines["a"]
-    fleet.seen = {"unfit": {"a": f"{kind}: 1.0 GB are free"}}
-    assert fleet.cause("a") == (kind, f"{kind}: 1.0 GB are free")
+    fleet.seen = {"unfit": {"a": f"{kind}: 1.0 GB free"}}
+    assert fleet.cause("a") == (kind, f"{kind}: 1.0 GB free")
 
 
 def test_a_wrong_clock_is_proven_by_how_far_it_is_off():
     fleet = Fleet(a=8, b=8)
     fleet.reports = {"a": {"clock_ahead_s": -150.0}, "b": {"clock_ahead_s": 59.0}}
-    text = "its clock is 2 minutes behind the leader's: set it (timedatectl set-ntp true)"
+    text = "its clock is 2 minutes behind the leader's: correct it (timedatectl set-ntp true)"
     assert fleet.cause("a") == ("clock", text)
     assert fleet.rows()["b"].causes == ()
 

@@ -16,11 +16,11 @@ def test_it_says_what_was_chosen_and_why():
     cluster.node()
     busy(cluster, 16, 100_000)
     assert said(cluster) == (
-        "A nano net plays with 16 simulations per decision. Training uses each new position about twice."
+        "A nano net is playing with 16 simulations per decision. Training uses each new position about twice."
     )
     busy(cluster, 16, 40_000_000)
     assert said(cluster).startswith(
-        "A nano net plays with 256 simulations per decision, because training cannot use more games than that."
+        "A nano net is playing with 256 simulations per decision, because training cannot use more games than that."
     )
 
 
@@ -29,6 +29,6 @@ def test_it_says_what_a_person_has_set():
     cluster.node()
     busy(cluster, 16, 100_000)
     assert said(cluster, selfplay={"sims": 40}, training={"steps": 7}) == (
-        "A nano net plays with 40 simulations per decision. Training runs have 7 steps, as set in training.steps."
+        "A nano net is playing with 40 simulations per decision. Training runs have 7 steps, as set in training.steps."
     )
     assert "Training runs have as many steps as the games allow" in said(cluster, training={"steps": 0})

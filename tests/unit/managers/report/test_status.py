@@ -249,7 +249,7 @@ def test_health_names_what_is_down():
     down = health_of([service("JOB_MANAGER", State.BACKOFF, critical=True, last_error="boom")], "", halted=True)
     assert (down.status, down.reasons) == ("failing", ("JOB_MANAGER is backoff: boom",))
     assert health_of([service("J", critical=True, stalled=True)], "", halted=False).reasons == ("J is stalled",)
-    assert health_of(well, "disk full", halted=False).reasons == ("the state cannot be written: disk full",)
+    assert health_of(well, "disk full", halted=False).reasons == ("the cluster's state cannot be saved: disk full",)
 
 
 def test_a_service_that_is_not_critical_degrades_and_no_more():
@@ -286,7 +286,7 @@ def test_selfplay_jobs_are_steps_and_failures_are_trouble():
     assert {weight for _, weight, _ in told(loop)} == {"step"}
     since = len(loop.results)
     loop.do(Fail(job=job, fence=loop.state.jobs.active[job].fence, reason="killed"))
-    assert told(loop, since) == [("job_retried", "trouble", f"{job} retried on here: killed; it is queued again")]
+    assert told(loop, since) == [("job_retried", "trouble", f"{job} retried on here: killed; it was queued again")]
 
 
 def test_a_rollback_is_trouble_and_a_halt_is_told_with_its_reason():

@@ -129,7 +129,7 @@ def test_a_reason_is_one_line_and_a_name_is_not_too_long(breaker: CircuitBreaker
     "numbers", [(0, 1.0, 1), (1, 0.0, 1), (1, -1.0, 1), (1, float("inf"), 1), (1, float("nan"), 1), (1, 1.0, 0)]
 )
 def test_numbers_that_make_no_breaker_are_refused(numbers):
-    with pytest.raises(RulesError, match="no circuit breaker"):
+    with pytest.raises(RulesError, match="invalid circuit breaker"):
         CircuitBreaker(*numbers)
 
 

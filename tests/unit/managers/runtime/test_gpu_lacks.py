@@ -30,8 +30,8 @@ def trouble(root: Path, error: int | None, visible: str | None = None) -> str:
 def test_an_upgrade_without_a_restart_is_named_with_both_versions(tmp_path: Path):
     text = trouble(driver(tmp_path, 1), pynvml.NVML_ERROR_LIB_RM_VERSION_MISMATCH)
     assert text == (
-        "the NVIDIA driver was upgraded (550.54.15 is running, 550.107.02 is installed), and its new version works "
-        "only after a restart; restart the machine: until then nets compute on CPU cores"
+        "the NVIDIA driver was upgraded (550.54.15 is running, 550.107.02 is installed), and the new version "
+        "works only after a restart; restart the machine: until then, nets run on CPU cores"
     )
 
 

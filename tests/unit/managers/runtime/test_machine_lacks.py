@@ -40,7 +40,7 @@ def test_only_a_gpu_that_heat_slows_down_is_too_hot(new: bool):
     assert [(it.celsius, it.slowed_by_heat) for it in gpus] == [(91, False), (91, True), (None, None)]
     (lack,) = slowdowns(Slowdown(), gpus)
     assert (lack.kind, lack.value) == ("heat", 91)
-    assert lack.text.startswith("GPU 1 is 91 °C hot and slows down")
+    assert lack.text.startswith("GPU 1 is at 91 °C and is being throttled")
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_a_quota_is_measured_by_the_time_that_it_stopped_jobs(
     found = meter.measure()
     assert (found.quota_cores, found.stopped_share) == (4.0, pytest.approx(share))
     texts = [it.text for it in slowdowns(found, ())]
-    expected = "its quota of 4 cores stopped its jobs for 25% of the time: raise the quota, or set node.cores to 3"
+    expected = "its quota of 4 cores throttled its jobs for 25% of the time: raise the quota, or set node.cores to 3"
     assert texts == ([expected] if share else [])
 
 
@@ -109,4 +109,4 @@ def test_a_machine_is_named_by_its_processor(tmp_path: Path, name: str, shown: s
 
 def test_a_gpu_without_a_temperature_is_hot_all_the_same():
     (lack,) = slowdowns(Slowdown(), [Gpu(0, slowed_by_heat=True)])
-    assert lack.text.startswith("GPU 0 is too hot and slows down")
+    assert lack.text.startswith("GPU 0 is overheating and is being throttled")

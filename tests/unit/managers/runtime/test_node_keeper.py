@@ -98,9 +98,7 @@ def test_a_file_that_cannot_be_written_is_told_once_and_tried_again(
 
     with caplog.at_level(logging.INFO):
         assert asyncio.run(life()) == 1
-    assert [it.getMessage() for it in caplog.records] == [
-        "what this node keeps for itself cannot be written: the disk is full"
-    ]
+    assert [it.getMessage() for it in caplog.records] == ["this node's local state cannot be saved: the disk is full"]
 
 
 def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -118,7 +116,7 @@ def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: 
     asyncio.run(life())
     assert world.lacks[:6] == [()] * 6, "an hour shows no trend"
     (latest,) = world.lacks[-1]
-    assert latest.text == "42 GB are free, 6.0 fewer each hour: no room for jobs in 7 h"
+    assert latest.text == "42 GB free and shrinking by 6.0 GB per hour: no room for jobs in 7 h"
 
 
 @pytest.mark.parametrize(("first", "last"), [(50e9, 50e9), (50e9, 60e9), (500e9, 499e9), (9e9, 1e9)])
@@ -135,4 +133,4 @@ def test_calls_that_a_node_refuses_again_and_again_are_a_lack_with_what_to_do():
     ]  # fmt: skip
     (lack,) = stored_lacks((), refusals, 0, now)
     assert (lack.kind, lack.value) == ("network", 75)
-    assert lack.text.startswith("it refused 75 calls of other nodes within an hour: their clocks and its own differ")
+    assert lack.text.startswith("it refused 75 calls from other nodes within an hour: their clocks differ from its own")

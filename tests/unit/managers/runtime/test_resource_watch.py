@@ -30,10 +30,10 @@ def machine(monkeypatch: pytest.MonkeyPatch):
     ("disk_free", "memory_free", "unfit", "low"),
     [
         (2e9, 32e9, "", False),
-        (1.99e9, 32e9, "disk: 2.0 GB are free, node.disk_floor_gb wants 2: free some space", True),
-        (0, 32e9, "disk: 0.0 GB are free, node.disk_floor_gb wants 2: free some space", True),
-        (50e9, 1e9, "memory: 1.0 of 64.0 GB are free", False),
-        (0, 0, "disk: 0.0 GB are free, node.disk_floor_gb wants 2: free some space", True),
+        (1.99e9, 32e9, "disk: 2.0 GB free, but node.disk_floor_gb requires 2: free some space", True),
+        (0, 32e9, "disk: 0.0 GB free, but node.disk_floor_gb requires 2: free some space", True),
+        (50e9, 1e9, "memory: 1.0 of 64.0 GB free", False),
+        (0, 0, "disk: 0.0 GB free, but node.disk_floor_gb requires 2: free some space", True),
     ],
 )
 def test_a_machine_without_disk_or_memory_is_unfit_and_says_why(machine, disk_free, memory_free, unfit, low):
@@ -57,7 +57,9 @@ def test_too_little_memory_is_refused_with_what_to_do(wanted, memory, disabled, 
     reason = memory_refusal(settings, int(memory))
     assert (reason is not None) is refused
     if reason:
-        assert reason.startswith("this machine has 63 GB of memory, the profile local wants 64: use the profile local")
+        assert reason.startswith(
+            "this machine has 63 GB of memory, but the profile local requires 64: use the profile local"
+        )
 
 
 @pytest.mark.parametrize(

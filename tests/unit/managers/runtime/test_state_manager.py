@@ -99,7 +99,7 @@ def test_the_cluster_epoch_never_falls(path: Path):
         ({"cluster_epoch": True}, "is a whole number from 0"),
         ({"cluster_epoch": None}, "is a whole number from 0"),
         ({"cluster_epoch": 1 << 62}, "is a whole number from 0"),
-        ({"\ud800": 1}, "cannot be kept"),
+        ({"\ud800": 1}, "cannot be saved"),
         ({str(number): 1 for number in range(FACTS_MAX + 1)}, f"at most {FACTS_MAX} facts"),
     ],
 )
@@ -227,7 +227,7 @@ def test_a_damaged_file_is_set_aside_and_begun_anew(path: Path, kind: str):
     damaged = path.read_bytes()
     note = note_of(path)
     assert "damaged" in note
-    assert note.endswith("set aside as node.sqlite.damaged, a new one is begun")
+    assert note.endswith("moved to node.sqlite.damaged and replaced by a new one")
     assert path.with_name("node.sqlite.damaged").read_bytes() == damaged
     assert during(path, lambda state: state.load_state()) == {}
     assert note_of(path) == ""
@@ -242,7 +242,10 @@ def test_an_empty_file_is_a_new_one(path: Path):
 @pytest.mark.parametrize(
     ("statement", "message"),
     [
-        ("PRAGMA user_version = 7", "of version 7, this program knows 1: use the program that wrote it, or move"),
+        (
+            "PRAGMA user_version = 7",
+            "has format version 7, but this program supports 1: use the program that wrote it, or move",
+        ),
         ("PRAGMA application_id = 5", "belongs to another program"),
     ],
 )
@@ -372,7 +375,7 @@ def test_what_waits_for_the_disk_is_bounded(path: Path, monkeypatch: pytest.Monk
         await asyncio.to_thread(hang.reached.wait, 30)
         others = [asyncio.ensure_future(state.count_refusal("a")) for _ in range(4)]
         await asyncio.sleep(0)
-        with pytest.raises(BusyError, match="3 calls wait"):
+        with pytest.raises(BusyError, match="3 calls are already waiting"):
             await others[3]
         hang.go.set()
         return list(await asyncio.gather(first, *others[:3]))
@@ -406,7 +409,7 @@ def test_closing_waits_for_a_hung_disk_only_so_long(path: Path, monkeypatch: pyt
             await asyncio.to_thread(hang.reached.wait, 30)
             second = asyncio.ensure_future(state.count_refusal("a"))
             await asyncio.sleep(0)
-        with pytest.raises(StorageError, match="was closed before this was done"):
+        with pytest.raises(StorageError, match="was closed before this finished"):
             await second
         hang.go.set()
         await first  # it was being written; the disk has answered since
@@ -431,7 +434,7 @@ def test_an_opening_that_hangs_is_given_up(path: Path, monkeypatch: pytest.Monke
     go = threading.Event()
     monkeypatch.setattr(NodeStore, "open", lambda _: str(go.wait(30)))
     try:
-        with pytest.raises(StorageError, match="has not answered"):
+        with pytest.raises(StorageError, match="has not responded"):
             during(path, nothing)
     finally:
         go.set()

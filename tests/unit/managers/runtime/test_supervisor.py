@@ -151,7 +151,7 @@ def test_a_run_that_cancels_itself_is_a_failure():
         raise asyncio.CancelledError
 
     status = supervised([Journal().service("ODD", cancels)], 0.5)["ODD"]
-    assert (status.state, status.last_error) == (State.BACKOFF, "was cancelled from inside")
+    assert (status.state, status.last_error) == (State.BACKOFF, "cancelled itself")
 
 
 def test_a_factory_that_raises_is_a_failure():
@@ -174,7 +174,7 @@ def test_a_critical_service_that_is_given_up_ends_everything_in_order():
         async with Supervisor(services, np.random.default_rng(1)) as supervisor:
             await supervisor.ended()
 
-    with pytest.raises(ServiceFailedError, match="LOG was given up: ValueError: no luck"):
+    with pytest.raises(ServiceFailedError, match="LOG failed too often and was stopped: ValueError: no luck"):
         run_virtual(main())
     assert journal.lines[-2:] == ["JOBS ends", "STATE ends"]
 
@@ -252,7 +252,7 @@ def test_a_service_is_never_run_beside_its_abandoned_run():
             await asyncio.sleep(20)
             await supervisor.stop("STUCK")
             assert supervisor.status()["STUCK"].state is State.ABANDONED
-            with pytest.raises(RulesError, match="still runs"):
+            with pytest.raises(RulesError, match="still running"):
                 supervisor.start("STUCK")
             await asyncio.sleep(50)
             supervisor.start("STUCK")
@@ -326,7 +326,7 @@ def test_an_observer_that_raises_harms_nobody():
 
 @pytest.mark.parametrize(
     ("depends_on", "message"),
-    [({"A": ("B",), "B": ("A",)}, "circle"), ({"A": ("C",)}, "not a service"), ({}, "same name")],
+    [({"A": ("B",), "B": ("A",)}, "circular"), ({"A": ("C",)}, "not a service"), ({}, "same name")],
 )
 def test_names_that_do_not_fit_are_refused(depends_on: dict[str, tuple[str, ...]], message: str):
     services = [Service(name, fails, depends_on=needs) for name, needs in depends_on.items()]

@@ -71,7 +71,7 @@ def test_a_disk_that_does_not_answer_is_trouble(monkeypatch: pytest.MonkeyPatch)
             assert consensus.write_problem == ""
             proposal = asyncio.ensure_future(consensus.propose(command(1, halt=True), 30))
             await asyncio.to_thread(log.began.wait, 30)
-            assert consensus.write_problem.startswith("the disk has not answered for")
+            assert consensus.write_problem.startswith("the disk has not responded for")
             log.go.set()
             await proposal
             assert consensus.write_problem == ""

@@ -113,7 +113,7 @@ def test_an_event_is_published_and_comes_back():
 @pytest.mark.parametrize(
     ("body", "word"),
     [
-        ({"type": "TRAINING_DONE"}, "there is no event"),
+        ({"type": "TRAINING_DONE"}, "unknown event"),
         ({"type": "TRAINING_COMPLETED", "payload": {"config": "hex9_2p"}}, "TRAINING_COMPLETED"),
         ({"type": "TRAINING_COMPLETED", "payload": {"config": "hex8_2p", "seq": 3}}, "seq"),
         ({"payload": {}}, "the request body"),

@@ -173,7 +173,7 @@ def test_a_killed_process_costs_the_games_in_play_and_nothing_else(tmp_path: Pat
                 await asyncio.sleep(0.01)
             os.kill(pid, signal.SIGKILL)
             lost = await asking
-            assert "games in play are lost" in lost["error"]["message"]
+            assert "games in progress are lost" in lost["error"]["message"]
             gone = await node.ask("GET", f"/play/{state['id']}", status=404)
             assert "start a new" in gone["error"]["message"]
             assert (await node.ask("POST", "/play", body))["legal"]

@@ -57,7 +57,7 @@ def test_what_a_node_says_is_understood(health: Health, status: int):
         (b'{"status": "fine"}', 200, "answers something else"),
         (b'{"status": "ok"}', 500, "answers with status 500"),
         (b'{"status": "ok"}', 302, "answers with status 302"),
-        (b"x" * 70_000, 200, "answers with more than 65536 bytes"),
+        (b"x" * 70_000, 200, "responded with more than 65536 bytes"),
     ],
 )
 def test_what_cannot_be_understood_is_said(body: bytes, status: int, message: str):
@@ -76,7 +76,7 @@ def test_a_node_that_does_not_answer_is_waited_for_only_so_long():
 
 def test_nobody_there_and_no_address_are_said():
     probe = HttpNodeProbe({"b": "127.0.0.1:1"}.get)
-    with pytest.raises(ProbeError, match="cannot be asked"):
+    with pytest.raises(ProbeError, match="cannot be reached"):
         asyncio.run(probe.health("b", 5.0))
     with pytest.raises(ProbeError, match="no address of c is known"):
         asyncio.run(probe.health("c", 5.0))

@@ -128,8 +128,8 @@ def test_the_documented_curl_line_is_taken(tmp_path, nets, monkeypatch):
 @pytest.mark.parametrize(
     ("body", "status", "message"),
     [
-        ({"model_path": "../a.pth", **HEX8}, 400, "does not lie below"),
-        ({"model_path": "/etc/passwd", **HEX8}, 400, "does not lie below"),
+        ({"model_path": "../a.pth", **HEX8}, 400, "is not inside"),
+        ({"model_path": "/etc/passwd", **HEX8}, 400, "is not inside"),
         ({"model_path": "missing.pth", **HEX8}, 404, "does not exist"),
         ({"model_path": "a.pth", "board_type": "hex9", "num_players": 2}, 400, "unknown board type 'hex9'"),
         ({"model_path": "a.pth", "board_type": "hex8", "num_players": 7}, 400, "2, 3 or 4 players"),

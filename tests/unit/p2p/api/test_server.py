@@ -82,7 +82,7 @@ def test_a_folder_of_somebody_else_is_refused(tmp_path: Path, monkeypatch: pytes
     (tmp_path / "theirs").mkdir(mode=0o700)
     mine = os.getuid()
     monkeypatch.setattr("p2p.net.node_socket.os.getuid", lambda: mine + 1)
-    with pytest.raises(StorageError, match="not a folder of this user"):
+    with pytest.raises(StorageError, match="not a folder owned by this user"):
         make_private(tmp_path / "theirs")
 
 
@@ -147,7 +147,7 @@ def test_a_loop_is_found_by_its_folder_and_only_while_it_runs(runtime: Path, tmp
             assert (found.addresses, found.port) == ((), None)
             assert (await request(tmp_path, "GET", "/health"))["status"] == "ok"
             assert (await request(tmp_path, "POST", "/admin/halt", {"reason": "why"}))["changed"] is True
-            with pytest.raises(RequestError, match="has wrong fields; reason"):
+            with pytest.raises(RequestError, match="has invalid fields; reason"):
                 await request(tmp_path, "POST", "/admin/halt", {"reason": 5})
         with pytest.raises(NotRunning):
             await request(tmp_path, "GET", "/health")

@@ -204,7 +204,7 @@ def test_an_order_that_cannot_be_written_in_time_says_so():
         (RulesError("there is no such game"), 400, "there is no such game"),
         (RequestError("the champion is another one", 409), 409, "the champion is another one"),
         (StorageError("the disk is full"), 503, "the disk is full"),
-        (ZeroDivisionError("secret"), 500, "a fault of ours: see logs/coordination.log"),
+        (ZeroDivisionError("secret"), 500, "internal error: see logs/coordination.log"),
     ],
 )
 def test_whatever_a_handler_raises_is_an_answer(error: Exception, status: int, message: str):

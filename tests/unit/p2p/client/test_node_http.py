@@ -38,7 +38,7 @@ def test_the_first_variable_counts_and_without_one_it_is_this_machine(monkeypatc
         monkeypatch.setenv(name, f"http://localhost:{number + 1}/")
         assert node_http().url == f"http://localhost:{number + 1}"
     monkeypatch.setenv("RINGRIFT_P2P_URL", "localhost:8770")
-    with pytest.raises(ConfigError, match="write a URL such as"):
+    with pytest.raises(ConfigError, match="use a URL such as"):
         node_http()
 
 
@@ -139,7 +139,7 @@ def test_what_is_no_node_is_said_to_be_none(given: object):
 
 
 def test_https_where_there_is_none_and_none_where_there_is_are_named(tmp_path: Path):
-    with RecordedNode() as node, pytest.raises(NodeUnreachable, match="no TLS there"):
+    with RecordedNode() as node, pytest.raises(NodeUnreachable, match="it does not use TLS"):
         NodeHttp(node.url.replace("http:", "https:")).get("/health", NodeAnswer)
     certificate, key = write_certificate(tmp_path)
     with RecordedNode(tls=(certificate, key)) as node:
@@ -171,7 +171,10 @@ def test_an_answer_without_end_is_cut_off():
 
 def test_an_answer_that_drips_is_no_answer():
     ticks = iter(range(0, 10_000, 10))
-    with RecordedNode({"GET /x": b" " * (1 << 20)}) as node, pytest.raises(NodeUnreachable, match="no whole answer"):
+    with (
+        RecordedNode({"GET /x": b" " * (1 << 20)}) as node,
+        pytest.raises(NodeUnreachable, match="no complete response"),
+    ):
         NodeHttp(node.url, monotonic=lambda: next(ticks)).get("/x", Hello)
 
 

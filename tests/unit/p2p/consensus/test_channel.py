@@ -158,7 +158,7 @@ def test_somebody_with_another_key_is_refused_on_either_side():
 
 
 def test_somebody_unknown_is_refused_before_anything_is_answered():
-    with pytest.raises(ChannelError, match="no voter that this node knows"):
+    with pytest.raises(ChannelError, match="not a voter that this node knows"):
         meet(dialler(party("stranger")), acceptor())
 
 
@@ -172,20 +172,22 @@ def test_a_voter_that_is_forgotten_during_the_handshake_is_refused():
 
 
 def test_another_cluster_is_refused_and_named():
-    with pytest.raises(ChannelError, match=f"'voter-a' is of the cluster 'c-2', this node of {CLUSTER}"):
+    with pytest.raises(ChannelError, match=f"'voter-a' belongs to the cluster 'c-2', this node to {CLUSTER}"):
         meet(dialler(party(A, cluster="c-2")), acceptor())
 
 
 def test_another_voter_than_the_one_dialled_is_refused():
     keys = {**KEYS, "voter-c": key_of("voter-c").public}
-    with pytest.raises(ChannelError, match="'voter-b' answers where voter-c should be"):
+    with pytest.raises(ChannelError, match="'voter-b' responded at the address of voter-c"):
         meet(dialler(to="voter-c", keys=keys), acceptor())
 
 
 def test_versions_that_do_not_meet_are_refused_and_named(monkeypatch):
     new = acceptor()
     monkeypatch.setattr(module, "VERSIONS", (3, 4))
-    with pytest.raises(ChannelError, match="speaks the versions 3 to 4, this node 1 to 2; bring both to one release"):
+    with pytest.raises(
+        ChannelError, match="supports the protocol versions 3 to 4, this node 1 to 2; update both to the same release"
+    ):
         meet(dialler(), new)
 
 
@@ -203,17 +205,17 @@ def test_the_newest_version_that_both_speak_is_taken_and_cannot_be_talked_down(m
 
 def test_a_hello_sent_back_is_refused():
     one = dialler()
-    with pytest.raises(ChannelError, match="sends back what this node sent"):
+    with pytest.raises(ChannelError, match="echoes what this node sent"):
         one.receive(one.begin())
     mirrored = replace(decode_hello(one.begin()[LENGTH.size :]), side="acceptor")
     for node in (A, B):
         content = encode_hello(replace(mirrored, node=node))
-        with pytest.raises(ChannelError, match="sends back what this node sent"):
+        with pytest.raises(ChannelError, match="echoes what this node sent"):
             dialler().receive(LENGTH.pack(len(content)) + content)
 
 
 def test_two_diallers_do_not_meet():
-    with pytest.raises(ChannelError, match="sends back"):
+    with pytest.raises(ChannelError, match="echoes"):
         dialler().receive(dialler(party(B), to=A, seed=7).begin())
 
 
@@ -237,7 +239,7 @@ def test_an_ephemeral_key_of_low_order_is_refused():
 
 
 def test_a_stranger_can_make_nobody_wait_for_more_than_a_hello():
-    with pytest.raises(ChannelError, match="does not begin like a voter"):
+    with pytest.raises(ChannelError, match="did not start with a voter's handshake"):
         acceptor().receive(LENGTH.pack(HELLO_BYTES_MAX + 1))
     with pytest.raises(ChannelError):
         acceptor().receive(b"GET /status HTTP/1.1\r\n")
@@ -246,7 +248,7 @@ def test_a_stranger_can_make_nobody_wait_for_more_than_a_hello():
 def test_a_frame_that_is_too_large_is_neither_sealed_nor_waited_for(monkeypatch):
     one, other = met()
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", 10)
-    with pytest.raises(ChannelError, match="11 bytes; 10 are the most"):
+    with pytest.raises(ChannelError, match="11 bytes is too large; the maximum is 10"):
         one.seal(bytes(11))
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", FRAME_BYTES_MAX)
     large = one.seal(bytes(11))
@@ -272,7 +274,7 @@ def test_a_frame_that_is_too_large_is_neither_sealed_nor_waited_for(monkeypatch)
     ],
 )
 def test_a_hello_has_one_form(fields: tuple[object, ...]):
-    with pytest.raises(ChannelError, match="does not begin like a voter"):
+    with pytest.raises(ChannelError, match="did not start with a voter's handshake"):
         decode_hello(msgpack.packb(fields))
 
 

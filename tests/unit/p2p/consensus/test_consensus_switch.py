@@ -108,7 +108,7 @@ def test_nobody_writes_before_the_next_one_is_ready():
     async def story(seat: ConsensusSwitch[tuple[bytes, ...], int], _first: Fake, _told: Told) -> None:
         async def ready() -> None:
             assert seat.leader_term is None
-            with pytest.raises(StorageError, match="changes over"):
+            with pytest.raises(StorageError, match="is switching"):
                 await seat.propose(b"early", WAIT_S)
 
         await seat.change(Fake, ready)

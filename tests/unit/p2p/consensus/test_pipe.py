@@ -134,7 +134,7 @@ def test_what_is_no_array_is_refused():
 def test_a_frame_that_is_too_large_is_not_waited_for():
     with pytest.raises(PipeError, match="a frame of"):
         list(Frames(TO_RAFT).feed(LENGTH.pack(FRAME_BYTES_MAX + 1)))
-    with pytest.raises(PipeError, match="are the most"):
+    with pytest.raises(PipeError, match="the maximum is"):
         encode(Propose(1, bytes(FRAME_BYTES_MAX)))
 
 

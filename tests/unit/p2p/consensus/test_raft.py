@@ -331,7 +331,7 @@ def test_a_leader_that_goes_leaves_it_open_what_became_of_a_command(end):
         hand.raft.disconnected("b")
         hand.tick()
     assert [(it.number, it.maybe) for it in hand.refused] == [(1, True)]
-    assert "may have been written or not" in hand.refused[0].reason
+    assert "may or may not have been saved" in hand.refused[0].reason
 
 
 def test_without_a_leader_a_proposal_is_refused_with_the_reason():
@@ -346,9 +346,11 @@ def test_without_a_leader_a_proposal_is_refused_with_the_reason():
     blank.raft.propose(3, b"three")
     blank.tick()
     reasons = [it.reason for it in (*hand.refused, *blank.refused)]
-    assert ["no leader is elected yet" in reasons[0], "no connection to b, c" in reasons[1], "state" in reasons[2]] == [
-        True
-    ] * 3
+    assert [
+        "no leader has been elected yet" in reasons[0],
+        "no connection to b, c" in reasons[1],
+        "state" in reasons[2],
+    ] == [True] * 3
     assert not any(it.maybe for it in (*hand.refused, *blank.refused))
 
 
@@ -383,21 +385,21 @@ def test_voters_change_one_at_a_time_and_only_when_they_are_there():
     with pytest.raises(RulesError, match="only the leader"):
         hand.raft.add_voter("d")
     term = hand.elect("b")
-    with pytest.raises(RulesError, match="not agreed"):
+    with pytest.raises(RulesError, match="not been committed"):
         hand.raft.add_voter("d")  # nothing of this term is committed
     hand.hear("b", NextIndex(term, 5, reset=False, success=True))
     for wrong in ("e", "b"):
         with pytest.raises(RulesError, match=r"not connected|already"):
             hand.raft.add_voter(wrong)
     for wrong in ("a", "d"):
-        with pytest.raises(RulesError, match=r"itself|no voter"):
+        with pytest.raises(RulesError, match=r"itself|not a voter"):
             hand.raft.remove_voter(wrong)
     hand.raft.add_voter("d")
-    with pytest.raises(RulesError, match="not agreed"):
+    with pytest.raises(RulesError, match="not been committed"):
         hand.raft.remove_voter("c")
     hand.tick()
     assert hand.standing().voters == ("a", "b", "c", "d")
-    with pytest.raises(RulesError, match="not agreed"):
+    with pytest.raises(RulesError, match="not been committed"):
         hand.raft.remove_voter("c")
     for peer in ("b", "d"):
         hand.hear(peer, NextIndex(term, 6, reset=False, success=True))

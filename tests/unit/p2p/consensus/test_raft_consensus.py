@@ -212,7 +212,7 @@ def test_a_proposal_of_which_nobody_knows_is_told_so_and_not_tried_again(childre
         waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
         first = await child.asked(Propose)
         child.tell(ProposalFailed(first.number, "the leader has changed", maybe=True))
-        with pytest.raises(StorageError, match="the leader has changed; this may have been written or not"):
+        with pytest.raises(StorageError, match="the leader has changed; the change may or may not have been saved"):
             await waiting
         child.tell(Applied(1, (first.body,)))
         assert await served.changed(0, WAIT_S) == 1
@@ -223,7 +223,7 @@ def test_a_proposal_of_which_nobody_knows_is_told_so_and_not_tried_again(childre
 
 def test_a_timeout_says_what_was_in_the_way(children, monkeypatch):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        with pytest.raises(TimeoutError, match=r"no answer in 0\.01 s; this may have been written or not"):
+        with pytest.raises(TimeoutError, match=r"no answer in 0\.01 s; the change may or may not have been saved"):
             await served.propose(b"x", 0.01)
         child.tell(RaftAlive(("b",)), ALONE)
         await settled()
@@ -231,7 +231,7 @@ def test_a_timeout_says_what_was_in_the_way(children, monkeypatch):
             await served.propose(b"x", 0.01)
         child.reads = False
         monkeypatch.setattr(raft_consensus, "SILENT_S", -1.0)
-        with pytest.raises(TimeoutError, match="the raft process has not answered for"):
+        with pytest.raises(TimeoutError, match="the raft process has not responded for"):
             await served.propose(b"x", 0.01)
 
     run(what, children)
@@ -239,14 +239,14 @@ def test_a_timeout_says_what_was_in_the_way(children, monkeypatch):
 
 def test_proposals_have_bounds(children, monkeypatch):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
-        with pytest.raises(RulesError, match="are the most"):
+        with pytest.raises(RulesError, match="the maximum is"):
             await served.propose(bytes(RECORD_BYTES_MAX + 1), WAIT_S)
         monkeypatch.setattr(requests, "WAITING_BYTES_MAX", 10)
         monkeypatch.setattr(requests, "WAITING_MAX", 2)
         waiting = [asyncio.create_task(served.propose(b"12345", WAIT_S)) for _ in range(2)]
         last = await child.asked(Propose, 2)
         for body in (b"", b"1"):
-            with pytest.raises(BusyError, match="2 commands wait for the voters"):
+            with pytest.raises(BusyError, match="2 commands are waiting for the voters"):
                 await served.propose(body, WAIT_S)
         child.tell(Applied(1, (last.body,)))
         await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
@@ -285,7 +285,7 @@ def test_what_was_under_way_when_the_raft_process_ended_may_have_been_written(ch
         wish = asyncio.create_task(served.add_voter("d"))
         await child.asked(GroupChangeRequest)
         child.tell(None)
-        with pytest.raises(StorageError, match="the raft process has ended; this may have been written or not"):
+        with pytest.raises(StorageError, match="the raft process has ended; the change may or may not have been saved"):
             await waiting
         with pytest.raises(StorageError, match="has ended"):
             await wish
@@ -320,7 +320,7 @@ def test_a_dump_takes_the_place_of_the_state_and_is_told_as_a_jump_alone(childre
         assert await served.changed(5, WAIT_S) == 6
         assert served.state == (b"1", b"2", b"3", b"4", b"5", b"6")
         assert (told, jumps) == ([b"6"], [(0, 0, 5)])
-        with pytest.raises(StorageError, match="this may have been written or not"):
+        with pytest.raises(StorageError, match="the change may or may not have been saved"):
             await waiting
 
     told: list[bytes] = []
@@ -458,7 +458,7 @@ def test_a_raft_process_that_cannot_work_here_lets_nobody_enter(children):
 
 def test_one_whose_folder_is_about_to_be_given_up_is_tried_again(children):
     async def live() -> None:
-        children.greeting = [Failed("process 1 keeps its log there", passing=True), None]
+        children.greeting = [Failed("process 1 is using the log in this folder", passing=True), None]
         entering = asyncio.create_task(consensus().__aenter__())
         await children.next(2)
         children.greeting = [LEADS]
@@ -497,7 +497,7 @@ def test_once_closed_it_takes_nothing(children):
         async with consensus() as served:
             waiting = asyncio.create_task(served.propose(b"x", WAIT_S))
             await children.all[0].asked(Propose)
-        with pytest.raises(StorageError, match="the log was closed; this may have been written or not"):
+        with pytest.raises(StorageError, match="the log was closed; the change may or may not have been saved"):
             await waiting
         with pytest.raises(StorageError, match="the log is closed"):
             await served.propose(b"x", WAIT_S)

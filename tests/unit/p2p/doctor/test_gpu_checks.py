@@ -99,7 +99,7 @@ def test_a_healthy_gpu_passes():
             "it reached 91 °C, and heat slowed it down for 43% of the time", "clean its fans",
         ),
         (
-            {"selfplay": {"trouble": "a job computed elsewhere: it was granted GPU-a and computes on CPU cores"}}, {},
+            {"selfplay": {"trouble": "a job computed elsewhere: it was granted GPU-a but is running on CPU cores"}}, {},
             "selfplay", "a job computed elsewhere", "fix this first",
         ),
         ({"training": {"trouble": "a job ended: no memory"}}, {}, "training", "a job ended: no memory", "fix this"),

@@ -114,7 +114,7 @@ def test_the_node_that_runs_is_well(facts: dict[str, object] | None, level: Leve
         ({"used": True, "records": 17}, OK, "17 records"),
         ({"used": True, "held": True}, OK, "in use by a running node"),
         ({"used": True, "damaged": ("snapshot-7: damaged",)}, WARN, "snapshot-7"),
-        ({"used": True, "log_trouble": "log-1: damaged behind record 5"}, FAIL, "record 5"),
+        ({"used": True, "log_trouble": "log-1: damaged after record 5"}, FAIL, "record 5"),
         ({"used": True, "trouble": "takes more than 120 s"}, FAIL, "120 s"),
     ],
 )

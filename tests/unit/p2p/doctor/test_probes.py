@@ -237,7 +237,7 @@ def test_what_gpus_do_is_read_from_the_status_of_the_node():
     found = status_of(sight(Loop(), resources=Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
     told = gpu_use(json.loads(found.model_dump_json()))
     words = (
-        "GPU 0 H100: 37 % busy, 60.0 of 80.0 GB taken, no job",
+        "GPU 0 H100: 37 % busy, 60.0 of 80.0 GB in use, no job",
         "GPU 1 MIG 1g: load unknown, memory unknown, no job",
     )
     assert told == {"gpus": {found.node_id: words}, "gpu_findings": ()}
@@ -317,11 +317,11 @@ def test_a_peer_behind_tls_that_does_not_fit_is_told_so(tmp_path: Path):
         assert (found.health, found.trouble) == ("ok", "")
         (found,) = peers_found([address], lambda: NOW)
         assert (found.connects, "perhaps it speaks https" in found.trouble) == (True, True)
-    with RecordedNode({"GET /health": {"error": {"message": "this port speaks https"}}}) as node:
+    with RecordedNode({"GET /health": {"error": {"message": "this port expects https"}}}) as node:
         (found,) = peers_found([node.url.removeprefix("http://")], lambda: NOW)
-        assert found.trouble == "this port speaks https"
+        assert found.trouble == "this port expects https"
         (found,) = peers_found([node.url.removeprefix("http://")], lambda: NOW, tls=client_context())
-        assert (found.connects, "no TLS there" in found.trouble) == (True, True)
+        assert (found.connects, "it does not use TLS" in found.trouble) == (True, True)
 
 
 def test_a_node_that_works_is_judged_by_the_settings_that_it_works_with(

@@ -67,7 +67,7 @@ def test_only_the_first_node_has_alias_ports():
 def test_ports_that_do_not_fit_are_refused():
     plans(3, port=PORT_MAX)
     for port, many_hosts in ((0, True), (PORT_MAX, False)):
-        with pytest.raises(ConfigError, match="write --port from 1 to"):
+        with pytest.raises(ConfigError, match="use a --port from 1 to"):
             plans(3, port=port, many_hosts=many_hosts)
 
 
@@ -93,7 +93,7 @@ def test_what_a_node_is_told_are_settings_and_no_secrets(tmp_path: Path):
 
 def test_what_the_plan_makes_cannot_be_said_for_all_nodes_alike():
     assert assigned(["training.steps=5", "games=[hex8_2p]"]) == {"training.steps": "5", "games": "[hex8_2p]"}
-    with pytest.raises(ConfigError, match="say --port"):
+    with pytest.raises(ConfigError, match="use --port"):
         assigned(["node.port=1"])
-    with pytest.raises(ConfigError, match="leave it out"):
+    with pytest.raises(ConfigError, match="remove it"):
         assigned([" node.node_id = a"])

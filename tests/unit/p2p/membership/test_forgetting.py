@@ -56,7 +56,7 @@ def test_an_id_that_never_started_is_forgotten(tmp_path: Path, options: tuple[st
     done = typed(tmp_path, *options, text=text)
     assert (done.exit_code, "proposed by p" in done.output) == (0, True)
     assert known(tmp_path) is None
-    assert "has adopted no cluster" in typed(tmp_path).output
+    assert "has not adopted a cluster" in typed(tmp_path).output
 
 
 def test_where_there_is_a_log_or_was_one_it_stays(tmp_path: Path):

@@ -79,7 +79,7 @@ class Cluster:
                 Report.model_validate_json(body)
             except ValidationError:
                 self.refused += 1
-                raise CallRefused(node, 400, "bad_request", "the request body has wrong fields", {}) from None
+                raise CallRefused(node, 400, "bad_request", "the request body has invalid fields", {}) from None
         self.asked.append((node, NodeReport.model_validate_json(body)))
         await asyncio.sleep(0.5)
         return HeartbeatAnswer(epoch=1, wall=self.wall, known=True).model_dump_json().encode()

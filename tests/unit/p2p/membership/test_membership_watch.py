@@ -78,7 +78,7 @@ def test_a_node_that_has_yet_to_join_was_not_removed():
 )
 def test_a_node_that_is_cut_off_believes_a_majority_of_the_voters(codes: dict[str, str], expected: MembershipStatus):
     watch = Others(codes).watch()
-    assert looks(watch, state(), "no voter has answered") is expected
+    assert looks(watch, state(), "no voter has responded") is expected
 
 
 @pytest.mark.parametrize(
@@ -89,4 +89,4 @@ def test_a_node_that_was_away_for_long_was_forgotten(forget_after_s: float, expe
     watch = others.watch(forget_after_s)
     looks(watch, state())
     others.now += HOUR_S
-    assert looks(watch, state(), "no voter has answered") is expected
+    assert looks(watch, state(), "no voter has responded") is expected

@@ -103,7 +103,7 @@ def test_what_most_have_reached_comes_first_and_who_cannot_try_does_not_count():
         return Reached(addresses=addresses)
 
     async def older() -> Reached:
-        raise PeerError("it is of another version", "not_found")
+        raise PeerError("it runs another version of RingRift", "not_found")
 
     async def run() -> None:
         assert await reached_by([answer("x:1"), older(), answer("y:1", "x:1"), answer("y:1"), answer("y:1")]) == (

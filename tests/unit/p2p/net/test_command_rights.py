@@ -175,4 +175,4 @@ def test_what_no_real_node_writes_is_refused_as_for_good():
     found = refusal_of(
         Command(client="w/1/X", sequence=1, at=NOW, body=body), "w", Commanded().state, clock=NOW, wall=NOW
     )
-    assert found == Refusal("out_of_bounds", 403, "body.cores is beyond 4,096, which no real node writes")
+    assert found == Refusal("out_of_bounds", 403, "body.cores is beyond 4,096, which is implausible")

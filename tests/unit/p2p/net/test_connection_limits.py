@@ -120,7 +120,7 @@ def test_plain_http_at_a_port_with_tls_is_told_what_to_do(tmp_path: Path, caplog
             answer = await client.post(f"http://localhost:{node.port}/health", data=BytesIO(body))
             error = (await answer.json())["error"]
             assert (answer.status, error["code"]) == (400, "plain_http")
-            assert "write https://" in error["message"]
+            assert "use https://" in error["message"]
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())

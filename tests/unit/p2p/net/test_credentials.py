@@ -47,7 +47,7 @@ def test_while_the_cluster_token_changes_both_are_accepted_and_the_first_is_show
     for text in (f"{CLUSTER},", f"{CLUSTER},short"):
         with pytest.raises(ConfigError, match="at least 16"):
             load_credentials(NodeSettings(node_id="n"), {"RINGRIFT_CLUSTER_AUTH_TOKEN": text})
-    with pytest.raises(ConfigError, match="make two"):
+    with pytest.raises(ConfigError, match="use two different tokens"):
         load_credentials(node, {"RINGRIFT_ADMIN_TOKEN": later})
 
 
@@ -77,7 +77,9 @@ def test_a_file_holds_its_token_however_it_was_saved(tmp_path: Path, content: by
 
 def test_a_file_for_a_shell_is_no_token(tmp_path: Path):
     node = NodeSettings(admin_token_file=token_file(tmp_path, f"RINGRIFT_ADMIN_TOKEN={ADMIN}"))
-    with pytest.raises(ConfigError, match=r"RINGRIFT_ADMIN_TOKEN is part of the text; write the token alone") as raised:
+    with pytest.raises(
+        ConfigError, match=r"RINGRIFT_ADMIN_TOKEN is part of the text; the file must contain only the token"
+    ) as raised:
         load_credentials(node, {})
     assert ADMIN not in str(raised.value)
 
@@ -85,7 +87,7 @@ def test_a_file_for_a_shell_is_no_token(tmp_path: Path):
 @pytest.mark.parametrize("text", ["", "short", "x" * 15, "a token with spaces", "x" * 513, "tökentökentöken", "a" * 9])
 def test_a_token_that_is_none_is_said_without_showing_it(tmp_path: Path, text: str):
     node = NodeSettings(node_id="n", cluster_token_file=token_file(tmp_path, text))
-    with pytest.raises(ConfigError, match=r"node.cluster_token_file: .*a.token: a token .*make one with") as raised:
+    with pytest.raises(ConfigError, match=r"node.cluster_token_file: .*a.token: a token .*create one with") as raised:
         load_credentials(node, {})
     assert not text or text not in str(raised.value)
     if text:
@@ -102,14 +104,14 @@ def test_a_token_that_others_can_read_is_refused(tmp_path: Path, mode: int):
 
 
 def test_a_missing_file_is_said(tmp_path: Path):
-    with pytest.raises(ConfigError, match=r"this file does not exist; make one with"):
+    with pytest.raises(ConfigError, match=r"this file does not exist; create one with"):
         load_credentials(NodeSettings(node_id="n", admin_token_file=tmp_path / "none"), {})
     with pytest.raises(ConfigError, match=r"is not a file"):
         load_credentials(NodeSettings(node_id="n", admin_token_file=tmp_path), {})
 
 
 def test_one_token_for_both_is_refused():
-    with pytest.raises(ConfigError, match="are the same; make two"):
+    with pytest.raises(ConfigError, match="are the same; use two different tokens"):
         Credentials(Token(ADMIN, "x"), Token(ADMIN, "y"))
 
 

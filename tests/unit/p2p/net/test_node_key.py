@@ -88,7 +88,7 @@ def test_a_damaged_key_is_said_and_kept(tmp_path: Path):
 def test_a_key_that_others_can_read_is_refused(tmp_path: Path, mode: int):
     node_key(tmp_path)
     key_file(tmp_path).chmod(mode)
-    with pytest.raises(StorageError, match="others can read it: make a new one, or chmod 600"):
+    with pytest.raises(StorageError, match="others can read it: create a new one, or run chmod 600"):
         node_key(tmp_path)
 
 
@@ -101,9 +101,9 @@ def test_a_folder_that_others_may_enter_is_refused(tmp_path: Path):
 
 def test_what_stands_where_the_folder_or_the_key_should_be_is_said(tmp_path: Path):
     (tmp_path / "identity").write_text("a file")
-    with pytest.raises(StorageError, match="a file stands where the folder should be"):
+    with pytest.raises(StorageError, match="is a file, not a folder"):
         node_key(tmp_path)
-    with pytest.raises(StorageError, match="a file stands where the folder should be"):
+    with pytest.raises(StorageError, match="is a file, not a folder"):
         node_key(tmp_path / "identity")
     (tmp_path / "identity").unlink()
     (tmp_path / "identity").mkdir(mode=0o700)

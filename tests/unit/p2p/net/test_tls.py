@@ -26,8 +26,8 @@ def test_files_that_are_none_are_said_by_name(tmp_path: Path):
         ((cert, tmp_path / "none"), r"node.tls_key: .*none cannot be read"),
         ((tmp_path, key), r"node.tls_cert: .* cannot be read \(Is a directory"),
         ((other_cert, key), r"node.tls_key: .*localhost.key is not the key of .*other.pem"),
-        ((tmp_path / "nonsense", key), r"are no PEM certificate"),
-        ((cert, tmp_path / "nonsense"), r"are no PEM certificate"),
+        ((tmp_path / "nonsense", key), r"are not a PEM certificate"),
+        ((cert, tmp_path / "nonsense"), r"are not a PEM certificate"),
     ]
     for files, message in faults:
         with pytest.raises(ConfigError, match=message):
@@ -37,15 +37,15 @@ def test_files_that_are_none_are_said_by_name(tmp_path: Path):
 def test_a_key_that_everybody_can_read_or_that_is_encrypted_is_refused(tmp_path: Path):
     cert, key = write_certificate(tmp_path)
     key.chmod(0o644)
-    with pytest.raises(ConfigError, match="everybody can read"):
+    with pytest.raises(ConfigError, match="everyone can read"):
         server_context(cert, key)
-    with pytest.raises(ConfigError, match="is encrypted; write it without a password"):
+    with pytest.raises(ConfigError, match="is encrypted; save it without a password"):
         server_context(*write_certificate(tmp_path, "locked", password=b"secret"))
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "::", "192.0.2.7", "node.example", ""])
 def test_a_token_over_plain_http_is_warned_about(host: str):
-    assert "tokens go over plain HTTP" in (warning_for(host, tls=False, token=True) or "")
+    assert "tokens are sent over plain HTTP" in (warning_for(host, tls=False, token=True) or "")
     assert warning_for(host, tls=True, token=True) is None
     assert warning_for(host, tls=False, token=False) is None
 
@@ -56,9 +56,9 @@ def test_on_loopback_nobody_listens(host: str):
 
 
 def test_certificate_and_key_belong_together_in_the_settings():
-    with pytest.raises(ConfigError, match="tls_cert and tls_key belong together"):
+    with pytest.raises(ConfigError, match="set both tls_cert and tls_key"):
         load(overrides={"node.tls_cert": "a.pem"}, environment={})
     node = load(overrides={"node.tls_cert": "a.pem", "node.tls_key": "~/a.key"}, environment={}).settings.node
     assert node.tls_key == Path.home() / "a.key"
-    with pytest.raises(ConfigError, match=r"node.admin_token_file is ''; write a file"):
+    with pytest.raises(ConfigError, match=r"node.admin_token_file is ''; use a file"):
         load(overrides={"node.admin_token_file": ""}, environment={})

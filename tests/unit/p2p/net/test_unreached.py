@@ -15,7 +15,7 @@ from p2p.net.unreached import TLS_FAULTS
 from tests.certificates import write_certificate
 from tests.guarded_node import guarded_node
 
-URL_ADVICE = "write https:// in the URL"
+URL_ADVICE = "use https:// in the URL"
 ALL_OR_NONE = "give all nodes of a cluster --tls-cert and --tls-key, or none"
 
 
@@ -35,7 +35,7 @@ def test_a_node_without_tls_is_told_so_by_one_that_has_it(tmp_path: Path):
     async def run() -> None:
         async with guarded_node(tls=server_context(*write_certificate(tmp_path))) as node:
             address = f"localhost:{node.port}"
-            assert await remark_on(address, None) == f"{address}: this port speaks https: {URL_ADVICE}; {ALL_OR_NONE}"
+            assert await remark_on(address, None) == f"{address}: this port expects https: {URL_ADVICE}; {ALL_OR_NONE}"
 
     asyncio.run(run())
 
@@ -44,8 +44,8 @@ def test_a_node_with_tls_tells_that_another_has_none():
     async def run() -> None:
         async with guarded_node() as node:
             address, tls = f"localhost:{node.port}", client_context()
-            reason = f"no TLS there: wrong version number; {ALL_OR_NONE}"
-            assert await remark_on(address, tls) == f"{address} cannot be asked: {reason}"
+            reason = f"it does not use TLS: wrong version number; {ALL_OR_NONE}"
+            assert await remark_on(address, tls) == f"{address} cannot be reached: {reason}"
             with pytest.raises(ProbeError, match=reason):
                 await HttpNodeProbe({"b": address}.get, tls).health("b", 5.0)
 

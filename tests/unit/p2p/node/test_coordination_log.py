@@ -75,7 +75,7 @@ def test_lines_that_find_no_room_are_counted_and_nobody_waits():
     waiting.get()
     handler.handle(logger.makeRecord("x", logging.INFO, "f", 1, "text", (), None))
     waiting.get()
-    assert waiting.get().getMessage() == "text [3 lines before this one are lost]"
+    assert waiting.get().getMessage() == "text [3 lines before this one were lost]"
 
 
 def test_a_disk_that_refuses_costs_lines_and_nothing_else(tmp_path: Path, capsys: pytest.CaptureFixture[str]):

@@ -40,7 +40,10 @@ def test_the_first_signal_asks_for_the_end_and_the_second_one_hurries(number: si
         assert (stop.requested.is_set(), stop.code, hurried) == (True, code, [])
         stop.signalled(signal.SIGTERM, screen)
         assert (stop.code, hurried) == (code, [True])
-        assert screen.said == ["stops: jobs return to the queue; a second signal stops at once", "stops at once"]
+        assert screen.said == [
+            "stopping: jobs return to the queue; a second signal stops immediately",
+            "stopping immediately",
+        ]
 
     asyncio.run(run())
 

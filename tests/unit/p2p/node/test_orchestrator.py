@@ -34,7 +34,7 @@ def test_a_refusal_in_the_block_comes_out_as_it_is(tmp_path: Path):
 
 
 def test_an_error_of_ours_is_found_in_what_a_group_of_tasks_raises():
-    error = ServiceFailedError("JOB_MANAGER was given up")
+    error = ServiceFailedError("JOB_MANAGER failed too often and was stopped")
     assert expected(BaseExceptionGroup("outer", [BaseExceptionGroup("inner", [error])])) is error
     assert expected(BaseExceptionGroup("outer", [StorageError("full")])).__class__ is StorageError
 
@@ -67,4 +67,4 @@ def test_a_follower_that_finds_no_voter_goes_back_to_where_nodes_wait_and_says_w
     with pytest.raises(StorageError, match="enough"):
         asyncio.run(begin())
     assert heard[0] == ""
-    assert all(text.startswith("no voter tells the state of the cluster: v") for text in heard[1:])
+    assert all(text.startswith("no voter is sending the cluster's state: v") for text in heard[1:])

@@ -17,7 +17,7 @@ from p2p.node.voter_checks import SET_CLOCK, VoterChecks, is_outvoted
 from tests.unit.p2p.node.test_voter_sync import state_of
 
 LEASE_S = 30.0
-HUNG = "its main process does not answer"
+HUNG = "its main process is not responding"
 
 
 class Node:
@@ -166,4 +166,4 @@ def test_another_node_says_why_the_leader_does_not_hear_it():
     node.leads = False
     assert node.looked() == {}
     node.heartbeat.trouble = "b: no connection"
-    assert node.looked() == {"a": "the leader does not hear it: b: no connection"}
+    assert node.looked() == {"a": "its heartbeats are not reaching the leader: b: no connection"}

@@ -72,7 +72,9 @@ def test_a_message_says_what_happened_where_and_is_sent_once(monkeypatch: pytest
     ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("status_code", "why"), [(500, "answers with status 500"), (302, "answers with status 302")])
+@pytest.mark.parametrize(
+    ("status_code", "why"), [(500, "responded with status 500"), (302, "responded with status 302")]
+)
 def test_a_server_that_takes_nothing_is_asked_three_times_and_logged(
     status_code: int, why: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ):
@@ -90,7 +92,7 @@ def test_a_server_that_takes_nothing_is_asked_three_times_and_logged(
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
     assert got == [f"/{SECRET}"] * 3
-    assert [it.getMessage() for it in caplog.records] == [f"notify.url {why}; this message is dropped: {TEXT}"]
+    assert [it.getMessage() for it in caplog.records] == [f"notify.url {why}; this message was dropped: {TEXT}"]
 
 
 def test_a_server_that_is_gone_or_hangs_is_a_line_in_the_log_without_the_url(
@@ -111,5 +113,5 @@ def test_a_server_that_is_gone_or_hangs_is_a_line_in_the_log_without_the_url(
         asyncio.run(run())
     hung, gone = (it.getMessage() for it in caplog.records)
     assert "has not responded within 0.1 s" in hung
-    assert "cannot be asked" in gone
+    assert "cannot be reached" in gone
     assert SECRET not in hung + gone

@@ -17,7 +17,7 @@ class Machine:
     def __init__(self, *faults: str):
         self.now = 1000.0
         self.heard: set[str] = set()
-        self.trouble = "no voter has answered"
+        self.trouble = "no voter has responded"
         self.faults = [*faults]
         self.done: list[str] = []
         self.guard = LostCluster(
