@@ -1,12 +1,14 @@
 """GameGauntlet tests a candidate against one opponent after the other, cheap ones first, until it fails against one.
 
 The match against one opponent is a row. It starts from the opening book and is played in chunks; after each chunk a
-sequential test (sprt.py) decides whether to go on. thresholds.py has the numbers, docs/design/evaluation.md the why.
+sequential test (sprt.py) decides whether to continue. A GPU plays several chunks at once, and the test still stops at
+the first one that decides. thresholds.py has the numbers, docs/design/evaluation.md the reasons.
 """
 
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
+from itertools import chain, islice
 from pathlib import Path
 
 from ringrift_core.errors import RulesError
@@ -41,7 +43,7 @@ from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.storage import prepare_folder
 
 PURPOSE = "gauntlet"  # stored with the matches
-CHUNK_GAMES = 64  # played in lockstep: enough to fill a net's batches, few enough to stop soon after the test decides
+CHUNK_GAMES = 64  # played in lockstep: enough for the batches of a CPU, few enough to stop soon after the test decides
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,10 +189,13 @@ class GameGauntlet:
         rule = self._rules[opponent.role]
         test = Sprt(rule.h0, rule.h1, self._alpha, BETA)
         series = self.series(number, candidate, opponent)
+        chunks = self.chunks(opponent.role)
+        player = RowPlayer(number, series, joined(chunks, series.chunks_at_once), self._helpers, self._patience)
+        coming = chain.from_iterable(player)
         games: list[MatchGame] = []
         result = series.result(games)
-        for played in RowPlayer(number, series, self.chunks(opponent.role), self._helpers, self._patience):
-            games += played
+        for first, last in chunks:
+            games += islice(coming, (last - first) * self._key.players)
             result = series.result(games)
             progress(self._progress(opponent, test, result))
             if len(games) >= self._settings.games_min and test.outcome(result.blocks()) is not SprtOutcome.UNDECIDED:
@@ -236,6 +241,18 @@ class GameGauntlet:
             llr=test.llr(result.blocks()),
             bounds=test.bounds,
         )
+
+
+def joined(chunks: Sequence[ChunkRange], at_once_max: int) -> tuple[ChunkRange, ...]:
+    """Join consecutive chunks into longer ones: two at first, then as many as came before, up to `at_once_max`.
+
+    Games after the chunk at which the test decides are discarded; this keeps them to at most half of all.
+    """
+    found, done = [], 0
+    while some := chunks[done : done + min(at_once_max, max(2, done))]:
+        found.append((some[0][0], some[-1][1]))
+        done += len(some)
+    return tuple(found)
 
 
 def in_playing_order(opponents: Sequence[GauntletOpponent]) -> list[GauntletOpponent]:

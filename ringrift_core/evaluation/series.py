@@ -18,6 +18,8 @@ from ringrift_core.play.game_watch import GameWatch
 from ringrift_core.play.records import SeatRow
 from ringrift_core.players.roster import Agent
 
+GPU_CHUNKS = 8  # played at once on a GPU: each of two nets then gets batches of 256 positions, not 32
+
 
 class ChunkStore(Protocol):
     """Stores the games of finished chunks, by the name of the series and the number of the chunk's first block."""
@@ -72,6 +74,11 @@ class Series:
         """The identities of the agents, one per player."""
         return [self.one.identity, *[self.other.identity] * (self.book.key.players - 1)]
 
+    @property
+    def chunks_at_once(self) -> int:
+        """How many consecutive chunks fill the batches of the device that runs the first agent's net."""
+        return GPU_CHUNKS if self.one.judge is not None and self.one.judge.on_card else 1
+
     def play(self, first: int, last: int) -> list[MatchGame]:
         """The games of the chunk with the blocks first .. last - 1; plays it unless it is stored."""
         openings = self.openings[first:last]
@@ -93,7 +100,7 @@ class Series:
 
     def play_all(self, chunk_games: int) -> list[MatchGame]:
         """Play all openings, each in every seating, in chunks of about `chunk_games` games; return the games."""
-        size = max(1, chunk_games // self.book.key.players)
+        size = self.chunks_at_once * max(1, chunk_games // self.book.key.players)
         firsts = range(0, len(self.openings), size)
         return [game for first in firsts for game in self.play(first, min(first + size, len(self.openings)))]
 

@@ -1,4 +1,4 @@
-"""The part job: plays one chunk of a gauntlet in advance for the process that runs the gauntlet.
+"""The part job: plays consecutive chunks of a gauntlet in advance for the process that runs the gauntlet.
 
 The games are those that the gauntlet itself would play: agents, openings and random generators come from the same spec.
 They are written to `out` as a stored match of purpose "part", which does not count for ratings: its games count in the
@@ -23,7 +23,7 @@ from ringrift_core.storage import prepare_folder
 
 
 def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
-    """Play the chunk, or until `stopped()`; RulesError when the gauntlet has no such chunk.
+    """Play the chunks at once, or until `stopped()`; RulesError when the gauntlet has no such chunks.
 
     `emit` gets a device report and then a done or a stopped one.
     """
@@ -34,7 +34,8 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     stopped = DeviceReport(stopped, emit, [candidate.judge])
     gauntlet = GameGauntlet(key, settings_of(whole), spec.out, SeriesHooks(beat=stop_check(stopped)))
     rows = in_playing_order(opponents)
-    if spec.row >= len(rows) or (spec.first, spec.last) not in gauntlet.chunks(rows[spec.row].role):
+    ends = {0, *(last for _, last in gauntlet.chunks(rows[spec.row].role))} if spec.row < len(rows) else set()
+    if spec.first >= spec.last or not ends >= {spec.first, spec.last}:
         raise RulesError(f"row {spec.row} has no chunk of the blocks {spec.first} to {spec.last - 1}")
     series = gauntlet.series(spec.row, candidate, rows[spec.row])
     try:

@@ -189,7 +189,7 @@ class GauntletSpec(Spec):
 
 
 class PartSpec(Spec):
-    """Play one chunk of a gauntlet that another process runs."""
+    """Play consecutive chunks of a gauntlet that another process runs."""
 
     kind: Literal["part"]
     gauntlet: GauntletSpec  # its `out`, `work` and `parts` are not used

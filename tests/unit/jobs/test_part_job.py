@@ -15,6 +15,7 @@ from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.jobs import gauntlet as job
 from ringrift_core.jobs.part import run_part
 from ringrift_core.jobs.spec import PartSpec
+from ringrift_core.players.roster import NamedEvaluator
 from tests.unit.jobs.test_gauntlet_job import games_of, outcome, play, spec
 
 
@@ -91,7 +92,7 @@ def test_a_part_is_a_match_of_its_chunk_whose_name_is_told(tmp_path: Path):
     assert set(done) == {"event", "sha256", "games"}
 
 
-@pytest.mark.parametrize(("row", "first", "last"), [(3, 2, 6), (0, 2, 5), (0, 12, 16)])
+@pytest.mark.parametrize(("row", "first", "last"), [(3, 2, 6), (0, 2, 5), (0, 3, 6), (0, 6, 2), (0, 12, 16)])
 def test_what_is_no_chunk_of_the_gauntlet_is_refused(tmp_path: Path, row: int, first: int, last: int):
     with pytest.raises(RulesError, match=f"row {row} has no chunk of the blocks {first} to {last - 1}"):
         played(part(tmp_path, row, first, last))
@@ -102,3 +103,16 @@ def test_a_part_that_is_stopped_leaves_nothing(tmp_path: Path):
     run_part(part(tmp_path, 0, 2, 6), reports.append, lambda: True)
     assert reports == [{"event": "stopped"}]
     assert list((tmp_path / "parts").iterdir()) == []
+
+
+def test_a_gauntlet_on_a_gpu_asks_for_several_chunks_and_uses_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    long = {"games": 24}  # chunks of the blocks 0-3, 4-7 and 8-11
+    offer = offered(tmp_path, part(tmp_path, 0, 0, 8, **long))
+    monkeypatch.setattr(NamedEvaluator, "on_card", True)
+    alone = play(spec(tmp_path / "alone", **long))
+    helped = play(spec(tmp_path / "helped", parts=offer, **long))
+    begun = [(it["row"], it["first"], it["last"], it["ahead"]) for it in helped if it["event"] == "playing"]
+    assert begun[:2] == [(0, 8, 12, []), (1, 0, 8, [[8, 12]])]
+    assert helped[-1]["parts"] == 1
+    assert games_of(tmp_path / "helped" / "results") == games_of(tmp_path / "alone" / "results")
+    assert outcome({**helped[-1], "parts": 0}) == outcome(alone[-1])

@@ -1,0 +1,71 @@
+"""A GPU plays several chunks of a gauntlet at once: its batches are larger, and the test ends where it would anyway."""
+
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import pytest
+
+from ringrift_core.evaluation import gauntlet as gauntlets
+from ringrift_core.evaluation.evidence import check_evidence
+from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, joined
+from ringrift_core.evaluation.openings import Book
+from ringrift_core.evaluation.series import Series
+from ringrift_core.players.heuristic import HeuristicEvaluator
+from ringrift_core.players.roster import Agent, NamedEvaluator
+from ringrift_core.players.search_player import SearchPlayer
+from ringrift_core.search.evaluator import Evaluation, Positions
+from tests.unit.evaluation.results import strong, weak
+from tests.unit.evaluation.test_evidence import KEY, WANTED, played, read_all
+
+
+@dataclass
+class CountingEvaluator:
+    """The heuristic in place of a net on `device`."""
+
+    device: str
+    batches: list[int] = field(default_factory=list)
+
+    def evaluate(self, positions: Positions) -> Evaluation:
+        self.batches.append(len(positions))
+        return HeuristicEvaluator().evaluate(positions)
+
+
+def with_net(agent: Agent, evaluator: CountingEvaluator) -> Agent:
+    return replace(agent, judge=NamedEvaluator("net", agent.identity.sha256, evaluator, 256))
+
+
+@pytest.mark.parametrize(
+    ("count", "at_once_max", "sizes"),
+    [(32, 8, [2, 2, 4, 8, 8, 8]), (5, 8, [2, 2, 1]), (1, 8, [1]), (3, 1, [1, 1, 1])],
+)
+def test_joined_chunks_grow_with_the_row_and_cover_it(count: int, at_once_max: int, sizes: list[int]):
+    found = joined([(number, number + 1) for number in range(count)], at_once_max)
+    assert [last - first for first, last in found] == sizes
+    assert [block for chunk in found for block in range(*chunk)] == list(range(count))
+
+
+def test_a_row_ends_at_the_chunk_that_decides_even_if_more_were_played(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(gauntlets, "CHUNK_GAMES", 4)
+    ends: dict[str, int] = {}
+    play = Series.play
+
+    def noted(series: Series, first: int, last: int):
+        ends[series.name] = last * KEY.players
+        return play(series, first, last)
+
+    monkeypatch.setattr(Series, "play", noted)
+    stem = played(tmp_path, candidate=with_net(strong(), CountingEvaluator("cuda")))
+    check_evidence(WANTED, tmp_path, stem)
+    result, _ = read_all(tmp_path, stem)
+    assert any(row.games < end for row, end in zip(result.rows, ends.values(), strict=True))
+
+
+def test_a_net_on_a_gpu_gets_larger_batches():
+    book, largest = Book.of(KEY), {}
+    for device in ("cpu", "cuda"):
+        net = CountingEvaluator(device)
+        one = replace(with_net(strong(), net), player=lambda rng, net=net: SearchPlayer("net", net, 1, rng))
+        Series("row", one, weak(), book, book.draw(256, 1), [1]).play_all(CHUNK_GAMES)
+        largest[device] = max(net.batches)
+    assert largest["cpu"] <= CHUNK_GAMES
+    assert largest["cuda"] > 3 * CHUNK_GAMES
