@@ -1,8 +1,9 @@
 """How soon a real cluster finds a guest that does not play as it says, and what the checks cost.
 
 `python -m tests.e2e.false_guests FOLDER --lie random` starts five nodes: three of one's own that compute nothing, an
-honest guest and one that lies (false_player.py). It ends when the liar is named and stopped, and prints how many games
-it had made, and the CPU time of the checks beside that of the guests' jobs. With `--lie none` both are honest.
+honest guest and one that lies (false_player.py). Both are asked to play with the expert's net. It ends when the liar is
+named and stopped, and prints how many games it had made, and the CPU time of the checks beside that of the guests'
+jobs. With `--lie none` both are honest.
 """
 
 import argparse
@@ -18,6 +19,8 @@ import psutil
 
 from managers.runtime.node_folder import NodeFolder
 from p2p.membership.invitation import accept
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import expert_net
 from tests.e2e.false_player import LIE, OTHER_NET
 from tests.mesh_cluster import SETTINGS, Cluster, agreed
 
@@ -70,6 +73,11 @@ def rows(cluster: Cluster, path: str, name: str) -> list[dict[str, Any]]:
     return list(found)
 
 
+def ringrift(*words: str | Path) -> None:
+    """Run a command; standard output is kept free for the result."""
+    subprocess.run([Path(sys.executable).with_name("ringrift"), *words], check=True, stdout=sys.stderr)
+
+
 def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float) -> dict[str, object]:
     """What it took to find a liar."""
     learning = (f"games=[{GAME}]", "training.trigger_threshold_games=1000000", "selfplay.bootstrap_games=1000000")
@@ -80,9 +88,10 @@ def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float) ->
         for name in OWN[1:]:
             cluster.start(name, "a")
         cluster.until(lambda found: agreed(found) and len(found[0]["voters"]) == len(OWN))  # type: ignore[arg-type]
-        if lie == "targets":
-            words = ("promote", "--force", "--model", "expert", "--game", GAME, "--data-dir", str(folder / "a"))
-            subprocess.run([Path(sys.executable).with_name("ringrift"), *words], check=True, stdout=sys.stderr)
+        other_net = other_net or folder / "other.pth"
+        if not other_net.exists():
+            ringrift("net", "new", other_net, "--game", GAME, "--from", expert_net(ConfigKey.parse("hex8_3p")))
+        ringrift("promote", "--force", "--model", "expert", "--game", GAME, "--data-dir", folder / "a")
         honest, liar = invited(cluster), invited(cluster)
         cluster.ports |= {honest: cluster.ports["honest"], liar: cluster.ports["liar"]}
         cluster.start(honest, (), *PLAYS)
@@ -101,6 +110,7 @@ def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float) ->
             "after_s": round(monotonic() - began),
             "games_of_the_liar": games_of(folder / liar),
             "games_of_the_honest": games_of(folder / honest),
+            "cpu_s": {kind: round(costs.of(kind), 1) for kind in ("checks", "jobs")},
             "checks_share_of_jobs": round(costs.of("checks") / max(1.0, costs.of("jobs")), 4),
         }
     finally:
@@ -112,7 +122,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path)
     parser.add_argument("--lie", choices=("random", "winners", "targets", "none"), required=True)
-    parser.add_argument("--other-net", type=Path, help="that searches for the lie `targets`")
+    parser.add_argument("--other-net", type=Path, help="for the lie `targets`; default: the adapted expert of hex8_3p")
     parser.add_argument("--minutes", type=float, default=15.0)
     options = parser.parse_args()
     options.folder.mkdir(parents=True)
