@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 from ringrift_core.errors import RingriftError
 
-NO_PATH = "this path does not exist"  # the whole message for an unknown path, by which callers tell an older version
+# The whole message for an unknown path. Callers of all versions recognize another version by it, so it never changes.
+NO_PATH = "there is no such path"
 OTHER_NAME = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH
 
 

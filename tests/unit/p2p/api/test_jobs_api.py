@@ -75,7 +75,7 @@ def test_the_log_of_a_job_elsewhere_comes_from_its_node():
         assert found == {"lines": ["x"], "next": 2, "ended": False, "node": "b"}
         path = f"/jobs/{job}/log?from=0"
         assert await message(client, path, 503) == "b knows this and cannot be asked now: b: it is down"
-        door.elsewhere["b", path] = CallRefused("b", 404, "not_found", "this path does not exist", {})
+        door.elsewhere["b", path] = CallRefused("b", 404, "not_found", "there is no such path", {})
         assert await message(client, path, 503) == "b knows this, but runs an older version: update it"
         door.elsewhere["b", path] = CallRefused("b", 404, "not_found", "b does not keep it", {})
         assert await message(client, path, 404) == "b does not keep it"

@@ -41,7 +41,7 @@ class Others:
             raise Unreachable(node, "it is down")
         found = self.reach[node]
         if found is None:
-            raise CallRefused(node, 404, "not_found", "this path does not exist", {})
+            raise CallRefused(node, 404, "not_found", "there is no such path", {})
         return Reached(addresses=found).model_dump_json().encode()
 
     def look(self, times: int) -> None:
