@@ -119,7 +119,7 @@ def test_the_exit_code_says_whether_the_net_is_champion(monkeypatch, tmp_path, r
     arguments = ["--gauntlet", "--board-type", "hex8", "--num-players", "2", "--games", "50", "--sync-to-cluster"]
     found, output = run("--model", "models/my_model.pth", *arguments, "--data-dir", str(tmp_path))
     assert found == code
-    assert asked == [wish(Path("models/my_model.pth"), 50, reason="manually, with ringrift promote")]
+    assert asked == [wish(Path("models/my_model.pth"), 50, reason="by hand, with ringrift promote")]
     assert "--sync-to-cluster: bbbb is at n" in output
     found, output = run("--candidate", "a.pth", "--json", "--data-dir", str(tmp_path))
     assert (found, json.loads(output)["promoted"]) == (code, result.promoted)

@@ -120,7 +120,7 @@ def test_a_game_of_a_match_is_shown_at_any_ply(tmp_path: Path):
     assert "ply 6, " in show(f"{path}:3:6", None)
     assert show(str(path), None) == show(f"{path}:0", None)
     for suffix in ("6", "x", "-1", "9" * 100):
-        with pytest.raises(StorageError, match="the 6 games are numbered from 0"):
+        with pytest.raises(StorageError, match="its 6 games are numbered from 0"):
             show(f"{path}:{suffix}", None)
     with pytest.raises(RulesError, match="plies, not 9999"):
         show(f"{path}:3:9999", None)
