@@ -30,6 +30,7 @@ tools: $(BIN)/python  ## programs that some tests need, where they can be instal
 	@sh tests/get_chromium.sh
 	@sh tests/get_axe.sh $(BIN)
 	@sh tests/get_slurm.sh
+	@sh tests/get_web_servers.sh $(VENV)/web
 
 bench: $(VENV)/run.stamp  ## engine, shards, search, selfplay, training and the node with their bounds, as JSON
 	$(BIN)/python benchmarks/engine.py
@@ -73,6 +74,8 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.e2e.dashboard_cluster $(OUT)/dashboard/cluster
 	$(BIN)/python -m tests.e2e.dashboard_games $(OUT)/dashboard/games
 	$(BIN)/python -m tests.e2e.dashboard_page
+	sh tests/get_web_servers.sh $(VENV)/web
+	$(BIN)/python -m tests.e2e.proxied_dashboard $(OUT)/dashboard/proxied
 	$(BIN)/python -m tests.e2e.dashboard_load $(OUT)/dashboard/load
 	$(BIN)/python -m tests.e2e.planted_causes $(OUT)/dashboard/causes
 	rm -rf $(OUT)/killed-voters
@@ -89,6 +92,7 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	sh tests/get_sshd.sh $(VENV)/sshd
 	$(BIN)/python -m tests.e2e.rollout $(OUT)/hosts/rollout
 	$(BIN)/python -m tests.e2e.debian $(CURDIR)/$(OUT)/hosts/debian
+	$(BIN)/python -m tests.e2e.slurm_shared_disk $(OUT)/hosts/slurm
 	$(BIN)/python -m tests.e2e.cluster_killer $(OUT)/hosts/killed --hosts --kills 100
 
 fmt: $(VENV)/dev.stamp  ## format and fix what can be fixed

@@ -13,6 +13,7 @@ HOST_NAME = re.compile(
 DIGITS_AND_DOTS = re.compile("[0-9.]+")
 PORT_TEXT = re.compile("[1-9][0-9]{0,4}")
 SCHEMES = ("http", "https")
+PUBLIC_URL = re.compile(r"(?i:(https?))://([A-Za-z0-9._:\[\]-]+)((?:/[A-Za-z0-9._~%-]+)*)/?")
 
 
 def as_address(text: str, default_port: int | None = None) -> str:
@@ -30,6 +31,18 @@ def as_address(text: str, default_port: int | None = None) -> str:
     if not (host and number is not None and PORT_TEXT.fullmatch(number) and int(number) <= PORT_MAX):
         raise ValueError(f"{for_message(text)} is not an address; use HOST:PORT, for example 10.0.0.1:{NODE_PORT}")
     return f"[{as_host(host)}]:{number}" if ":" in host else f"{as_host(host)}:{number}"
+
+
+def as_public_url(text: str) -> str:
+    """The URL at which a web server serves a node, with a slash at its end; ValueError for other texts."""
+    _refuse_user(text)
+    found = PUBLIC_URL.fullmatch(text)
+    if found is None:
+        raise ValueError(
+            f"{for_message(text)} is not a URL without a query; use one such as https://example.org/games/"
+        )
+    as_address(found[2], NODE_PORT)
+    return f"{found[1].lower()}://{found[2].lower()}{found[3]}/"
 
 
 def parts_of(text: str) -> tuple[str, ...]:

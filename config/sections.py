@@ -23,7 +23,7 @@ from pydantic import (
 )
 from pydantic.config import JsonDict
 
-from config.addresses import NODE_PORT, addresses_of, as_address, as_listening_host, parts_of
+from config.addresses import NODE_PORT, addresses_of, as_address, as_listening_host, as_public_url, parts_of
 from config.environment import PORT_MAX, for_message
 from config.paths import File, Folder
 
@@ -141,6 +141,11 @@ class NodeSettings(Section):
     advertise: Address | None = Field(
         default=None,
         description="address at which other nodes reach this one; null: determined by the node",
+    )
+    public_url: Annotated[str, AfterValidator(as_public_url)] | None = Field(
+        default=None,
+        description="address at which a web server serves this node; then local users need a token too; null: none",
+        json_schema_extra={"allowed": "a URL such as https://example.org/games/, or null"},
     )
     bootstrap_expect: int | None = Field(
         default=None,

@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
+from config.sections import NodeSettings
+from p2p.api.access import names_of
 from p2p.api.forms import EmptyForm
 from p2p.api.guard import PRINCIPAL, SENDER, Gate, guard
 from p2p.api.node_api import mounted
@@ -73,6 +75,7 @@ class Node:
     body_s: float = TIMEOUT_S
     port: int = 0
     cluster: ClusterTokens = field(default_factory=ClusterTokens)
+    public_url: str | None = None
     reached: list[tuple[str, str, Principal, str | None]] = field(default_factory=list)
 
     def gate(self) -> Gate:
@@ -80,13 +83,14 @@ class Node:
             credentials=self.credentials,
             sessions=Sessions(),
             refusals=RefusalLog(lambda: self.monotonic_s),
-            names=frozenset({"node.example"}),
+            names=names_of(NodeSettings(node_id="node.example", public_url=self.public_url)),
             wall=lambda: self.wall_s,
             monotonic=lambda: self.monotonic_s,
             verifier=Verifier(CLUSTER, NODE, Members(), since=WALL - 3600),
             epoch=lambda: EPOCH,
             body_s=self.body_s,
             cluster=self.cluster,
+            public_url=self.public_url,
         )
 
     async def handle(self, request: web.Request) -> web.Response:
@@ -97,11 +101,11 @@ class Node:
 
     def app(self, gate: Gate) -> web.Application:
         app = web.Application(middlewares=[errors_as_answers, guard(gate)], client_max_size=BODY_BYTES_MAX)
-        questions = ("/health", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
+        questions = ("/status", "/jobs/{number}", "/admin/promote", "/secrets")
         app.add_routes([web.get(path, self.handle) for path in questions])
         orders = ("/admin/halt", "/admin/promote", "/admin/{anything}", "/secrets")
         app.add_routes([web.post(path, self.handle) for path in orders])
-        app.add_routes(mounted(session_handlers(gate, secrets.token_bytes)))
+        app.add_routes(mounted({**session_handlers(gate, secrets.token_bytes), "GET /health": self.handle}))
         return app
 
     def envelope(
@@ -168,9 +172,10 @@ async def guarded_node(
     tls: ssl.SSLContext | None = None,
     take_voter: TakeConnection | None = None,
     cluster: ClusterTokens | None = None,
+    public_url: str | None = None,
 ) -> AsyncIterator[Node]:
     """A node that answers on loopback until the block ends."""
-    node = Node(tokens() if credentials is None else credentials, body_s=limits.headers_s)
+    node = Node(tokens() if credentials is None else credentials, body_s=limits.headers_s, public_url=public_url)
     node.cluster = cluster or node.cluster
     gate = node.gate()
     runner = limited_runner(node.app(gate), limits, gate.refusals)

@@ -10,6 +10,7 @@ from p2p.api.guard import Gate
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import ADMIN_VARIABLE, Credentials, load_credentials
 from p2p.net.envelope import Verifier
+from p2p.net.origin import public_origin
 from p2p.net.peer import normalized_address
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.sessions import Sessions
@@ -25,6 +26,7 @@ class Access:
     names: frozenset[str]  # accepted in the `Host` of a request
     warning: str | None  # to show to the user, if any
     trust: ssl.SSLContext | None = None  # verifies the certificates of other nodes; None: plain HTTP
+    public_url: str | None = None
 
     def gate(
         self,
@@ -49,6 +51,7 @@ class Access:
             verifier=verifier,
             epoch=epoch,
             cluster=cluster or ClusterTokens(),
+            public_url=self.public_url,
         )
 
 
@@ -63,11 +66,16 @@ def access_of(node: NodeSettings, environment: Mapping[str, str]) -> Access:
             f"node.host is {node.host}, where other machines can reach it, but no admin token is set: set "
             f"{ADMIN_VARIABLE} (or node.admin_token_file), or listen at 127.0.0.1"
         )
+    if credentials.admin is None and node.public_url is not None:
+        raise ConfigError(
+            f"node.public_url is set, so everybody needs a token, but no admin token is set: set {ADMIN_VARIABLE} (or "
+            "node.admin_token_file)"
+        )
     tls = trust = None
     if node.tls_cert is not None and node.tls_key is not None:
         tls, trust = server_context(node.tls_cert, node.tls_key), client_context(node.tls_cert)
     warning = warning_for(node.host, tls=tls is not None, token=credentials.admin is not None)
-    return Access(credentials, tls, names_of(node), warning, trust)
+    return Access(credentials, tls, names_of(node), warning, trust, node.public_url)
 
 
 def names_of(node: NodeSettings) -> frozenset[str]:
@@ -75,4 +83,6 @@ def names_of(node: NodeSettings) -> frozenset[str]:
     names = {node.node_id, host_name(), node.host.strip("[]")}
     if node.advertise is not None:
         names.add(node.advertise.rpartition(":")[0].strip("[]"))
+    if (public := public_origin(node.public_url)) is not None:
+        names.add(public[1].name)
     return frozenset(normalized_address(name.lower()) for name in names)

@@ -12,16 +12,17 @@ that only the leader can check (`_is_for_leader`). On routes that are open to ev
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
-from aiohttp import web
+from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Middleware
 
 from p2p.api.routes import Route, methods_at, route_of, shape
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.connection_limits import admitted
-from p2p.net.credentials import Credentials, Grant, bearer_of
+from p2p.net.credentials import ADMIN_VARIABLE, Credentials, Grant, bearer_of
 from p2p.net.envelope import HEADER, Call, Verifier
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_body import check_json, read_body
+from p2p.net.local_proxies import LocalProxies
 from p2p.net.node_errors import NO_PATH
 from p2p.net.origin import LOOPBACK_NAMES, SOCKET_NAMES, HostHeader, PageOrigin, host_of, page_of
 from p2p.net.peer import ConnectionKind, Peer, is_address, peer_of
@@ -40,6 +41,9 @@ NO_CREDENTIAL = "no_credential"  # code of a refusal: nobody can order this with
 BODY_S = 10.0  # to receive a whole request body
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
 CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # codes for refused bodies; others: bad_body
+NEEDS_TOKEN = "authentication required: Authorization: Bearer TOKEN"  # noqa: S105 - a message
+SET_ADMIN_TOKEN = f"; requests through a proxy always need a token, so start the node with {ADMIN_VARIABLE}"
+SET_PUBLIC_URL = "if this node is behind a web server, set node.public_url to the address that browsers use"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +60,7 @@ class Gate:
     epoch: Callable[[], int] = lambda: 0
     body_s: float = BODY_S
     cluster: ClusterTokens = field(default_factory=ClusterTokens)  # checks tokens that are not this node's own
+    public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
 
 
 class RequestRefused(RequestError):  # noqa: N818 - named like the Refusal that it carries
@@ -70,30 +75,53 @@ class RequestRefused(RequestError):  # noqa: N818 - named like the Refusal that 
 
 def guard(gate: Gate) -> Middleware:
     """The middleware; it goes directly inside `errors_as_answers`."""
+    proxies = LocalProxies(gate.monotonic)
 
     @web.middleware
     async def guarded(request: web.Request, handler: Handler) -> web.StreamResponse:
-        peer = peer_of(request.transport, request.headers)
+        peer = await _peer(gate, proxies, request)
         try:
-            await _admit(gate, request, peer)
+            host = _host(gate, request, peer)
+            if request.method == "OPTIONS" and (methods := methods_at(_path(request))):  # a health check of haproxy
+                return web.Response(status=204, headers={"Allow": ",".join(methods)})
+            await _admit(gate, request, peer, host)
             return await handler(request)
         except RequestRefused as error:
             gate.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
-            return _answer(error)
+            return _answer(error, peer)
 
     return guarded
 
 
-async def _admit(gate: Gate, request: web.Request, peer: Peer) -> None:
-    """Check a request and store its principal in it, or raise Refused."""
-    host = _host(gate, request, peer)
-    route = _route(request)
-    asks = request.method in QUESTIONS
-    page = page_of(
-        request.headers.getall("Origin", ()), request.headers.getall("Sec-Fetch-Site", ()), host, request.scheme
+async def _peer(gate: Gate, proxies: LocalProxies, request: web.Request) -> Peer:
+    """Where a request comes from; one that a proxy may have passed on is never local, with or without its headers."""
+    peer = peer_of(request.transport, request.headers)
+    if peer.kind is ConnectionKind.OUTSIDE:
+        return peer
+    is_proxied = (
+        request.version < HttpVersion11  # nginx speaks HTTP/1.0 to servers unless it is told otherwise
+        or (gate.public_url is not None and peer.kind is ConnectionKind.LOOPBACK)
+        or (HEADER not in request.headers and await proxies.opened(request.transport, changes=_changes(request)))
     )
+    return peer.behind_proxy() if is_proxied else peer
+
+
+def _changes(request: web.Request) -> bool:
+    return request.method not in QUESTIONS
+
+
+def _path(request: web.Request) -> str:
+    return request.raw_path.partition("?")[0]
+
+
+async def _admit(gate: Gate, request: web.Request, peer: Peer, host: HostHeader) -> None:
+    """Check a request and store its principal in it, or raise Refused."""
+    route = _route(request)
+    asks = not _changes(request)
+    origins, sites = request.headers.getall("Origin", ()), request.headers.getall("Sec-Fetch-Site", ())
+    page = page_of(origins, sites, host, request.scheme, gate.public_url, proxied=peer.proxied)
     if page is PageOrigin.FOREIGN and not asks:
-        raise _refused("foreign_page", 403, "requests from other websites are not allowed")
+        raise _refused("foreign_page", 403, f"requests from other websites are not allowed; {SET_PUBLIC_URL}")
     if asks and request.can_read_body:
         raise _refused("bad_body", 400, "a GET or HEAD request must not have a body")
     request[PEER], request[PAGE] = peer, page
@@ -101,7 +129,8 @@ async def _admit(gate: Gate, request: web.Request, peer: Peer) -> None:
     principal = _ambient(gate, peer, page, asks=asks) if shown is None else shown.principal
     if principal not in route.principals:
         if shown is None:
-            raise _refused(NO_CREDENTIAL, 401, "authentication required: Authorization: Bearer TOKEN", CHALLENGE)
+            advice = SET_ADMIN_TOKEN if peer.proxied and gate.credentials.admin is None else ""
+            raise _refused(NO_CREDENTIAL, 401, f"{NEEDS_TOKEN}{advice}", CHALLENGE)
         raise _refused("not_allowed", 403, f"{principal} may not {request.method} {route.pattern}")
     if not asks:
         await _body(gate, request, route)
@@ -116,19 +145,21 @@ def _host(gate: Gate, request: web.Request, peer: Peer) -> HostHeader:
     """The `Host` of a request; Refused unless it is a name of this node or an IP address.
 
     A page of another site can lead to this node by a host name of its own, but not by an IP address. Behind a router
-    the node does not know its outer one.
+    the node does not know its outer one. Browsers always send a `Host`; health checks in HTTP/1.0 may not.
     """
+    if request.version < HttpVersion11 and "Host" not in request.headers:
+        return HostHeader(peer.own_address, peer.own_port)
     host = host_of(request.headers.getall("Host", ()), request.scheme)
     on_socket = not peer.own_address
     names = SOCKET_NAMES if on_socket else gate.names | LOOPBACK_NAMES
     if host is None or not (host.name in names or (not on_socket and is_address(host.name))):
-        raise _refused("other_host", 421, "the Host header is not a name of this node")
+        raise _refused("other_host", 421, f"the Host header is not a name of this node; {SET_PUBLIC_URL}")
     return host
 
 
 def _route(request: web.Request) -> Route:
     """The request's row in the table of routes; Refused unless aiohttp's router has matched the same route."""
-    path = request.raw_path.partition("?")[0]
+    path = _path(request)
     route = route_of(request.method, path)
     resource = request.match_info.route.resource
     if route is not None and resource is not None and shape(resource.canonical) == shape(route.pattern):
@@ -217,6 +248,11 @@ def session_cookie(request: web.Request) -> str:
     return cookie_name(request[PEER].own_port)
 
 
+def cookie_path(peer: Peer) -> str:
+    """The path of the session cookie; none behind a proxy, where browsers then use the prefix that the node is at."""
+    return "" if peer.proxied else "/"
+
+
 def _ambient(gate: Gate, peer: Peer, page: PageOrigin, *, asks: bool) -> Principal:
     """The principal of a request without a credential, by its kind of connection; ANYBODY for pages of other sites."""
     if page is PageOrigin.FOREIGN or peer.kind is ConnectionKind.OUTSIDE:
@@ -245,10 +281,10 @@ def _refused(code: str, status: int, message: str, headers: Mapping[str, str] | 
     return RequestRefused(Refusal(code, status, message), headers)
 
 
-def _answer(error: RequestRefused) -> web.Response:
+def _answer(error: RequestRefused, peer: Peer) -> web.Response:
     refusal = error.refusal
     content = {"code": refusal.code, "message": refusal.message, "details": dict(refusal.details)}
     answer = web.json_response({"error": content}, status=refusal.status, headers=error.headers)
     if error.end_cookie:
-        answer.del_cookie(error.end_cookie)
+        answer.del_cookie(error.end_cookie, path=cookie_path(peer))
     return answer

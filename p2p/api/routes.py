@@ -179,6 +179,7 @@ GAME_ROUTES = (
 
 ROUTES = (
     get("/health", "whether the node is well; 503 when not", answers.HealthAnswer, EVERYBODY, aliased=True),
+    get("/health/", "the same, for monitors that add a slash", answers.HealthAnswer, EVERYBODY, aliased=True),
     get("/status", "the status of the node, updated once a second", Status, queries=FULL, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
     get("/events", "what happened; a stream for `Accept: text/event-stream`", answers.EventsAnswer, queries=EVENTS),

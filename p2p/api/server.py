@@ -11,7 +11,7 @@ import os
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from aiohttp import web
@@ -127,7 +127,8 @@ async def _own_port(
         return None
     await stack.enter_async_context(_tcp(answering, listener, LIMITS, aliased=False))
     port: int = listener.getsockname()[1]
-    note(f"{_url(answering, node.host, port)} has the dashboard (/dashboard) and the API")
+    public = "" if node.public_url is None else f"; its public address is {node.public_url}"
+    note(f"{_url(answering, node.host, port)} has the dashboard (/dashboard) and the API{public}")
     return port
 
 
@@ -154,7 +155,7 @@ async def _tcp(
     answering: ServerParts, listener: socket.socket, limits: ConnectionLimits, *, aliased: bool
 ) -> AsyncIterator[None]:
     """Serve HTTP on a listening socket, and close it at the end."""
-    gate = answering.gate
+    gate = replace(answering.gate, public_url=None) if aliased else answering.gate  # local monitoring needs no token
     app = node_app(answering.handlers, gate, answering.metrics, aliased=aliased)
     runner = limited_runner(app, limits, gate.refusals)
     take_voter = None if aliased else answering.take_voter

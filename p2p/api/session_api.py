@@ -11,7 +11,7 @@ from aiohttp import web
 
 from p2p.api.answers import CallerAnswer, SessionAnswer, SessionEndAnswer
 from p2p.api.forms import SessionForm
-from p2p.api.guard import Gate, by_token, caller_of, session_cookie
+from p2p.api.guard import PEER, Gate, by_token, caller_of, cookie_path, session_cookie
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_answer
 from p2p.net.principals import ADMINS, READERS, VIEWERS, Principal
@@ -33,8 +33,8 @@ def session_handlers(gate: Gate, chance: Callable[[int], bytes]) -> Handlers:
             session_cookie(request),
             name,
             max_age=int(TTL_S),
-            path="/",
-            secure=request.secure,
+            path=cookie_path(request[PEER]),
+            secure=request.headers.get("Origin", f"{request.scheme}:").startswith("https:"),
             httponly=True,
             samesite="Strict",
         )
@@ -52,7 +52,7 @@ def session_handlers(gate: Gate, chance: Callable[[int], bytes]) -> Handlers:
         name = session_cookie(request)
         ended = gate.sessions.end(request.cookies.get(name, ""))
         answer = json_answer(SessionEndAnswer(ended=ended))
-        answer.del_cookie(name)
+        answer.del_cookie(name, path=cookie_path(request[PEER]))
         return answer
 
     return {"GET /session": describe, "POST /session": begin, "DELETE /session": end}

@@ -194,7 +194,14 @@ function AddOne({ status }) {
       && html`<p>This node accepts local connections only. Restart it with <code>--host 0.0.0.0</code>, an admin token and a cluster token.</p>`}
     <p class="s">Run this command on the other machine, with the same two tokens set. The nodes then share the work automatically.</p>
     <pre class="mono" tabindex="0">${command}</pre>
-    <div><button class="b" onClick=${() => navigator.clipboard?.writeText(command)}>Copy</button></div></section>`;
+    <div><button class="b" onClick=${(event) => copy(event.target.closest('section').querySelector('pre'))}>Copy</button></div></section>`;
+}
+
+/** Selects the text of an element and copies it; pages over plain http have no navigator.clipboard. */
+function copy(element) {
+  getSelection().selectAllChildren(element);
+  if (navigator.clipboard) navigator.clipboard.writeText(element.textContent);
+  else document.execCommand('copy');
 }
 
 function sentence(nodes, expected, actual) {

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from config.environment import ConfigError
 from config.schema import Settings
+from managers.jobs.slurm_job import why_unusable
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import memory_refusal
 from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
@@ -51,6 +52,7 @@ def collect_facts(
         files=machine_probe.files_found(),
         learner=machine_probe.learner_found(),
         gpus=machine_probe.gpus_found(folder),
+        slurm=why_unusable() if settings.uses_slurm else None,
         listening=listening,
         ports=node_probe.ports_found(settings, None if running is None else running.pid),
         tokens=node_probe.tokens_found(settings, environment),
@@ -87,6 +89,7 @@ def run_checks(facts: DoctorFacts) -> tuple[CheckResult, ...]:
         machine_checks.check_kernels(facts.learner),
         machine_checks.check_gpus(facts.gpus, facts.learner),
         *machine_checks.check_gpu_use(facts.running),
+        *machine_checks.check_slurm(facts.slurm),
         machine_checks.check_clock(facts.clock),
         machine_checks.check_cores(facts.cores),
         machine_checks.check_memory(facts.memory),

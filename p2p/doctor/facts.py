@@ -176,3 +176,4 @@ class DoctorFacts(Fact):
     running: RunningFacts | None = None
     folder: FolderFacts
     peers: tuple[PeerFacts, ...] = ()
+    slurm: str | None = None  # why Slurm cannot be used, "" if it can; None: jobs do not run through it

@@ -160,6 +160,13 @@ def check_gpu_use(facts: RunningFacts | None) -> list[CheckResult]:
     return [*found, *(warn("gpu use", text) for text in facts.gpu_findings)]
 
 
+def check_slurm(trouble: str | None) -> list[CheckResult]:
+    """Whether jobs can be submitted to Slurm; no finding if they do not run through it."""
+    if trouble is None:
+        return []
+    return [fail("slurm", trouble) if trouble else ok("slurm", "its controller responds")]
+
+
 def version_of(text: str) -> tuple[int, int]:
     """The first two numbers of a version; (0, 0) if the text does not begin with two."""
     parts = text.split(".")

@@ -41,12 +41,31 @@ def host_of(headers: Sequence[str], scheme: str) -> HostHeader | None:
     return None if found is None else _host(found[1], found[2], scheme)
 
 
-def page_of(origins: Sequence[str], fetch_sites: Sequence[str], host: HostHeader, scheme: str) -> PageOrigin:
-    """What kind of page has sent a request to `host`, by its `Origin` and `Sec-Fetch-Site` headers."""
-    own = (scheme, host)
-    if any(_origin(origin) != own for origin in origins) or any(site not in OWN_SITES for site in fetch_sites):
+def page_of(
+    origins: Sequence[str],
+    fetch_sites: Sequence[str],
+    host: HostHeader,
+    scheme: str,
+    public_url: str | None = None,
+    *,
+    proxied: bool = False,
+) -> PageOrigin:
+    """What kind of page has sent a request to `host`, by its `Origin` and `Sec-Fetch-Site` headers.
+
+    Pages at `public_url` are this node's too. A proxy may change scheme and host, so behind one the browser's word
+    that a request has the same origin is enough; browsers give it only over https and to localhost.
+    """
+    if proxied and list(fetch_sites) == ["same-origin"]:
+        return PageOrigin.OWN
+    own = {(scheme, host), public_origin(public_url) or (scheme, host)}
+    if any(_origin(origin) not in own for origin in origins) or any(site not in OWN_SITES for site in fetch_sites):
         return PageOrigin.FOREIGN
     return PageOrigin.OWN if origins or fetch_sites else PageOrigin.NONE
+
+
+def public_origin(public_url: str | None) -> tuple[str, HostHeader] | None:
+    """The scheme and host of `node.public_url`; None if it is not set."""
+    return None if public_url is None else _origin("/".join(public_url.split("/")[:3]))
 
 
 def _origin(text: str) -> tuple[str, HostHeader] | None:

@@ -8,7 +8,7 @@ import asyncio
 import ipaddress
 import socket
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import lru_cache
 
@@ -37,6 +37,11 @@ class Peer:
     kind: ConnectionKind
     own_address: str  # of this machine, on this connection; "" for the Unix socket
     own_port: int
+    proxied: bool = False  # a proxy has passed the request on, or may have
+
+    def behind_proxy(self) -> "Peer":
+        """The same connection, once it is known that a proxy may have opened it."""
+        return replace(self, kind=ConnectionKind.OUTSIDE, proxied=True)
 
 
 def peer_of(transport: asyncio.BaseTransport | None, header_names: Iterable[str]) -> Peer:
@@ -46,15 +51,12 @@ def peer_of(transport: asyncio.BaseTransport | None, header_names: Iterable[str]
     if transport is None or connection is None:
         return Peer("nobody", ConnectionKind.OUTSIDE, "", 0)
     if connection.family == socket.AF_UNIX:
-        return Peer("socket", ConnectionKind.OUTSIDE if forwarded else ConnectionKind.SOCKET, "", 0)
-    address, own = plain_address(transport, "peername"), transport.get_extra_info("sockname")
-    local = is_loopback(address) and not forwarded
-    return Peer(
-        address,
-        ConnectionKind.LOOPBACK if local else ConnectionKind.OUTSIDE,
-        plain_address(transport, "sockname"),
-        own[1],
-    )
+        peer = Peer("socket", ConnectionKind.SOCKET, "", 0)
+    else:
+        address, own = plain_address(transport, "peername"), transport.get_extra_info("sockname")
+        kind = ConnectionKind.LOOPBACK if is_loopback(address) else ConnectionKind.OUTSIDE
+        peer = Peer(address, kind, plain_address(transport, "sockname"), own[1])
+    return peer.behind_proxy() if forwarded else peer
 
 
 def plain_address(transport: asyncio.BaseTransport, end: str) -> str:

@@ -17,6 +17,8 @@ from contextlib import contextmanager
 from copy import copy
 from datetime import UTC, datetime
 from logging.handlers import QueueHandler, QueueListener, RotatingFileHandler
+from os import fstat
+from os.path import samestat
 from pathlib import Path
 from urllib.parse import quote
 
@@ -160,9 +162,21 @@ class FileHandler(RotatingFileHandler):
         lost = self.lost
         if lost:
             record.msg = f"{record.msg} [{lost} lines before this one could not be written]"
+        try:
+            self._follow_rename()
+        except (OSError, ValueError):
+            self.handleError(record)
+            return
         super().emit(record)
         if self.lost == lost:
             self.lost = 0
+
+    def _follow_rename(self) -> None:
+        """Open the file again if another program, such as logrotate, has renamed or removed it."""
+        path = Path(self.baseFilename)
+        if self.stream is not None and not (path.exists() and samestat(path.stat(), fstat(self.stream.fileno()))):
+            renamed, self.stream = self.stream, self._open()
+            renamed.close()
 
 
 def fields_of(record: logging.LogRecord) -> Mapping[str, object]:

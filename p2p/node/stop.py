@@ -1,15 +1,16 @@
 """Stops a process on signals: the first one lets it finish cleanly, the next one stops it at once."""
 
 import asyncio
+import os
 import signal
+import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Protocol
 
-SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # Signals that announce the loss of the machine, by the environment variable that shows the provider: add others here.
 # Without a row it is SIGTERM, if anything.
-NOTICES = {"SLURM_JOB_ID": signal.SIGUSR1}  # of jobs that were submitted with --signal=USR1@60
+NOTICES = {"SLURM_JOB_ID": signal.SIGUSR1}  # of jobs that were submitted with --signal=B:USR1@60, or srun
 
 
 class MessageScreen(Protocol):
@@ -52,12 +53,46 @@ def notices(environment: Mapping[str, str]) -> tuple[signal.Signals, ...]:
 
 @contextmanager
 def signals(stop: Stop, screen: MessageScreen, more: Sequence[signal.Signals] = ()) -> Iterator[None]:
-    """Pass SIGINT, SIGTERM, SIGHUP and `more` signals to `stop` until the block ends."""
+    """Pass SIGINT, SIGTERM and `more` signals to `stop` until the block ends; child processes do not get `more`.
+
+    SIGHUP stops a process whose terminal has closed. Without a terminal it comes from logrotate, and is ignored.
+    """
     loop = asyncio.get_running_loop()
-    for number in (*SIGNALS, *more):
+    hangs_up = signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN and _has_terminal()  # nohup ignores it
+    stopping = (signal.SIGINT, signal.SIGTERM, *((signal.SIGHUP,) if hangs_up else ()), *more)
+    for number in stopping:
         loop.add_signal_handler(number, stop.signalled, number, screen)
+    before = signal.getsignal(signal.SIGHUP) if hangs_up else signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        with _kept_from_children(more):
+            yield
+    finally:
+        for number in stopping:
+            loop.remove_signal_handler(number)
+        if not hangs_up:
+            signal.signal(signal.SIGHUP, before)
+
+
+@contextmanager
+def _kept_from_children(numbers: Sequence[signal.Signals]) -> Iterator[None]:
+    """Block signals in this thread, and so in the threads and processes that it starts; another thread receives them.
+
+    Under srun a notice goes to all processes of a node, and would kill its jobs before they have saved their work.
+    """
+    ended = threading.Event()
+    if numbers:
+        threading.Thread(target=ended.wait, name="notices", daemon=True).start()
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
     try:
         yield
     finally:
-        for number in (*SIGNALS, *more):
-            loop.remove_signal_handler(number)
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        ended.set()
+
+
+def _has_terminal() -> bool:
+    try:
+        os.close(os.open("/dev/tty", os.O_RDONLY | os.O_NONBLOCK))
+    except OSError:
+        return False
+    return True

@@ -136,12 +136,12 @@ class Page:
 
 
 @asynccontextmanager
-async def chromium(folder: Path) -> AsyncIterator[Page]:
+async def chromium(folder: Path, *options: str) -> AsyncIterator[Page]:
     """A browser with one tab, until the block ends; the folder gets its profile."""
     path = program()
     assert path is not None, "there is no Chromium"
     process = await asyncio.create_subprocess_exec(
-        path, *OPTIONS, f"--user-data-dir={folder}", "about:blank",
+        path, *OPTIONS, *options, f"--user-data-dir={folder}", "about:blank",
         stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.DEVNULL,
     )  # fmt: skip
     try:

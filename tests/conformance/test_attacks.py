@@ -206,7 +206,10 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "foreign host, right token": (ask("GET", "/status", ADMIN, host="evil.example"), 421, "other_host"),
     "host that begins like ours": (ask("GET", "/health", host="localhost.evil.example"), 421, "other_host"),
     "host with a user": (ask("GET", "/health", host="localhost@evil.example"), 421, "other_host"),
-    "host of the old protocol": (send(b"GET /health HTTP/1.0\r\n\r\n"), 421, "other_host"),
+    "host of the old protocol": (send(b"GET /status HTTP/1.0\r\n\r\n"), 401, "no_credential"),
+    "old protocol, as nginx speaks it": (
+        send(b"POST /admin/halt HTTP/1.0\r\nHost: localhost\r\n\r\n"), 401, "no_credential",
+    ),
     # paths
     "method not allowed": (ask("PUT", "/status", ADMIN), 405, "method_not_allowed"),
     "another method": (ask("PROPFIND", "/status", ADMIN), 405, "method_not_allowed"),

@@ -1,21 +1,34 @@
 """What a node is told of a job that Slurm has ended; tests/e2e/test_slurm.py has a real Slurm."""
 
+import json
+from pathlib import Path
+
 import pytest
 
 from managers.jobs import slurm_job
+from managers.jobs.slurm_files import SlurmFiles
 from ringrift_core.jobs.out_of_memory import is_out_of_memory
+from ringrift_core.registry import ModelRegistry
+from tests.unit.registry.nets import saved_net
 
 
-class Ended:
-    """A job that has ended in a state of Slurm, and maybe written down its exit code before."""
+class Job:
+    """A job in a state of Slurm, whose exit code becomes visible at a time, if it has one."""
 
-    def __init__(self, state: str, exit_code: int | None) -> None:
-        self.state, self.exit_code = state, exit_code
+    def __init__(self, monkeypatch, state: str, exit_code: int | None, visible_at: float = 0.0) -> None:
+        self.state, self.exit_code, self.visible_at = state, exit_code, visible_at
+        self.now, self.files, self.is_cancelled = 0.0, self, False
+        monkeypatch.setattr(slurm_job, "monotonic", lambda: self.now)
+        monkeypatch.setattr(slurm_job, "sleep", lambda seconds: setattr(self, "now", self.now + seconds))
 
-    def pass_on(self) -> None:
-        """There is no output."""
+    def pass_on(self) -> int | None:
+        return self.exit_code if self.now >= self.visible_at else None
 
-    renew = pass_on
+    def renew(self) -> None:
+        """Nobody looks."""
+
+    def cancel(self) -> None:
+        self.is_cancelled = True
 
 
 @pytest.mark.parametrize(
@@ -29,7 +42,54 @@ class Ended:
     ],
 )
 def test_a_job_that_slurm_ended_for_lack_of_memory_says_so(monkeypatch, capsys, state, exit_code, code, is_for_memory):
-    for name, value in {"LOOK_S": 0.0, "ASK_S": 0.0, "LAG_S": 0.05}.items():
-        monkeypatch.setattr(slurm_job, name, value)
-    assert slurm_job.follow(Ended(state, exit_code), []) == code
+    assert slurm_job.follow(Job(monkeypatch, state, exit_code), []) == code
     assert is_out_of_memory(capsys.readouterr().err.removeprefix("error: ")) is is_for_memory
+
+
+@pytest.mark.parametrize("state", ["COMPLETED", ""])
+def test_a_job_counts_whose_end_appears_two_minutes_late(monkeypatch, state):
+    assert slurm_job.follow(Job(monkeypatch, state, 0, visible_at=120), []) == 0
+
+
+@pytest.mark.parametrize(("state", "beats"), [("SUSPENDED", True), ("STOPPED", True), ("RUNNING", False)])
+def test_a_suspended_job_does_not_count_as_hung(monkeypatch, capsys, state, beats):
+    assert slurm_job.follow(Job(monkeypatch, state, 0, visible_at=1000), []) == 0
+    assert (len(set(capsys.readouterr().out.splitlines())) > 30) is beats
+
+
+@pytest.mark.parametrize("state", ["REQUEUE_HOLD", slurm_job.NOT_LAUNCHED])
+def test_a_job_that_slurm_has_requeued_fails_and_leaves_the_queue(monkeypatch, state):
+    job = Job(monkeypatch, state, None)
+    assert (slurm_job.follow(job, []), job.is_cancelled) == (2, True)
+
+
+def test_options_are_those_of_old_versions_and_never_allow_a_requeue(monkeypatch, tmp_path: Path):
+    calls = []
+    monkeypatch.setattr(slurm_job, "called", lambda *words: calls.append(words) or "7")
+    (tmp_path / "spec.json").write_text("{}")
+    slurm_job.SlurmJob(tmp_path / "spec.json", ["--requeue"]).submit()
+    assert "--me" not in calls[0]
+    assert calls[1][-3:-1] == ("--requeue", "--no-requeue")
+
+
+def test_a_machine_without_slurm_says_so(monkeypatch, tmp_path: Path):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert slurm_job.why_unusable().startswith("Slurm is not installed here")
+
+
+def test_a_job_has_ended_when_all_it_left_is_visible_and_its_net_is_registered_here(tmp_path: Path, capfd):
+    (tmp_path / "spec.json").write_text(json.dumps({"game": "hex8_2p", "registry": str(tmp_path / "models")}))
+    files, net, candidate = SlurmFiles(tmp_path / "spec.json", {}), saved_net(tmp_path, 1), tmp_path / "candidate.pth"
+    output, end, spec = (next(tmp_path.glob(f"slurm-*.{it}")) for it in ("output", "end", "json"))
+    assert "registry" not in spec.read_text()
+    done = json.dumps({"event": "done", "candidate": str(candidate)}) + "\n"
+    for step in (
+        lambda: end.write_text(f"0 {len(done)} 0\n"),
+        lambda: output.write_text(done),
+        lambda: net.path.rename(candidate),
+    ):
+        assert files.pass_on() is None
+        step()
+    assert (files.pass_on(), capfd.readouterr().out) == (0, done)
+    files.register()
+    assert ModelRegistry(tmp_path / "models").find(net.sha256).version == 1

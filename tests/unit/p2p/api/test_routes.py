@@ -11,6 +11,7 @@ A, V, W, O, N = Principal.ADMIN, Principal.VOTER, Principal.WORKER, Principal.OB
 L = Principal.VIEWER  # who looks
 ANYBODY = (
     ("GET", "/health"),
+    ("GET", "/health/"),
     ("GET", "/"),
     ("GET", "/dashboard"),
     ("GET", "/dashboard/main.js"),
@@ -85,7 +86,7 @@ def test_every_other_method_of_every_path_is_for_nobody():
 @pytest.mark.parametrize(
     "path",
     [
-        "", "//", "*", "health", "/health/", "//health", "/Health", "/health\n", "/health?x", "/health#x", "/jobs/",
+        "", "//", "*", "health", "/status/", "//health", "/Health", "/health\n", "/health?x", "/health#x", "/jobs/",
         "/jobs/a/b", "/jobs/..", "/jobs/.", "/jobs/%2e", "/jobs/a%2fb", "/jobs/é", "/jobs/a b", "/jobs/" + "x" * 129,
         "/admin", "/admin/daemons/a", "/admin/daemons/../halt", "/admin/daemons//x", "http://h/health", "/{id}",
         "/" + "x" * 5000,

@@ -3,13 +3,14 @@
 import logging
 import queue
 import re
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from managers.events.outcomes import OutcomeLine
 from p2p.node import coordination_log
-from p2p.node.coordination_log import BoundedHandler, FileHandler, SecretsFilter, logging_to
+from p2p.node.coordination_log import NAME, BoundedHandler, FileHandler, SecretsFilter, logging_to
 from p2p.node.running import log
 from ringrift_core.errors import StorageError
 
@@ -192,3 +193,11 @@ def test_lines_that_could_not_be_written_are_told_by_the_next_one(tmp_path: Path
         handler.emit(logger.makeRecord("x", logging.INFO, "f", 1, "text", (), None))
     handler.close()
     assert lines(tmp_path) == ["text [3 lines before this one could not be written]", "text"]
+
+
+def test_a_renamed_log_is_opened_again(tmp_path):
+    with closing(FileHandler(tmp_path / NAME)) as file:
+        file.emit(logging.makeLogRecord({"msg": "before"}))
+        (tmp_path / NAME).rename(tmp_path / "rotated")
+        file.emit(logging.makeLogRecord({"msg": "after"}))
+    assert [(tmp_path / it).read_text() for it in ("rotated", NAME)] == ["before\n", "after\n"]

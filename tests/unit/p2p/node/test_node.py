@@ -2,6 +2,8 @@
 
 import asyncio
 import signal
+import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -122,3 +124,23 @@ def test_a_status_is_new_for_whoever_asks_though_nobody_has_asked_for_a_while(tm
             assert min(ages) <= 1.0
 
     asyncio.run(run())
+
+
+HANG_UP = """
+import asyncio, os, signal, sys, types
+from p2p.node.stop import Stop, signals
+async def main():
+    with signals(stop := Stop(), types.SimpleNamespace(show_message=print)):
+        os.kill(os.getpid(), signal.SIGHUP)
+        await asyncio.sleep(0.1)
+    return 10 + stop.requested.is_set()
+os.setsid()
+if sys.argv[1] == "terminal":
+    os.open(os.ttyname(os.openpty()[1]), os.O_RDWR)
+os._exit(asyncio.run(main()))
+"""
+
+
+@pytest.mark.parametrize(("place", "stops"), [("terminal", True), ("service", False)])
+def test_sighup_stops_only_a_process_with_a_terminal(place: str, stops: bool):
+    assert subprocess.run([sys.executable, "-c", HANG_UP, place], check=False).returncode == 10 + stops

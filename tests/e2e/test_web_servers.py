@@ -1,0 +1,99 @@
+"""The guard behind real web servers; tests/e2e/proxied_dashboard.py has a cluster and a browser."""
+
+import asyncio
+import json
+from copy import copy
+from pathlib import Path
+
+import pytest
+
+from config.environment import ConfigError
+from config.sections import NodeSettings
+from p2p.api.access import access_of
+from tests.guarded_node import ADMIN_TOKEN, bearer, guarded_node, tokens
+from tests.ports import free_ports
+from tests.web_servers import HOST, SHORTEST, guide_block, web_server
+
+PUBLIC = f"https://{HOST}/ringrift/"
+SIGN_IN = json.dumps({"token": ADMIN_TOKEN}).encode()
+
+
+@pytest.mark.parametrize("name", SHORTEST)
+def test_a_visitor_is_not_a_local_user_even_with_the_shortest_block(tmp_path: Path, name: str):
+    async def run() -> None:
+        async with guarded_node(tokens(admin=None)) as node:
+            visitor, local = copy(node), f"localhost:{node.port}"
+            (visitor.port,) = free_ports(1)
+            with web_server(name, SHORTEST[name], tmp_path / name, visitor.port, node.port):
+                assert (await visitor.ask("GET", "/health", host=local)).status == 200
+                assert (await visitor.ask("GET", "/status", host=local)).code == "no_credential"
+                refused = await visitor.ask("POST", "/admin/halt", body=b"{}", host=local)
+                assert (refused.status, b"RINGRIFT_ADMIN_TOKEN" in refused.body) == (401, True)
+                assert (await node.ask("POST", "/admin/halt", body=b"{}")).status == 200
+            assert [it[1] for it in node.reached] == ["/health", "/admin/halt"]
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("name", SHORTEST)
+def test_the_block_of_the_guide_lets_a_visitor_sign_in(tmp_path: Path, name: str):
+    async def run() -> None:
+        async with guarded_node(public_url=PUBLIC) as node:
+            visitor, page = copy(node), {"Origin": f"https://{HOST}"}
+            (visitor.port,) = free_ports(1)
+            with web_server(name, guide_block(name, tls=False), tmp_path / name, visitor.port, node.port):
+                assert (await visitor.ask("GET", "/ringrift/status", host=HOST)).status == 401
+                cookie = (await visitor.ask("POST", "/ringrift/session", page, SIGN_IN, host=HOST)).headers[
+                    "Set-Cookie"
+                ]
+                assert "Secure" in cookie
+                assert "Path" not in cookie  # so that the other pages of this host do not get it
+                session = {"Cookie": cookie.partition(";")[0]}
+                halt = ("POST", "/ringrift/admin/halt")
+                assert (await visitor.ask(*halt, page | session, b"{}", host=HOST)).status == 200
+                assert (await visitor.ask(*halt, {"Origin": "https://evil.example"} | session, host=HOST)).status == 403
+
+    asyncio.run(run())
+
+
+def test_with_a_public_address_no_connection_is_local():
+    async def run() -> None:
+        async with guarded_node(public_url=PUBLIC) as node:
+            assert (await node.ask("GET", "/status")).status == 401
+            assert (await node.ask("GET", "/status", bearer(ADMIN_TOKEN))).status == 200
+
+    asyncio.run(run())
+    with pytest.raises(ConfigError, match="no admin token is set"):
+        access_of(NodeSettings(public_url=PUBLIC), {})
+
+
+def test_without_a_public_address_refusals_name_the_setting():
+    async def run() -> None:
+        async with guarded_node() as node:
+            page = {"Origin": f"https://{HOST}", "X-Forwarded-For": "192.0.2.1"}
+            for refused in (await node.ask("GET", "/health", host=HOST), await node.ask("POST", "/session", page)):
+                assert b"node.public_url" in refused.body
+            assert (await node.ask("POST", "/session", page | {"Sec-Fetch-Site": "same-origin"}, SIGN_IN)).status == 200
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("line", "status"),
+    [("OPTIONS /", 204), ("GET /health", 200), ("HEAD /health", 200), ("GET /health/", 200), ("OPTIONS /none", 404)],
+)
+def test_health_checks_in_the_old_protocol_need_no_host(line: str, status: int):
+    async def run() -> None:
+        async with guarded_node() as node:
+            assert (await node.send(f"{line} HTTP/1.0\r\n\r\n".encode())).status == status
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    "text", ["games.example.org", "ftp://a/", "https://a/?b", "https://me@a/", "https://a:0/", "https://a/ b"]
+)
+def test_a_public_address_is_a_plain_url(text: str):
+    assert NodeSettings(public_url="HTTPS://Games.example.org:8443/A").public_url == f"https://{HOST}:8443/A/"
+    with pytest.raises(ValueError, match="public_url"):
+        NodeSettings(public_url=text)
