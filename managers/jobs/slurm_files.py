@@ -13,6 +13,7 @@ import shlex
 import sys
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from managers.jobs.reports import REPORT_BYTES_MAX, LineCutter, report_of
@@ -34,7 +35,7 @@ done > /dev/null 2>&1 &
 watch=$!
 trap 'kill -TERM $job' TERM
 while wait $job; code=$?; kill -0 $job 2> /dev/null; do :; done
-kill $watch
+kill $watch 2> /dev/null
 echo $code $(wc -c < {output}) $(wc -c < {errors}) > {end}
 exit $code
 """
@@ -74,14 +75,12 @@ class SlurmFiles:
     def pass_on(self) -> int | None:
         """Copy the job's new output to this process's; returns the exit code once all that the job left is visible."""
         end = END_RECORD.fullmatch(self._paths["end"].read_text(encoding="ascii", errors="replace"))
-        for name, target in (("output", 1), ("errors", 2)):
+        for name, write in (("output", self._write_lines), ("errors", partial(os.write, 2))):
             with self._paths[name].open("rb") as file:
                 file.seek(self._read[name])
                 while content := file.read(CHUNK_BYTES):
                     self._read[name] += len(content)
-                    os.write(target, content)
-                    if name == "output":
-                        self._note_candidate(content)
+                    write(content)
         if end is None or self._read["output"] < int(end[2]) or self._read["errors"] < int(end[3]):
             return None
         return int(end[1]) if self._candidate is None or self._candidate.exists() else None
@@ -101,7 +100,10 @@ class SlurmFiles:
         for path in self._paths.values():
             path.unlink(missing_ok=True)
 
-    def _note_candidate(self, output: bytes) -> None:
-        for report in map(report_of, self._lines.feed(output)):
+    def _write_lines(self, output: bytes) -> None:
+        """Pass on whole lines only, because this process writes reports of its own between them."""
+        for line in self._lines.feed(output):
+            os.write(1, line.text + b"\n")
+            report = report_of(line)
             if report is not None and report["event"] == "done" and self._spec.get("registry"):
                 self._candidate = Path(str(report["candidate"]))

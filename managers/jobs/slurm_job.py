@@ -34,6 +34,7 @@ KILL_LAG_S = 20.0  # for Slurm and the files to agree about a job that was kille
 OUT_OF_MEMORY = "OUT_OF_MEMORY"
 KILLED = 128 + signal.SIGKILL  # exit code of a shell's command
 NOT_LAUNCHED = "launch failed requeued held"  # the reason of a pending job that nothing will start
+WAITING = frozenset({"PENDING", "CONFIGURING", "SUSPENDED", "STOPPED"})  # the job cannot show that it does not hang
 RAN_TO_END = frozenset({"COMPLETED", "FAILED", ""})  # "": the controller has forgotten the job
 ENDED = RAN_TO_END | {
     "BOOT_FAIL", "CANCELLED", "DEADLINE", "NODE_FAIL", OUT_OF_MEMORY, "PREEMPTED", "REQUEUE_HOLD", "REQUEUED",
@@ -148,7 +149,7 @@ def follow(job: SlurmJob, stops: list[int]) -> int:
                 state = job.state if ended_at is None else state
             except SlurmError as error:  # the controller may be down, while the job works on
                 print(error, file=sys.stderr, flush=True)  # noqa: T201
-            if state != "RUNNING":  # a job that is queued or suspended cannot show that it does not hang
+            if state in WAITING:
                 beats += 1
                 print(json.dumps({"event": "alive", "beats": f"waits {beats}"}), flush=True)  # noqa: T201
         if state in ENDED:
