@@ -92,6 +92,7 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	sh tests/get_sshd.sh $(VENV)/sshd
 	$(BIN)/python -m tests.e2e.rollout $(OUT)/hosts/rollout
 	$(BIN)/python -m tests.e2e.debian $(CURDIR)/$(OUT)/hosts/debian
+	$(BIN)/python -m tests.e2e.rented_from_node $(OUT)/hosts/rented
 	$(BIN)/python -m tests.e2e.slurm_shared_disk $(OUT)/hosts/slurm
 	$(BIN)/python -m tests.e2e.cluster_killer $(OUT)/hosts/killed --hosts --kills 100
 

@@ -1,10 +1,13 @@
 """Settings of rented machines: which ones, how many, and for how much money (docs/guide/rental.md)."""
 
-from typing import Literal
+from collections.abc import Iterable
+from typing import Literal, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from config.sections import DAY_S, Section
+
+RUNPOD_DISK_GB_MIN = 10  # of a volume
 
 
 class MachineRequest(Section):
@@ -28,6 +31,13 @@ class MachineRequest(Section):
         """It in a few words, which also distinguish it from the other entries."""
         what = f"{self.gpus}x {self.gpu or 'any GPU'}" if self.gpus else "without GPU"
         return f"{self.provider}, {what}{', spot' if self.spot else ''}"
+
+
+def check_provider_limits(machines: Iterable[MachineRequest]) -> None:
+    """ValueError for an entry that its provider would refuse. Stored plans are not checked, so they stay readable."""
+    for it in machines:
+        if it.provider == "runpod" and it.disk_gb < RUNPOD_DISK_GB_MIN:
+            raise ValueError(f"Runpod has no disks of {it.disk_gb} GB; set disk_gb to {RUNPOD_DISK_GB_MIN} or more")
 
 
 class RentalPlan(Section):
@@ -59,7 +69,7 @@ class RentalSettings(RentalPlan):
     source: str | None = Field(
         default=None,
         max_length=1000,
-        description="URL of a tar archive of RingRift, which the machines install; null: none is rented",
+        description="URL of a tar archive of RingRift, which the machines install; null: the node serves its own",
         json_schema_extra={"allowed": "a URL or null"},
     )
     image: str = Field(
@@ -108,6 +118,11 @@ class RentalSettings(RentalPlan):
     runpod_url: str = Field(
         default="https://api.runpod.io/v2", description="URL of the Runpod API", json_schema_extra={"allowed": "a URL"}
     )
+
+    @model_validator(mode="after")
+    def _providers_accept(self) -> Self:
+        check_provider_limits(self.machines)
+        return self
 
     @property
     def plan(self) -> RentalPlan:

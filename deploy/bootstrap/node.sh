@@ -7,6 +7,24 @@
 # nothing, so it is ended after RENTAL_LOST_MINUTES.
 set -uf
 
+usage() {
+    cat <<'END'
+usage: vast.sh | runpod.sh | node.sh
+
+Installs RingRift in /workspace/ringrift and runs a node there. The start script of a rented machine calls it.
+
+  RENTAL_TOKEN          a token of `ringrift-p2p tokens create`, for the first start
+  RENTAL_OPTIONS        more options of ringrift-p2p
+  RENTAL_LOST_MINUTES   after so many minutes without a running node the machine is ended (30)
+END
+}
+
+case ${1:-} in
+    '') ;;
+    -h | --help) usage; exit 0 ;;
+    *) usage >&2; exit 2 ;;
+esac
+
 home=/workspace/ringrift
 source=$(CDPATH='' cd -- "$(dirname -- "$0")/../.." && pwd)
 settled_s=600 # a node that has run for so long is well

@@ -44,8 +44,8 @@ class AutoScaling:
             why = "all machines are being shut down"
         elif not plan.machines:
             why = "no machines are wanted"
-        elif self._settings.source is None:
-            why = "rental.source is not set, so machines could not install RingRift"
+        elif cluster.obstacle:
+            why = cluster.obstacle
         elif not cluster.work:
             why = "more machines would have no work"
         elif not had_work and count:
@@ -107,7 +107,7 @@ class AutoScaling:
         if request.max_nodes is not None and same >= request.max_nodes:
             return f"{same} such machines are rented, and {request.max_nodes} are allowed"
         if bad is not None and now - bad.at < BAD_S[min(bad.failures, len(BAD_S)) - 1]:
-            return "machines did not start there"
+            return "machines did not start there, or cost more than offered"
         if plan.budget_dollars and money_lasts_s(ledger, offer.dollars_per_hour) < self._least_s:
             return "the remaining budget is too small"
         return ""
@@ -156,5 +156,5 @@ def _pause(ledger: Ledger, now: float) -> str:
     left_s = ledger.failed_at + pause_s - now
     if not pause_s or left_s <= 0:
         return ""
-    what = "did not start" if ledger.failed_starts == failures else "stayed idle although there was work"
+    what = "did not start or cost too much" if ledger.failed_starts == failures else "stayed idle although there was work"
     return f"{failures} machines in a row {what}; the next one is tried in {left_s:.0f} s"

@@ -20,3 +20,4 @@ class ClusterView:
     nodes: Mapping[str, RentedNode] = field(default_factory=dict)  # by name
     work: str = ""  # what more machines would do; "": nothing
     elo: float = 0.0  # by which the champions are above the heuristic, all together
+    obstacle: str = ""  # why a new machine could not join; "": nothing is known to prevent it

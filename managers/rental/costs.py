@@ -5,7 +5,9 @@ from typing import Annotated
 
 from pydantic import Field
 
-from config.rental import MachineRequest, RentalPlan
+from typing import Self
+from pydantic import model_validator
+from config.rental import MachineRequest, RentalPlan, check_provider_limits
 from managers.rental.auto_scaling import Choice
 from managers.rental.ledger import HOUR_S, Dollars, KindRecord, Ledger, Phase
 from managers.rental.limits import money_lasts_s
@@ -64,6 +66,11 @@ class BudgetForm(StateRecord):
     max_nodes: Count | None = None
     machines: tuple[MachineRequest, ...] | None = None
     end_all: bool = False  # destroy all machines now; a budget allows new ones
+
+    @model_validator(mode="after")
+    def _providers_accept(self) -> Self:
+        check_provider_limits(self.machines or ())
+        return self
 
 
 def is_proven_empty(ledger: Ledger, providers: Iterable[str], proof_s: float) -> bool:

@@ -6,7 +6,7 @@ count at their full price, whatever they do now.
 
 from config.rental import RentalSettings
 from managers.rental.ledger import HOUR_S, STAYING, Ledger, Phase, Rental
-from managers.rental.life_cycle import moved
+from managers.rental.life_cycle import failed_to_start, moved
 
 ENDING_PROOFS = 10  # times `proof_seconds` for which the money must last when machines begin to end: providers fail
 MINUTE_S = 60.0
@@ -23,9 +23,11 @@ def limited(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
     if left_s <= ending_s + MINUTE_S * settings.drain_minutes:
         staying = [it for it in ledger.rentals.values() if it.phase in STAYING]
         return _send_away(ledger, staying, now, "the budget is almost used up")
-    return _send_away(
-        ledger, surplus(ledger), now, "there are more machines, or more expensive ones, than the plan allows"
-    )
+    away = surplus(ledger)
+    for rental in away:
+        if _is_too_expensive(rental) and rental.phase in ALIVE:  # or else the same offer would be rented again
+            ledger = failed_to_start(ledger, rental, now)
+    return _send_away(ledger, away, now, "there are more machines, or more expensive ones, than the plan allows")
 
 
 def money_lasts_s(ledger: Ledger, more: float = 0.0) -> float:
@@ -37,13 +39,17 @@ def money_lasts_s(ledger: Ledger, more: float = 0.0) -> float:
 def surplus(ledger: Ledger) -> list[Rental]:
     """The machines to return so that the rest fit the plan: too expensive ones, then the newest."""
     plan, staying = ledger.plan, [it for it in ledger.rentals.values() if it.phase in STAYING]
-    away = [it for it in staying if it.dollars_per_hour_max and it.full_rate > it.dollars_per_hour_max]
+    away = [it for it in staying if _is_too_expensive(it)]
     kept = sorted(
         (it for it in staying if it not in away), key=lambda it: (it.phase is not Phase.JOINED, it.planned_at)
     )
     while len(kept) > plan.max_nodes or sum(it.full_rate for it in kept) > plan.max_dollars_per_hour:
         away.append(kept.pop())
     return away
+
+
+def _is_too_expensive(rental: Rental) -> bool:
+    return 0 < rental.dollars_per_hour_max < rental.full_rate
 
 
 def _send_away(ledger: Ledger, rentals: list[Rental], now: float, why: str) -> Ledger:

@@ -43,8 +43,9 @@ class MachineOffer:
     gpus: int
     cores: int
     spot: bool
-    dollars_per_hour: float  # of the whole machine, disk included; for a spot machine the bid
+    dollars_per_hour: float  # of the whole machine, disk included, as the provider will list it
     host: str  # what is blamed when the machine does not start: the physical machine, or data center and type
+    bid: float = 0.0  # dollars per hour that are bid for a spot machine, without its disk
 
 
 @dataclass(frozen=True, slots=True)

@@ -256,6 +256,7 @@ ROUTES = (
         forwarded=True),
     post("/admin/tokens", "make tokens with which single nodes of others can join, or with `look` tokens that only "
          "open the dashboard; to revoke one, remove its node", TokenForm, TokensAnswer),
+    get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
     get("/costs", "what the cluster rents, what it costs, and what came of the money", Costs),
     post("/admin/budget", "how much may be spent on rented machines, and on which; `end_all` destroys them all",
          BudgetForm, Costs, forwarded=False),

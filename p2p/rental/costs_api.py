@@ -3,7 +3,10 @@
 GET  /costs
 POST /admin/budget         {"budget_dollars": 20, "max_nodes": 12}
 GET  /cluster/rental       the ledger, for other nodes with keys
+GET  /package/{digest}     the RingRift that rented machines install; only their orders have the digest
 """
+
+import hmac
 
 from aiohttp import web
 from pydantic import ValidationError
@@ -41,4 +44,15 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
     async def ledger(_request: web.Request) -> web.Response:
         return json_answer(renting.ledger)
 
-    return {"GET /costs": show, "POST /admin/budget": order, "GET /cluster/rental": ledger}
+    async def package(request: web.Request) -> web.Response:
+        own = renting.package
+        if own is None or not hmac.compare_digest(own.digest, request.match_info["digest"]):
+            raise RequestError("this node has no package with this digest", 404)
+        return web.Response(body=own.archive, content_type="application/gzip")
+
+    return {
+        "GET /costs": show,
+        "POST /admin/budget": order,
+        "GET /cluster/rental": ledger,
+        "GET /package/{digest}": package,
+    }

@@ -14,7 +14,6 @@ from ringrift_core.errors import RulesError
 IMAGE = "docker.io/library/python:3.12-slim"
 PORT = 8770
 HOME = "/workspace"  # the folder that outlives a stop of the container
-START_BYTES_MAX = 16_000
 CUDA_MIN = 13.0  # the builds of PyTorch in constraints.txt need it
 LOST_MINUTES = "RENTAL_LOST_MINUTES"  # variable: how long the machine lives on without its cluster
 
@@ -31,6 +30,7 @@ fetch() {
         python3 -c 'import socket, sys, urllib.request
 socket.setdefaulttimeout(60)
 urllib.request.urlretrieve(sys.argv[1], "source.tar")' "$RENTAL_SOURCE" &&
+        { [ -z "${RENTAL_SHA256:-}" ] || echo "$RENTAL_SHA256  source.tar" | sha256sum -c; } &&
         tar -xf source.tar --no-same-owner -C source.new &&
         mv "$(dirname "$(find source.new -maxdepth 2 -name deploy)")" source # forges put a folder around it
 }
@@ -58,6 +58,7 @@ def machine_order(
     token: str,
     source: str,
     *,
+    sha256: str = "",
     image: str = IMAGE,
     disk_gb: int = 20,
     lost_minutes: int = 30,
@@ -66,15 +67,17 @@ def machine_order(
 ) -> MachineOrder:
     """Make the order for a machine that runs one node.
 
-    `token`: of `ringrift-p2p tokens create`. `source`: URL of a tar archive of this repository. `lost_minutes`: after
-    so long without its cluster the machine ends itself. `options`: more ones for ringrift-p2p. `url`: another address
-    of the provider's API, for tests. RulesError if an option has blanks, which would make two of it.
+    `token`: of `ringrift-p2p tokens create`. `source`: URL of a tar archive of this repository, with the digest
+    `sha256` if that is known. `lost_minutes`: after so long without its cluster the machine ends itself.
+    `options`: more ones for ringrift-p2p. `url`: another address of the provider's API, for tests. RulesError if
+    an option has blanks, which would make two of it.
     """
     if any(len(option.split()) != 1 for option in options):
         raise RulesError(f"options of a rented node cannot have blanks: {' '.join(options)!r}")
     environment: Mapping[str, str] = {
         "RENTAL_TOKEN": token,
         "RENTAL_SOURCE": source,
+        "RENTAL_SHA256": sha256,
         LOST_MINUTES: str(lost_minutes),
         "RENTAL_OPTIONS": " ".join(options),
         own_machine.URL: url,

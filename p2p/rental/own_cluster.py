@@ -4,10 +4,9 @@ Rented machines join as guests, each with a token of its own: they compute, and 
 everything on them, so the cluster token never goes there.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from ipaddress import ip_address
 
 from config.schema import Settings
 from managers.deciders.dispatcher import FILLERS
@@ -21,12 +20,17 @@ from p2p.membership.bootstrap import Contact
 from p2p.membership.invitation import invite
 from p2p.membership.member_orders import MemberOrders
 from p2p.net.errors import RequestError
+from p2p.rental.own_package import Package
+from p2p.rental.reachability import is_reached
 from ringrift_core.errors import RingriftError
 
 ORDER_S = 180.0  # 120 s for an order (provider_calls.py), and 60 s by which the clocks of two nodes may differ
 WAITED_S = 60.0  # after which a job in the queue needs another machine
 CONTACTS_MAX = 3  # that a token names
 FIRST_ELO = 1200.0  # of what plays before there is a champion
+NO_TLS = "rented machines cannot join a cluster that uses TLS, because they have no certificate"
+ADVERTISE = "start a node with --host 0.0.0.0 and --advertise with its public address"
+NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,8 +50,11 @@ class ClusterTools:
 class OwnCluster:
     """The cluster of one node; a `RentingCluster`."""
 
-    def __init__(self, tools: ClusterTools) -> None:
+    def __init__(self, tools: ClusterTools, apis: Collection[str], package: Package | None) -> None:
+        """`apis`: the URLs of the providers that this node has keys for; `package`: the one that it serves."""
         self._tools = tools
+        self._apis = apis
+        self._package = package
         self._training = TrainingCoordinator(tools.settings)
 
     def may_rent(self) -> bool:
@@ -64,20 +71,14 @@ class OwnCluster:
             nodes={it.node: _rented(state, it, is_heard=it.node not in silent) for it in guests},
             work=self._work(state),
             elo=sum((it.elo or FIRST_ELO) - FIRST_ELO for it in reigns),
+            obstacle=self._obstacle(),
         )
 
     async def invite(self, for_s: float) -> tuple[str, str]:
         """The name of a new node, and the token with which it can join."""
-        known, rental = tuple(self._tools.contacts()), self._tools.settings.rental
-        is_near = bool(rental.vast_url or rental.runpod_url)  # machines of one's own provider may be in this network
-        contacts = [it for it in known if is_near or is_public(it.address)][:CONTACTS_MAX]
-        if not contacts:
-            where = f" at {', '.join(it.address for it in known)}" if known else ""
-            raise RingriftError(
-                f"no rented machine would reach this cluster{where}: start a node with --host 0.0.0.0 and --advertise "
-                "with its public address"
-            )
-        record, token = invite(self._tools.state(), tuple(contacts), self._tools.clock() + for_s, rented=True)
+        if why := self._obstacle():
+            raise RingriftError(why)
+        record, token = invite(self._tools.state(), self._contacts(), self._tools.clock() + for_s, rented=True)
         await self._do(record)
         return record.node, token
 
@@ -93,6 +94,29 @@ class OwnCluster:
         """Remove a node that is gone, or has never come."""
         with suppress(RequestError):  # it is no member
             await self._tools.orders.remove(node)
+
+    @property
+    def source(self) -> str:
+        """The URL from which rented machines download RingRift; "" if there is none."""
+        if (chosen := self._tools.settings.rental.source) is not None:
+            return chosen
+        own = self._tools.state().members.get(self._tools.node)
+        addresses = [it for it in (() if own is None else own.addresses) if is_reached(it, self._apis)]
+        return f"http://{addresses[0]}/package/{self._package.digest}" if addresses and self._package else ""
+
+    def _contacts(self) -> tuple[Contact, ...]:
+        return tuple(it for it in self._tools.contacts() if is_reached(it.address, self._apis))[:CONTACTS_MAX]
+
+    def _obstacle(self) -> str:
+        """Why a new machine could not join; "" if nothing is known to prevent it."""
+        if self._tools.settings.node.tls_cert is not None:
+            return NO_TLS
+        if not self._contacts():
+            known = ", ".join(it.address for it in self._tools.contacts())
+            return f"no rented machine would reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
+        if not self.source:
+            return NO_SOURCE.format(why="it has no public address" if self._package else "see its log")
+        return ""
 
     async def _do(self, body: Body) -> None:
         answer = await self._tools.write(body)
@@ -113,15 +137,6 @@ class OwnCluster:
             if since < least:
                 return f"the next training of {game} waits for {least - since} more games"
         return ""
-
-
-def is_public(address: str) -> bool:
-    """Whether machines on the internet may reach HOST:PORT: no private address, and no name of a local network."""
-    host = address.rpartition(":")[0].strip("[]")
-    try:
-        return ip_address(host).is_global
-    except ValueError:
-        return "." in host.strip(".") and not host.rstrip(".").lower().endswith((".local", ".lan", ".localhost"))
 
 
 def _rented(state: ClusterState, member: Member, *, is_heard: bool) -> RentedNode:

@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
@@ -30,6 +31,7 @@ from p2p.rental.accounts import URLS, open_account
 from p2p.rental.ledger_file import BYTES_MAX, LedgerFile
 from p2p.rental.order import machine_order
 from p2p.rental.own_cluster import ClusterTools, OwnCluster
+from p2p.rental.own_package import Package, own_package
 from p2p.rental.renter import LOOK_S, Renter
 from ringrift_core.errors import StorageError
 
@@ -58,10 +60,16 @@ class Renting:
         self._kept = Ledger(cluster=tools.state().cluster_id[:8] or "0" * 8, node=tools.node)
         self._wakes = set[asyncio.Event]()  # of the services, for orders of people
         self.renter: Renter | None = None  # while this node has the role
+        self.package: Package | None = None  # that rented machines download from this node
 
     async def __aenter__(self) -> Self:
         if self._keys:
             self._kept = await self._read()
+        if self._keys and self._settings.source is None:
+            try:
+                self.package = await asyncio.to_thread(own_package)
+            except StorageError as error:
+                logger.warning("%s", error)
         for name, key in self._keys.items():
             account = open_account(name, key, self._tools.clock, self._url(name))
             self._providers[name] = await self._stack.enter_async_context(account)
@@ -137,15 +145,17 @@ class Renting:
         """What rents with the role that this node has just got; `before`: as it was until then."""
         grant = RoleGrant(self._tools.node, role.seq, 0 if before is None else before.seq)
         ledger = taken_over(self._kept, grant, self._settings.plan, self._tools.clock(), self._settings.lag_seconds)
-        cluster = OwnCluster(self._tools)
-        return Renter(self._settings, self._providers, cluster, self._order, self._keep, self._tools.clock, ledger)
+        cluster = OwnCluster(self._tools, [self._url(name) for name in self._keys], self.package)
+        order = partial(self._order, cluster)
+        return Renter(self._settings, self._providers, cluster, order, self._keep, self._tools.clock, ledger)
 
-    def _order(self, request: MachineRequest, name: str, token: str) -> MachineOrder:
+    def _order(self, cluster: OwnCluster, request: MachineRequest, name: str, token: str) -> MachineOrder:
         settings, url = self._settings, self._url(request.provider)
         return machine_order(
             name,
             token,
-            settings.source or "",
+            cluster.source,
+            sha256="" if self.package is None else self.package.digest,
             image=settings.image,
             disk_gb=request.disk_gb,
             lost_minutes=settings.lost_minutes,

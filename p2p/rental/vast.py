@@ -4,6 +4,8 @@ An order can be refused and leave a stopped machine all the same, which costs it
 destroying a machine ends its costs; nothing ends one by itself.
 """
 
+import base64
+import gzip
 import math
 from collections.abc import Mapping, Sequence
 
@@ -21,7 +23,7 @@ from managers.rental.provider import (
     ProviderError,
 )
 from managers.state.line import one_line
-from p2p.rental.order import CUDA_MIN, START_BYTES_MAX
+from p2p.rental.order import CUDA_MIN
 from p2p.rental.own_machine import URLS
 from p2p.rental.provider_calls import REFUSALS, Endpoint, ProviderCalls, Reply
 
@@ -38,6 +40,8 @@ OFFERS_MAX = 64
 PAGE = 25  # machines; the most that the provider gives at once
 PAGES_MAX = 100
 BID_SHARE = 1.05  # of the least bid, which may rise until the order comes
+BID_DOLLARS = (0.001, 32.0)  # per hour; the provider refuses other bids
+START_CHARS_MAX = 4048  # of `onstart`, as the reference of the API says; other pages say 16 KB
 GIVES_UP = ("oci runtime create failed", "error response from daemon")  # a machine that says so will never start
 CLOSED_CODES = ("auth_error", "insufficient_credit")
 STATUSES: Mapping[str, MachineStatus] = {
@@ -58,6 +62,7 @@ class _Offer(BaseModel):
     dph_total: float
     gpu_name: str | None = None
     min_bid: float | None = None
+    storage_total_cost: float | None = None  # dollars per hour for `allocated_storage`
     cpu_cores_effective: float | None = None
 
 
@@ -138,7 +143,7 @@ class Vast:
             filters["gpu_name"] = {"eq": search.gpu.replace("_", " ")}
         found = _checked(await self._calls.ask(OFFERS, body=filters)).read(_Offers).offers
         offers = [_offer(it, spot=search.spot) for it in found if not search.spot or it.min_bid is not None]
-        affordable = (it for it in offers if it.dollars_per_hour <= search.dollars_per_hour_max)
+        affordable = (it for it in offers if it.dollars_per_hour <= search.dollars_per_hour_max and it.bid <= BID_DOLLARS[1])
         return sorted(affordable, key=lambda it: it.dollars_per_hour)
 
     async def machines(self) -> Sequence[Machine]:
@@ -157,8 +162,8 @@ class Vast:
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
         """Rent a machine; returns its id."""
-        if len(order.start.encode()) > START_BYTES_MAX:
-            raise OrderRefusedError(f"{NAME}: the start script is larger than {START_BYTES_MAX} bytes")
+        if len(_onstart(order.start)) > START_CHARS_MAX:
+            raise OrderRefusedError(f"{NAME}: the packed start script is longer than {START_CHARS_MAX} characters")
         reply = await self._calls.ask(RENT, offer.offer_id, body=_content(offer, order))
         result = _result(reply)
         if result.success and result.new_contract is not None:
@@ -184,7 +189,9 @@ class Vast:
 
 
 def _offer(row: _Offer, *, spot: bool) -> MachineOffer:
-    bid = math.ceil(round((row.min_bid or 0.0) * BID_SHARE * 1000, 6)) / 1000
+    least = row.min_bid or 0.0
+    bid = max(BID_DOLLARS[0], math.ceil(round(least * BID_SHARE * 1000, 6)) / 1000) if spot else 0.0
+    disk = max(0.0, row.dph_total - least) if row.storage_total_cost is None else row.storage_total_cost
     return MachineOffer(
         provider=NAME,
         offer_id=str(row.id),
@@ -192,9 +199,18 @@ def _offer(row: _Offer, *, spot: bool) -> MachineOffer:
         gpus=row.num_gpus,
         cores=int(row.cpu_cores_effective or 1),
         spot=spot,
-        dollars_per_hour=bid if spot else row.dph_total,
+        dollars_per_hour=bid + disk if spot else row.dph_total,
         host=str(row.machine_id),
+        bid=bid,
     )
+
+
+def _onstart(script: str) -> str:
+    """The script, or a shorter one that unpacks and runs it."""
+    if len(script) <= START_CHARS_MAX:
+        return script
+    packed = base64.b64encode(gzip.compress(script.encode(), mtime=0)).decode()
+    return f'#!/bin/sh\neval "$(echo {packed} | base64 -d | gunzip)"\n'
 
 
 def _content(offer: MachineOffer, order: MachineOrder) -> Mapping[str, object]:
@@ -206,12 +222,12 @@ def _content(offer: MachineOffer, order: MachineOrder) -> Mapping[str, object]:
         "disk": order.disk_gb,
         "label": order.name,
         "runtype": "ssh_direct",
-        "onstart": order.start,
+        "onstart": _onstart(order.start),
         "env": {**order.environment, **ports},
         "target_state": "running",
         "cancel_unavail": True,
     }
-    return {**content, "price": offer.dollars_per_hour} if offer.spot else content
+    return {**content, "price": offer.bid} if offer.spot else content
 
 
 def _machine(row: _Instance) -> Machine:

@@ -1,15 +1,13 @@
 """A release: this source as an archive, and the steps that bring a machine to it and back."""
 
-import gzip
 import hashlib
-import io
 import shlex
-import tarfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 from config.hosts_file import SshHost
+from p2p.rental.own_package import archive_of
 from p2p.rollout.remote import run_as_root
 
 PARTS = (
@@ -38,21 +36,9 @@ class Release:
     @staticmethod
     def of(checkout: Path, programs: str | None = None) -> "Release":
         """The release that a checkout of the source makes; equal sources make equal archives."""
-        packed = io.BytesIO()
-        with (
-            gzip.GzipFile(fileobj=packed, mode="wb", mtime=0) as file,
-            tarfile.open(fileobj=file, mode="w", format=tarfile.PAX_FORMAT) as archive,
-        ):
-            for part in PARTS:
-                paths = [checkout / part, *(checkout / part).rglob("*")]
-                for path in sorted(
-                    path for path in paths if path.is_file() and not {OWN, "__pycache__"} & {*path.parts}
-                ):
-                    content = path.read_bytes()
-                    head = tarfile.TarInfo(str(path.relative_to(checkout)))
-                    head.size, head.mode = len(content), 0o755 if path.stat().st_mode & 0o100 else 0o644
-                    archive.addfile(head, io.BytesIO(content))
-        return Release(packed.getvalue(), programs)
+        paths = (path for part in PARTS for path in sorted([checkout / part, *(checkout / part).rglob("*")]))
+        files = (path for path in paths if path.is_file() and not {OWN, "__pycache__"} & {*path.parts})
+        return Release(archive_of({str(path.relative_to(checkout)): path for path in files}), programs)
 
     @property
     def id(self) -> str:

@@ -80,6 +80,8 @@ class RunpodServer(ProviderServer):
             return problem(400, "stopAt is in the past")
         ports = [int(it.removesuffix("/tcp")) for it in form.get("ports", [])]
         size_gb = form.get("mounts", {}).get("persistent", {}).get("size", 0)
+        if "mounts" in form and size_gb < 10:
+            return problem(422, "mounts.persistent.size is less than 10")
         order = order_of(form["name"], form["image"], form.get("args", ""), form.get("env", {}), ports, size_gb)
         for place in form.get("dataCenterIds", []):
             rented = self.market.rent(place, order)

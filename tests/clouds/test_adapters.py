@@ -2,10 +2,15 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 import pytest
 from aiohttp import web
 
+from config.rental import MachineRequest, RentalSettings
+from managers.rental.cluster_view import ClusterView
+from managers.rental.ledger import Ledger
+from p2p.rental.renter import Renter
 from managers.rental.provider import (
     Machine,
     MachineStatus,
@@ -206,7 +211,8 @@ def test_a_bid_that_is_too_low_leaves_no_machine():
         await provider.rent(offer, ORDER)
         await cloud.pass_time(400)
         [machine] = await provider.machines()
-        assert (machine.spot, machine.dollars_per_hour) == (True, 0.21)
+        assert (machine.spot, offer.bid) == (True, 0.21)
+        assert machine.dollars_per_hour == offer.dollars_per_hour > offer.bid
         cloud.market.outbid(machine.machine_id)
         [machine] = await provider.machines()
         assert machine.status is MachineStatus.STOPPED
@@ -248,3 +254,46 @@ def test_a_machine_can_end_itself_with_its_own_key(cloud: Cloud):
         assert "status 40" in await asyncio.to_thread(own_machine.end, environment)
 
     cloud.use(work)
+
+
+class Busy:
+    """A cluster that always has work, and whose machines take their time to join."""
+
+    def __init__(self) -> None:
+        self.invited = 0
+
+    def may_rent(self) -> bool:
+        return True
+
+    def view(self) -> ClusterView:
+        return ClusterView(work="games")
+
+    async def invite(self, _for_s: float) -> tuple[str, str]:
+        self.invited += 1
+        return f"guest.{self.invited:08x}", "token"
+
+    async def forget(self, _node: str) -> None:
+        """It has no members."""
+
+
+@pytest.mark.parametrize(("dearer", "rented", "kept"), [(1.0, 3, 3), (1.5, 3, 0)], ids=["as offered", "dearer"])
+def test_ten_offers_near_the_price_cap_cause_no_loop(dearer: float, rented: int, kept: int):
+    """All ten bids are below the cap; with their disks only three are."""
+    cloud = Cloud("vast", hosts=0)
+    cloud.market.hosts |= {f"h{it}": Host(f"h{it}", 0.4, 0.262 + it / 500, dearer=dearer) for it in range(10)}
+    wish = MachineRequest(provider="vast", spot=True, max_dollars_per_hour=0.3005)
+    settings = RentalSettings(machines=(wish,), budget_dollars=100, max_nodes=10, start_minutes=100)
+
+    async def work(provider: Provider) -> None:
+        ledger = Ledger(cluster="0123abcd", node="a", plan=settings.plan)
+        renter = Renter(
+            settings, {"vast": provider}, Busy(), lambda _wish, name, _token: replace(ORDER, name=name),
+            lambda _ledger: asyncio.sleep(0), lambda: cloud.now, ledger,
+        )  # fmt: skip
+        for _ in range(20):
+            await renter.check()
+            await renter.manage_machines()
+            await cloud.pass_time(settings.check_seconds)
+
+    cloud.use(work)
+    assert (len(cloud.market.every), len(cloud.market.existing())) == (rented, kept)

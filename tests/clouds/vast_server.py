@@ -10,7 +10,7 @@ from tests.clouds.market import Fault, Host, MarketError, Rented, State
 from tests.clouds.provider_server import Handler, ProviderServer, doors, order_of
 
 PAGE_MAX = 25
-START_BYTES_MAX = 16 << 10
+START_BYTES_MAX = 4048
 FILTERS = {
     "eq": operator.eq,
     "neq": operator.ne,
@@ -97,7 +97,7 @@ class VastServer(ProviderServer):
         order = order_of(form["label"], form["image"], form["onstart"], environment, ports, form["disk"])
         rented = self.market.rent(host.host, order, spot=price is not None)
         if price is not None:
-            rented.dollars_per_hour = price * host.dearer
+            rented.dollars_per_hour = (price + self._disk(host)) * host.dearer
         return web.json_response({"success": True, "new_contract": int(rented.machine_id)})
 
     async def _old_list(self, _: web.Request) -> web.Response:
@@ -131,9 +131,13 @@ class VastServer(ProviderServer):
         self.market.destroy(request.match_info["machine"])
         return web.json_response({"success": True})
 
+    def _disk(self, host: Host) -> float:
+        """Dollars per hour for the disk, which a bid does not include."""
+        return host.dollars_per_hour * self.market.habits.disk
+
     def _offer(self, number: int, host: Host, disk_gb: float, *, spot: bool) -> dict[str, object]:
-        disk = host.dollars_per_hour * self.market.habits.disk
-        price = host.spot_dollars_per_hour if spot else host.dollars_per_hour
+        disk = self._disk(host)
+        price = (host.spot_dollars_per_hour or 0.0) + disk if spot else host.dollars_per_hour
         return {
             "id": number,
             "machine_id": number,

@@ -1,6 +1,8 @@
 """What an order runs in the container of a rented machine, with each provider's variables, and a stub for the node."""
 
 import asyncio
+import shutil
+import subprocess
 import sys
 import tarfile
 import threading
@@ -155,3 +157,17 @@ def test_a_machine_on_which_no_node_runs_is_ended(provider, tmp_path: Path, sour
 
     use(provider, tmp_path / "token", machine_order("rr-1", "bad-token", source, lost_minutes=0), work)
     use(provider, tmp_path / "source", machine_order("rr-1", "good-token", f"{source}.none", lost_minutes=0), work)
+    changed = machine_order("rr-1", "good-token", source, sha256="0" * 64, lost_minutes=0)
+    use(provider, tmp_path / "digest", changed, work)
+
+
+@pytest.mark.parametrize("name", ["node", "runpod", "vast"])
+def test_help_changes_nothing(name: str, tmp_path: Path):
+    programs = tmp_path / "bin"  # a script that went on would find no program that changes anything
+    programs.mkdir()
+    for each in ("sh", "cat", "dirname"):
+        (programs / each).symlink_to(shutil.which(each))
+    words, environment = ["sh", ROOT / f"deploy/bootstrap/{name}.sh"], {"PATH": str(programs), "HOME": str(tmp_path)}
+    done = subprocess.run([*words, "--help"], env=environment, capture_output=True, text=True, check=True)
+    assert (done.stdout.startswith("usage:"), done.stderr) == (True, "")
+    assert subprocess.run([*words, "--other"], env=environment, capture_output=True, check=False).returncode == 2

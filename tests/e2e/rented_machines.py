@@ -101,8 +101,8 @@ class RentedMachines:
 class Owner:
     """The user's own node, and what the user types."""
 
-    def __init__(self, folder: Path, cloud: RentedMachines, **rental: object) -> None:
-        """`rental`: settings, besides short times."""
+    def __init__(self, folder: Path, cloud: RentedMachines, advertise: str = "", **rental: object) -> None:
+        """`advertise`: another address of the node than the one that it has; `rental`: settings, besides short times."""
         self.folder = folder
         self._file = folder.with_suffix(".json")
         self._at_home = cloud.places.at_home
@@ -111,11 +111,11 @@ class Owner:
         values = {
             "machines": [{"provider": cloud.provider, "gpu": "RTX 4090"}],
             f"{cloud.provider}_url": cloud.url,
-            "source": "http://127.0.0.1/ringrift.tar",
             "check_seconds": 2.0, "lag_seconds": 8.0, "proof_seconds": 2.0, "start_minutes": 2.0, "drain_minutes": 0.2,
             **rental,
         }  # fmt: skip
         node = {**cloud.places.owner, "metrics_port": 0, "health_port": 0, "disable_local_tasks": True}
+        node |= {"advertise": advertise} if advertise else {}
         self._file.write_text(json.dumps({"node": {**node, "disk_floor_gb": 0}, "rental": values}))
 
     def start(self) -> subprocess.Popen[bytes]:

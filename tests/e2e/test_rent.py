@@ -1,7 +1,11 @@
 """`ringrift-p2p rent`: real nodes on machines of a provider on loopback, from one command to the proven end."""
 
 import asyncio
+import hashlib
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from tests.clouds.market import Fault, Host
 from tests.e2e.rented_machines import Owner, RentedMachines, joined
@@ -19,6 +23,9 @@ async def rent_and_end(folder: Path) -> None:
         try:
             await owner.until(lambda costs: joined(costs) == 2, seconds=120)
             assert len(cloud.market.existing()) == 2
+            ordered = cloud.market.existing()[0].order.environment
+            assert await asyncio.to_thread(download, ordered["RENTAL_SOURCE"]) == (200, ordered["RENTAL_SHA256"])
+            assert (await asyncio.to_thread(download, f"{ordered['RENTAL_SOURCE']}0"))[0] == 404
             assert "the providers confirm that no machine is left" in await owner.end_all()
             assert cloud.market.existing() == []
             costs = await owner.costs()
@@ -27,6 +34,14 @@ async def rent_and_end(folder: Path) -> None:
         finally:
             process.terminate()
             process.wait()
+
+
+def download(url: str) -> tuple[int, str]:
+    """The status of a visitor's request, and the SHA-256 of the answer."""
+    with closing(HTTPConnection(urlsplit(url).netloc, timeout=60)) as connection:
+        connection.request("GET", urlsplit(url).path, headers={"Via": "a visitor"})
+        answer = connection.getresponse()
+        return answer.status, hashlib.sha256(answer.read()).hexdigest()
 
 
 def test_machines_end_without_a_node(tmp_path: Path):
@@ -42,3 +57,18 @@ async def end_alone(folder: Path) -> None:
         process.wait()
         assert "no rented machine is left" in await owner.end_all()
         assert cloud.market.existing() == []
+
+
+def test_with_a_private_address_nothing_is_rented(tmp_path: Path):
+    async def run() -> None:
+        async with RentedMachines(tmp_path, [Host("h1")], "runpod") as cloud:
+            owner = Owner(tmp_path / "owner", cloud, "192.168.1.7:8770", budget_dollars=5.0)
+            process = owner.start()
+            try:
+                await owner.until(lambda costs: "would reach this cluster at 192.168.1.7:8770" in costs.waits, 60)
+                assert cloud.market.every == {}
+            finally:
+                process.terminate()
+                process.wait()
+
+    asyncio.run(run())

@@ -42,6 +42,8 @@ def test_a_machine_that_became_too_dear_goes():
     it.list(it.machine("aa", price=1.1), "bb")  # the wish allows one dollar
     it.look(aa=0, bb=0)
     assert [it.phase(name) for name in names] == [Phase.DRAINING, Phase.JOINED]
+    it.look(aa=0, bb=0)
+    assert it.ledger.bad_hosts["vast/h1"].failures == 1  # so its offer is not taken again
 
 
 def test_all_together_may_become_too_dear():

@@ -4,16 +4,21 @@ import asyncio
 
 import pytest
 
-from config.rental import RentalPlan, RentalSettings
+from config.rental import MachineRequest, RentalPlan, RentalSettings
 from config.schema import Settings
+from config.sections import NodeSettings
+from p2p.membership.bootstrap import Contact
 from managers.rental.costs import BudgetForm
 from managers.rental.ledger import Ledger
 from managers.state.cluster_role import LEASE_S
+from managers.state.commands import Join
 from managers.state.members import RENTER
 from p2p.net.credentials import Token
 from p2p.net.node_calls import CallError
 from p2p.rental.ledger_file import LedgerFile
-from p2p.rental.own_cluster import ClusterTools, is_public
+from p2p.rental.own_cluster import ClusterTools, OwnCluster
+from p2p.rental.own_package import Package
+from p2p.rental.reachability import is_reached
 from p2p.rental.renting import Renting
 from p2p.rental.without_node import give_plan
 from tests.commanded import Commanded
@@ -153,7 +158,37 @@ def test_the_ledger_is_on_the_disk_when_an_order_is_answered(tmp_path):
         ("192.168.1.7:8770", False),
         ("[fe80::1]:8770", False),
         ("127.0.0.1:8770", False),
+        ("100.64.0.7:8770", False),
+        ("gpu.tail1234.ts.net:8770", False),
     ],
 )
 def test_rented_machines_get_only_addresses_that_they_may_reach(address: str, reached: bool):
-    assert is_public(address) == reached
+    assert is_reached(address, [RentalSettings().vast_url]) == reached
+    assert is_reached(address, [RENTAL.vast_url]) == (reached or address.startswith("127."))
+
+
+@pytest.mark.parametrize(
+    ("voter", "own", "settings", "obstacle"),
+    [
+        ("192.168.1.7:8770", "192.168.1.7:8770", {}, "no rented machine would reach this cluster at 192.168.1.7:8770"),
+        ("8.8.4.4:8770", "192.168.1.7:8770", {}, "rented machines could not download RingRift from this node"),
+        ("8.8.4.4:8770", "192.168.1.7:8770", {"rental": RentalSettings(source="https://example.org/a.tar")}, ""),
+        ("8.8.4.4:8770", "8.8.4.4:8770", {"node": NodeSettings(tls_cert="a", tls_key="b")}, "rented machines cannot join a cluster that uses TLS, because they have no certificate"),
+        ("8.8.4.4:8770", "8.8.4.4:8770", {}, ""),
+    ],
+)
+def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: dict, obstacle: str):
+    cluster = Commanded()
+    cluster.do(Join(node="a", session=1, cores=1, addresses=(own,)))
+    contacts = [Contact(node="v", address=voter)]
+    tools = ClusterTools("a", Settings(**settings), lambda: cluster.state, dict, None, lambda: contacts, None, float)
+    view = OwnCluster(tools, [RentalSettings().vast_url], Package(b"", "0" * 64)).view()
+    assert view.obstacle.partition(":")[0] == obstacle.partition(":")[0]
+
+
+def test_a_disk_that_the_provider_would_refuse_is_refused_here_and_an_old_plan_stays_readable():
+    small = (MachineRequest(provider="runpod", disk_gb=8),)
+    for form in (RentalSettings, BudgetForm):
+        with pytest.raises(ValueError, match="set disk_gb to 10 or more"):
+            form(machines=small)
+    assert RentalPlan(machines=small).machines == small

@@ -18,7 +18,7 @@ from p2p.rental.vast import DESTROY, MACHINES, OFFERS, RENT, Vast
 from tests.unit.p2p.rental.scripted_calls import ScriptedCalls
 
 OFFER = MachineOffer("vast", "7", "RTX 4090", 1, 16, spot=False, dollars_per_hour=0.4, host="31")
-BID = MachineOffer("vast", "7", "RTX 4090", 1, 16, spot=True, dollars_per_hour=0.21, host="31")
+BID = MachineOffer("vast", "7", "RTX 4090", 1, 16, spot=True, dollars_per_hour=0.23, host="31", bid=0.21)
 ORDER = MachineOrder("rr-1", "image", "echo start", environment={"A": "b"}, disk_gb=30)
 RUNNING = {
     "id": 5,
@@ -217,5 +217,5 @@ def test_offers_are_sorted_and_spot_offers_have_a_bid():
     ]
     assert (body["gpu_name"], body["dph_total"], body["type"]) == ({"eq": "RTX 4090"}, {"lte": 0.6}, "on-demand")
     found, body = offers(spot=True)
-    assert [(it.offer_id, it.dollars_per_hour, it.spot) for it in found] == [("2", 0.21, True)]
+    assert [(it.offer_id, it.bid, it.dollars_per_hour, it.spot) for it in found] == [("2", 0.21, pytest.approx(0.41), True)]
     assert (body["min_bid"], body["type"]) == ({"lte": 0.6}, "bid")

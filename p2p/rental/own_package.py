@@ -1,0 +1,73 @@
+"""Packs the RingRift that runs here into the source archive that rented machines install. Reads files.
+
+The archive has the modules and the data files that pyproject.toml names, and no other file of the folders: a checkout
+may hold settings with secrets.
+"""
+
+import gzip
+import hashlib
+import io
+import tarfile
+import tomllib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from importlib import metadata
+from pathlib import Path
+
+from ringrift_core.errors import StorageError
+
+ROOT = Path(__file__).parents[2]  # a checkout, or site-packages
+PROJECT = "pyproject.toml"
+SHARE = "share/ringrift"  # where an installation has the files that a checkout has beside its packages
+
+
+@dataclass(frozen=True, slots=True)
+class Package:
+    """A gzipped tar archive and its SHA-256."""
+
+    archive: bytes
+    digest: str
+
+
+def own_package() -> Package:
+    """The package of this installation; StorageError if its files cannot be read."""
+    try:
+        archive = archive_of(dict(_files()))
+    except (OSError, metadata.PackageNotFoundError) as error:
+        raise StorageError(f"this installation of RingRift cannot be packed: {error}") from error
+    return Package(archive, hashlib.sha256(archive).hexdigest())
+
+
+def archive_of(files: Mapping[str, Path]) -> bytes:
+    """A gzipped tar archive of files, by their names in it; equal files make equal archives."""
+    packed = io.BytesIO()
+    with (
+        gzip.GzipFile(fileobj=packed, mode="wb", mtime=0) as file,
+        tarfile.open(fileobj=file, mode="w", format=tarfile.PAX_FORMAT) as archive,
+    ):
+        for name, path in files.items():
+            content, head = path.read_bytes(), tarfile.TarInfo(name)
+            head.size, head.mode = len(content), 0o755 if path.stat().st_mode & 0o100 else 0o644
+            archive.addfile(head, io.BytesIO(content))
+    return packed.getvalue()
+
+
+def _files() -> Iterator[tuple[str, Path]]:
+    top = _top()
+    setup = tomllib.loads((top / PROJECT).read_text(encoding="utf-8"))["tool"]["setuptools"]
+    modules = [f"{it.rstrip('*')}/**/*.py" for it in setup["packages"]["find"]["include"]]
+    data = [f"{name.replace('.', '/')}/{it}" for name, patterns in setup["package-data"].items() for it in patterns]
+    beside = [it for patterns in setup["data-files"].values() for it in patterns]
+    for base, patterns in ((ROOT, modules + data), (top, beside)):
+        for path in sorted(path for it in patterns for path in base.glob(it) if path.is_file()):
+            yield path.relative_to(base).as_posix(), path
+
+
+def _top() -> Path:
+    """The folder with pyproject.toml and deploy/."""
+    if (ROOT / "deploy").is_dir() and (ROOT / PROJECT).is_file():
+        return ROOT
+    for file in metadata.files("ringrift") or ():
+        if file.match(f"{SHARE}/{PROJECT}"):
+            return Path(file.locate()).resolve().parent
+    raise FileNotFoundError(f"{SHARE}/{PROJECT} is not installed")
