@@ -6,6 +6,12 @@ OUT := out
 WORKERS ?= 3  # tests side by side on two cores: many wait for real processes
 export PYTHONDONTWRITEBYTECODE =  # hundreds of processes start, and would compile all modules each time
 
+# the programs of a virtual environment name their Python by its whole path
+MOVED := $(shell python=$$(sed -n '1s/^..\([^ ]*python[^ ]*\)$$/\1/p' $(BIN)/ringrift 2>/dev/null); [ -z "$$python" ] || [ -e "$$python" ] || echo yes)
+ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
+$(error this folder was renamed or moved; remove $(VENV) and run make again)
+endif
+
 .PHONY: demo test check kernels tools bench learn soak hosts fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion; goes on where it was stopped
@@ -86,6 +92,7 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	rm -rf $(OUT)/hosts
 	$(BIN)/python -m tests.e2e.servers $(OUT)/hosts/servers
 	$(BIN)/python -m tests.e2e.mixes $(OUT)/hosts/mixes
+	$(BIN)/python -m tests.e2e.lossy_path $(OUT)/hosts/lossy
 	$(BIN)/python -m tests.e2e.idle_cluster $(OUT)/hosts/idle
 	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/e2e/test_laptop.py
 	$(BIN)/python -m tests.e2e.upgrade $(OUT)/hosts/upgrade --hosts --back

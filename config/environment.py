@@ -10,6 +10,7 @@ import re
 import stat
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
@@ -321,6 +322,17 @@ def spare_cache_dir() -> Path | None:
         return None
     is_private = stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o022
     return path if is_private else None
+
+
+def ensure_temporary_folder(data_dir: Path) -> None:
+    """Where no folder for temporary files can be written, have this process and its children use `data_dir/tmp`."""
+    try:
+        tempfile.gettempdir()
+    except FileNotFoundError:
+        folder = data_dir.absolute() / "tmp"
+        with suppress(OSError):  # whoever needs the data folder says what is wrong with it
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            os.environ["TMPDIR"] = str(folder)
 
 
 def visible_gpus() -> str | None:

@@ -14,17 +14,23 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 
 MODULES = {  # modules of 0.1.0 and their present names
+    "managers.circuit_breaker": "managers.runtime.circuit_breaker",
     "managers.event_journal": "managers.events.event_journal",
+    "managers.feedback_loop_controller": "managers.deciders.feedback_loop_controller",
     "managers.gpu_probe": "managers.runtime.gpu_probe",
     "managers.health_check_orchestrator": "managers.cluster.health_check_orchestrator",
     "managers.job_view": "managers.report.job_view",
     "managers.launcher.local_launcher": "managers.jobs.local_launcher",
     "managers.model_rows": "managers.report.model_rows",
+    "managers.node_folder": "managers.runtime.node_folder",
+    "managers.node_selector": "managers.deciders.node_selector",
     "managers.ports": "managers.state.ports",
     "managers.runtime.event": "managers.events.event",
+    "managers.runtime.event_router": "managers.events.event_router",
     "managers.runtime.events": "managers.events.events",
     "managers.runtime.service_events": "managers.events.service_events",
     "managers.sightings": "managers.cluster.sightings",
+    "managers.signal_computer": "managers.deciders.signal_computer",
     "managers.state.durable_log": "managers.log.durable_log",
     "managers.state.local_consensus": "managers.log.local_consensus",
     "managers.state.log_files": "managers.log.log_files",

@@ -23,13 +23,24 @@ data=/usr/local/var/ringrift
 settings=/etc/ringrift/node.conf
 user=${SUDO_USER:-}
 
+# bootout returns while the node is still stopping its jobs, and until it has ended launchd refuses a new one
+stop_node() {
+    launchctl bootout "system/$label" 2> /dev/null || :
+    waited_s=0
+    while launchctl print "system/$label" > /dev/null 2>&1; do
+        [ "$waited_s" -lt 120 ] || fail "the old node has not stopped after two minutes; run this again once it has"
+        sleep 1
+        waited_s=$((waited_s + 1))
+    done
+}
+
 case ${1:-} in
     -h | --help) usage; exit 0 ;;
 esac
 [ "$(id -u)" = 0 ] || fail "run this with sudo"
 command -v launchctl > /dev/null || fail "this is no Mac; on Linux use setup_node_resilience.sh"
 if [ "${1:-}" = --remove ]; then
-    launchctl bootout "system/$label" 2> /dev/null || :
+    stop_node
     rm -f "$plist"
     rm -rf "$programs"
     echo "removed; $data and $settings stay"
@@ -50,6 +61,6 @@ chmod 0600 "$settings"
 describe_node "$settings" "$1" "$2"
 sed -e "s|@USER@|$user|" "$here/launchd/$label.plist" > "$plist"
 chmod 0644 "$plist"
-launchctl bootout "system/$label" 2> /dev/null || :
+stop_node
 launchctl bootstrap system "$plist"
 echo "$1 runs; to see what it does: tail -f $data/launchd.log"

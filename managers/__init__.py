@@ -5,6 +5,7 @@ state (state/). Nothing here imports `p2p`: what managers need of other nodes st
 Open first: pipeline.py.
 """
 
+import ringrift_core  # noqa: F401 - decides which `config` is imported
 from config.released_names import install
 
 install()

@@ -3,6 +3,7 @@
 May import every other package; nothing imports it. Open first: node/orchestrator.py, cli/main.py.
 """
 
+import ringrift_core  # noqa: F401 - decides which `config` is imported
 from config.released_names import install
 
 install()

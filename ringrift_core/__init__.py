@@ -3,3 +3,7 @@
 game/ holds the rules engine, commands/ the subcommands that need no cluster, errors.py the exception tree.
 May import config only. Open first: game/__init__.py.
 """
+
+from ringrift_core.own_packages import install
+
+install()

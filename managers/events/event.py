@@ -135,12 +135,30 @@ class Event(BaseModel):
         }
 
 
+class _GamePayload(dict[str, Any]):
+    """A payload whose `config_key` can also be read as `config`, the other name under which it can be published."""
+
+    def __missing__(self, name: str) -> Any:  # noqa: ANN401 - a JSON value
+        if name != "config":
+            raise KeyError(name)
+        return self["config_key"]
+
+    def get(self, name: str, default: Any = None) -> Any:  # noqa: ANN401
+        """The value of a field, or `default`."""
+        return super().get("config_key" if name == "config" else name, default)
+
+
 class GameEvent(Event):
     """A fact about one configuration; its board type and number of players follow from `config_key` (or `config`)."""
 
     config_key: GameName
     board_type: str = ""
     num_players: int = 0
+
+    @property
+    def payload(self) -> dict[str, Any]:
+        """The fields that only this kind of event has; `config` is another name for `config_key`."""
+        return _GamePayload(super().payload)
 
     @model_validator(mode="before")
     @classmethod

@@ -60,14 +60,30 @@ class ManualRollback:
         self._installer = installer
         self._clock = clock
         self._manager = RollbackManager(settings)
+        self._drop_elo_max = settings.rollback.elo_drop_threshold
 
     def should_rollback(self, model_id: str) -> tuple[bool, str]:
-        """Whether the games call for a rollback of the champion, and why or why not; computes for some milliseconds."""
+        """Whether the games call for a rollback of the champion, and why or why not; blocks for some milliseconds."""
         learner = self._learner(model_id)
         decision = self._manager.should_rollback(learner, self._clock())
         if decision is None:
             return False, f"{model_id} has no champion"
+        baseline, rating = self.baseline_elo(learner.game), learner.rating(learner.champion)
+        if not decision.should_roll_back and baseline is not None and rating is not None:
+            drop_elo = baseline - rating.elo
+            if drop_elo - rating.margin > self._drop_elo_max:
+                return True, f"its Elo is {rating.elo:.0f}, {drop_elo:.0f} below the baseline that was set for it"
         return decision.should_roll_back, decision.reason
+
+    def baseline_elo(self, model_id: str) -> float | None:
+        """The Elo that `set_baseline` last stored on this node for the champion; None without one. Reads the disk."""
+        key, registry = ConfigKey.parse(model_id), self._installer.registry
+        present = registry.production(key)
+        if present is None or present.sha256 != self._consensus.state.learner(str(key)).champion:
+            return None
+        stored = [it.values[BASELINE] for it in registry.metrics(key, present.version) if BASELINE in it.values]
+        elo = stored[-1].get("elo") if stored and isinstance(stored[-1], Mapping) else None
+        return float(elo) if isinstance(elo, int | float) else None
 
     async def rollback_model(
         self, model_id: str, to_version: int | None = None, reason: str = "", to_sha256: str | None = None
@@ -111,8 +127,7 @@ class ManualRollback:
     async def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
         """Store metrics of the production net with its version, as a baseline; RulesError if the net is unknown.
 
-        They do not decide about rollbacks. What does is measured: the blocks of the net's gauntlet, and the fair share
-        of games against the champion before it.
+        Its `elo` counts for `should_rollback` and the baseline metric of this node. Automatic rollbacks ignore it.
         """
         key = ConfigKey.parse(model_id)
         registry = self._installer.registry

@@ -156,5 +156,7 @@ def _pause(ledger: Ledger, now: float) -> str:
     left_s = ledger.failed_at + pause_s - now
     if not pause_s or left_s <= 0:
         return ""
-    what = "did not start or cost too much" if ledger.failed_starts == failures else "stayed idle although there was work"
+    what = (
+        "did not start or cost too much" if ledger.failed_starts == failures else "stayed idle although there was work"
+    )
     return f"{failures} machines in a row {what}; the next one is tried in {left_s:.0f} s"

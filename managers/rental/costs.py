@@ -1,12 +1,10 @@
 """Costs: what is rented, what it costs, and the results per dollar, for people. Pure."""
 
 from collections.abc import Iterable, Sequence
-from typing import Annotated
+from typing import Annotated, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
-from typing import Self
-from pydantic import model_validator
 from config.rental import MachineRequest, RentalPlan, check_provider_limits
 from managers.rental.auto_scaling import Choice
 from managers.rental.ledger import HOUR_S, Dollars, KindRecord, Ledger, Phase

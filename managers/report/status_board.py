@@ -68,6 +68,7 @@ class StatusBoard:
         self._ailing: tuple[str, ...] = ()
         self._voters = voters
         self._remarks = remarks
+        self.warnings: Callable[[], tuple[Finding, ...]] = tuple  # more for the health and the advice
         self._maker = ThreadPoolExecutor(1, "status")
         self._making = asyncio.Lock()
         self._made_at = self._began
@@ -107,8 +108,8 @@ class StatusBoard:
 
     @property
     def _dangers(self) -> tuple[Finding, ...]:
-        """What endangers the state of the cluster."""
-        return self._pipeline.local_status.dangers if self.uptime_s >= SETTLED_S else ()
+        """What endangers the cluster or its state."""
+        return (*self.warnings(), *(self._pipeline.local_status.dangers if self.uptime_s >= SETTLED_S else ()))
 
     def note(self, text: str) -> None:
         """Add a note that stays in the status until the node stops."""

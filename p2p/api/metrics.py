@@ -5,7 +5,7 @@ Those with a fixed set of labels start at 0 for every label. docs/reference/metr
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import product
 
 from prometheus_client import CollectorRegistry, generate_latest
@@ -38,10 +38,13 @@ TROUBLES = (  # how the ids of managers/report/advice.py begin
 class NodeCollector:
     """Collects the metrics for one scrape."""
 
-    def __init__(self, status: Status, state: ClusterState, counts: RequestCounts) -> None:
+    def __init__(
+        self, status: Status, state: ClusterState, counts: RequestCounts, baselines: Mapping[str, float]
+    ) -> None:
         self._status = status
         self._state = state
         self._counts = counts
+        self._baselines = baselines
 
     def collect(self) -> Iterator[Metric]:
         """Every metric with its samples."""
@@ -105,7 +108,7 @@ class NodeCollector:
         yield gauge("production_model_elo", "Latest Elo of the champion.", "model_id", now)
         margins = ((game, champion.elo_margin) for game, champion in champions)
         yield gauge("production_model_elo_margin", "95 % margin of the champion's Elo.", "model_id", margins)
-        then = ((game, champion.elo_at_start) for game, champion in champions)
+        then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
         yield gauge("production_model_baseline_elo", "Elo of the champion when it became champion.", "model_id", then)
         since = GaugeMetricFamily(
             "ringrift_production_model_since_seconds",
@@ -195,10 +198,12 @@ class NodeCollector:
         return self._tally(game, "promotion.gate") + self._tally(game, "promotion.manual")
 
 
-def metrics_text(status: Status, state: ClusterState, counts: RequestCounts = NOTHING) -> bytes:
-    """The answer to a scrape, in Prometheus' text format."""
+def metrics_text(
+    status: Status, state: ClusterState, counts: RequestCounts = NOTHING, baselines: Mapping[str, float] | None = None
+) -> bytes:
+    """The answer to a scrape, in Prometheus' text format; `baselines`: the Elo that people have set, by game."""
     registry = CollectorRegistry(auto_describe=False)
-    registry.register(NodeCollector(status, state, counts))
+    registry.register(NodeCollector(status, state, counts, baselines or {}))
     return generate_latest(registry)
 
 

@@ -236,7 +236,7 @@ ROUTES = (
     get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldAnswer, WATCHERS),
     post("/admin/rollback", "make a former champion champion again", RollbackSection, RollbackResult),
     post("/admin/rollback/{game}/baseline", "record metrics of the production net as its baseline", forms.BaselineForm,
-         answers.BaselineAnswer),
+         answers.BaselineAnswer, forwarded=False),
     post("/admin/train", "train a net of a configuration now, or let it grow to a larger `size`", forms.TrainForm,
          answers.QueuedAnswer, status=202),
     get("/admin/sync", "what this node will fetch from other nodes", answers.SyncPlanAnswer, WATCHERS),

@@ -5,7 +5,8 @@ loop's thread.
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Protocol
 
 from aiohttp import web
@@ -17,9 +18,10 @@ from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.api.answers import HealthAnswer
 from p2p.api.metrics import metrics_text
-from p2p.api.request_metrics import RequestMetrics
+from p2p.api.request_metrics import RequestCounts, RequestMetrics
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, json_answer, serialized_answer
+from ringrift_core.errors import StorageError
 
 THREAD_S = 10.0  # for a thread to be free
 METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
@@ -55,8 +57,16 @@ class StatusSource(Protocol):
         """The current health of the node; quick to compute."""
 
 
-def status_handlers(source: StatusSource, metrics: RequestMetrics) -> Handlers:
-    """The handlers, by route."""
+def status_handlers(
+    source: StatusSource, metrics: RequestMetrics, baseline_elo: Callable[[str], float | None] = lambda _: None
+) -> Handlers:
+    """The handlers, by route; `baseline_elo` reads from the disk what was set for the champion of a game."""
+
+    def metrics_of(status: Status, state: ClusterState, counts: RequestCounts) -> bytes:
+        baselines = {}
+        with suppress(StorageError):  # a damaged registry is reported elsewhere
+            baselines = {game: elo for game in status.champions if (elo := baseline_elo(game)) is not None}
+        return metrics_text(status, state, counts, baselines)
 
     async def health(_request: web.Request) -> web.Response:
         found = source.health()
@@ -79,7 +89,7 @@ def status_handlers(source: StatusSource, metrics: RequestMetrics) -> Handlers:
         await source.freshen()
         counts = metrics.snapshot(len(asyncio.all_tasks()))
         async with asyncio.timeout(THREAD_S):
-            text = await asyncio.to_thread(metrics_text, source.status, source.state, counts)
+            text = await asyncio.to_thread(metrics_of, source.status, source.state, counts)
         return web.Response(body=text, headers={"Content-Type": METRICS_TYPE})
 
     async def stored_state(_request: web.Request) -> web.Response:

@@ -36,6 +36,7 @@ class Restored:
     cluster_id: str  # of the new cluster
     copied: int  # files
     damaged: tuple[str, ...]  # what was left out, and why
+    games: tuple[str, ...]  # that the old cluster has learned
 
 
 def restore(backup: Path, folder: NodeFolder) -> Restored:
@@ -54,7 +55,8 @@ def restore(backup: Path, folder: NodeFolder) -> Restored:
     copied = copy_files(_sound(lasting_files(NodeFolder(backup), folder), damaged))
     new = for_new_cluster(state, secrets.token_hex(ID_BYTES))
     _write_log(folder, StateMachine().dump(new))
-    return Restored(new.cluster_id, copied, tuple(damaged))
+    games = sorted(game for game, it in new.learners.items() if it.nets or it.total.games)
+    return Restored(new.cluster_id, copied, tuple(damaged), tuple(games))
 
 
 def for_new_cluster(state: ClusterState, cluster_id: str) -> ClusterState:

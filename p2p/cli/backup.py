@@ -1,5 +1,6 @@
 """`ringrift backup` and `ringrift restore`: copy what a cluster has learned, and begin a new cluster with it."""
 
+import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -66,7 +67,8 @@ def restore(
         typer.echo(json.dumps(asdict(done)))
     else:
         typer.echo(f"copied {done.copied} files; this folder now holds the cluster {done.cluster_id}")
-        typer.echo(f"start it: ringrift-p2p --data-dir {folder.root}")
+        games = ["--game", ",".join(done.games)] if done.games else []
+        typer.echo(f"start it: {shlex.join(['ringrift-p2p', '--data-dir', str(folder.root), *games])}")
 
 
 def _state_of(root: Path) -> "ClusterState":

@@ -20,6 +20,7 @@ def daemons(
         str | None, typer.Argument(metavar="ACTION", help="start, stop or restart.", show_default=False)
     ] = None,
     status: Annotated[bool, typer.Option("--status", help="Show the state of all daemons (the default).")] = False,
+    every: Annotated[bool, typer.Option("--all", help="Start all daemons that are down.")] = False,
     syncs: Annotated[bool, typer.Option("--sync", help="Start the daemons that copy files from other nodes.")] = False,
     trains: Annotated[bool, typer.Option("--training-only", help="Start the daemons that training needs.")] = False,
     url: UrlOption = None,
@@ -30,13 +31,13 @@ def daemons(
 
     A node starts all of them automatically and keeps them running.
     """
-    if name is not None and (status or syncs or trains):
-        raise typer.BadParameter("--status, --sync and --training-only apply to several daemons; omit the name")
+    if name is not None and (status or every or syncs or trains):
+        raise typer.BadParameter("--all, --status, --sync and --training-only apply to several daemons; omit the name")
     if (name is None) != (action is None):
         raise typer.BadParameter("give a daemon and an action (start, stop or restart), or nothing to list all daemons")
     node = choose_node(url, data_dir)
-    if syncs or trains:
-        _start(node, (*(SYNC if syncs else ()), *(TRAINING if trains else ())), as_json=as_json)
+    if every or syncs or trains:
+        _start(node, () if every else (*(SYNC if syncs else ()), *(TRAINING if trains else ())), as_json=as_json)
         return
     if name is None or action is None:
         _show(node, as_json=as_json)
@@ -55,12 +56,12 @@ def daemons(
 
 
 def _start(node: NodeTarget, names: Sequence[str], *, as_json: bool) -> None:
-    """Start those of some daemons that are down, and show them all."""
+    """Start those of some daemons, by default of all, that are down, and show them."""
     from p2p.api.answers import DaemonsAnswer
     from p2p.client.daemons import UP
 
     daemons = read(DaemonsAnswer, answer(node, "/admin/daemons")).daemons
-    for name in names:
+    for name in names or daemons:
         if name in daemons and daemons[name].state not in UP:
             answer(node, f"/admin/daemons/{name}/start", "POST", {})
     _show(node, names, as_json=as_json)

@@ -1,6 +1,8 @@
 """`ringrift-p2p guard`: runs a node and keeps it running."""
 
+import argparse
 import sys
+from pathlib import Path
 
 import typer
 
@@ -11,9 +13,12 @@ def guard(context: typer.Context) -> None:
     """Run a node, and restart it when it exits or hangs; takes all options of ringrift-p2p."""
     import asyncio
 
-    from config.environment import process_environment
+    from config.environment import ensure_temporary_folder, process_environment
     from p2p.local_cluster.guard import guard as keep_running
 
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--data-dir", type=Path, default=Path())
+    ensure_temporary_folder(parser.parse_known_args(context.args)[0].data_dir)
     raise typer.Exit(asyncio.run(keep_running(context.args, process_environment(), LinePrinter())))
 
 

@@ -72,7 +72,7 @@ def loop(
     elif status:
         show_status(loaded.settings, as_json=as_json)
     elif watch:
-        raise typer.Exit(watch_loop(loaded.settings, as_json=as_json))
+        raise typer.Exit(watch_loop(loaded.settings, plain=plain, as_json=as_json))
     else:
         from p2p.node.running import NodeWish
 
@@ -101,7 +101,7 @@ def settings_of(
     node_conf: Path | None = None,
 ) -> "Loaded":
     """Load the settings from all sources; ConfigError if one is wrong, or given twice on the command line."""
-    from config.environment import ConfigError
+    from config.environment import ConfigError, ensure_temporary_folder
     from config.loading import load, parse_override
     from config.node_conf import NODE_CONF
 
@@ -111,7 +111,9 @@ def settings_of(
         raise ConfigError(f"{twice[0]} is set twice on the command line; keep one of them")
     if len(overrides) < len(assignments):
         raise ConfigError("a setting is given twice by --set; keep one of them")
-    return load(file, profile=profile, overrides={**overrides, **own}, node_conf=node_conf or NODE_CONF)
+    loaded = load(file, profile=profile, overrides={**overrides, **own}, node_conf=node_conf or NODE_CONF)
+    ensure_temporary_folder(loaded.settings.node.data_dir)
+    return loaded
 
 
 # ---- the loop itself ----
@@ -209,7 +211,7 @@ def show_status(settings: "Settings", *, as_json: bool) -> None:
         console().print(view_of(status))
 
 
-def watch_loop(settings: "Settings", *, as_json: bool) -> int:
+def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
     """Show the loop until it ends or Ctrl-C; returns the exit code."""
     from managers.report.status_records import Status
     from p2p.cli.loop_view import view_of
@@ -219,7 +221,7 @@ def watch_loop(settings: "Settings", *, as_json: bool) -> int:
 
     node, pause_s = NodeTarget(data_dir=settings.node.data_dir), settings.monitoring.refresh_seconds
     try:
-        show_live(node, lambda content: view_of(read(Status, content)), pause_s, as_json=as_json)
+        show_live(node, lambda content: view_of(read(Status, content)), pause_s, as_json=as_json, plain=plain)
     except NodeUnreachable as error:
         typer.echo(f"{error}; to see its last state, run: ringrift loop --status", err=True)
         return NO_NODE

@@ -139,8 +139,10 @@ def console() -> "Console":
     return found if found.is_terminal else Console(width=NO_TERMINAL_WIDTH, highlight=False)
 
 
-def show_live(node: NodeTarget, view: Callable[[bytes], "RenderableType"], pause_s: float, *, as_json: bool) -> None:
-    """Show each new status until Ctrl-C; NodeUnreachable when the node stops."""
+def show_live(
+    node: NodeTarget, view: Callable[[bytes], "RenderableType"], pause_s: float, *, as_json: bool, plain: bool = False
+) -> None:
+    """Show each new status until Ctrl-C, in place on a terminal; NodeUnreachable when the node stops."""
     from rich.live import Live
     from rich.text import Text
 
@@ -152,6 +154,8 @@ def show_live(node: NodeTarget, view: Callable[[bytes], "RenderableType"], pause
     try:
         if as_json:
             show_all(typer.echo)
+        if plain or not console().is_terminal:
+            show_all(lambda content: console().print(view(content), ""))
         with Live(Text("asks"), console=console(), auto_refresh=False) as live:
             show_all(lambda content: live.update(view(content), refresh=True))
     except KeyboardInterrupt:

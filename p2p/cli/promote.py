@@ -71,7 +71,7 @@ def promote(
     from p2p.api.promotion_forms import RollbackSection
     from p2p.cli.node_target import choose_node
     from p2p.node.promotion import ended_by_signals, games_with_champions, net_named
-    from p2p.node.promotion_command import champion_game, promote_net, roll_back, run_daemon, settings_of
+    from p2p.node.promotion_command import champion_game, game_of_net, promote_net, roll_back, run_daemon, settings_of
     from ringrift_core.game.config_key import ConfigKey
 
     key = ConfigKey.parse(config_key(game, board_type, num_players))
@@ -79,10 +79,11 @@ def promote(
     settings = settings_of(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
     http = None if url is None else choose_node(url, None).http
     if rollback and game is None and (board_type is None or num_players is None):
-        key = champion_game(ended_by_signals(games_with_champions(settings, http)), board_type, num_players)
+        key = champion_game(ended_by_signals(games_with_champions(settings, http)), board_type, num_players, key)
+    path = model or candidate
     if url is None:
         prepare()
-    path = model or candidate
+        key = key if named or path is None else game_of_net(path, key)
     try:
         if daemon:
             code = run_daemon(settings, interval, http)

@@ -1,5 +1,6 @@
 """The commands `ringrift-p2p voters`: show the voters, and repair the folder of a stopped node by hand."""
 
+import sys
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
@@ -80,7 +81,7 @@ def forget_id(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
             return
         cluster_id = found.adoption.cluster_id
         typer.echo(f"this node has adopted the cluster {cluster_id}, proposed by {found.adoption.proposer}")
-        _confirm(cluster_id[:ID_CHARS], yes=yes, what="the first digits of its id")
+        _confirm(cluster_id[:ID_CHARS], yes=yes or not _has_terminal(), what="the first digits of its id")
         forget(found)
     typer.echo(f"forgot the cluster {cluster_id}; the next start adopts another one")
 
@@ -98,6 +99,10 @@ def _show(url: str | None, data_dir: Path | None, *, as_json: bool) -> None:
     typer.echo("\n".join(voters_lines(voters)))
     if voters.voters:
         console().print(voters_table(voters.voters))
+
+
+def _has_terminal() -> bool:
+    return sys.stdin.isatty()
 
 
 def _confirm(word: str, *, yes: bool, what: str) -> None:

@@ -15,6 +15,7 @@ from typing import Protocol, Self
 from p2p.consensus.channel import Channel, ChannelError, LocalIdentity, RandomBytes
 from p2p.consensus.pipe import RaftPeer
 from p2p.net.refusal_log import Bucket
+from p2p.net.segments import safe_connection
 
 HANDSHAKES_MAX = 32  # simultaneous handshakes of incoming connections
 CHECK_S = 0.25  # between two checks for silent connections
@@ -298,12 +299,10 @@ class Links:
         """Dial a peer once at each address; return the link if a handshake succeeded, even if it has closed since."""
         for address in self._peers[node].addresses:
             host, _, port = address.rpartition(":")
-            connecting = asyncio.get_running_loop().create_connection(
-                lambda: Link(self, node), host.strip("[]"), int(port)
-            )
             try:
                 async with asyncio.timeout(self.timing.handshake_s):
-                    _, link = await connecting
+                    dialled = await safe_connection(host.strip("[]"), int(port))
+                    _, link = await asyncio.get_running_loop().create_connection(lambda: Link(self, node), sock=dialled)
             except OSError:  # includes TimeoutError; the peer does not listen there now
                 continue
             await asyncio.wait([link.closed, link.settled], return_when=asyncio.FIRST_COMPLETED)

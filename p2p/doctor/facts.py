@@ -5,6 +5,7 @@ from typing import Literal
 from pydantic import BaseModel, ConfigDict
 
 from p2p.doctor.finding import CheckResult
+from p2p.net.path_probe import PacketLoss
 
 PortState = Literal["free", "ours", "taken", "forbidden", "elsewhere"]
 
@@ -157,6 +158,7 @@ class PeerFacts(Fact):
     ahead_s: float | None = None  # how far its clock is ahead of ours, to a second
     trouble: str = ""
     cluster: str = ""  # id of its cluster, or of the one it has adopted; "": unknown
+    loss: PacketLoss | None = None  # of large packets on the path to it
 
 
 class DoctorFacts(Fact):

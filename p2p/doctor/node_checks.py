@@ -151,6 +151,8 @@ def check_models(facts: FolderFacts) -> CheckResult:
 def check_peer(facts: PeerFacts) -> CheckResult:
     """Whether another node can be reached, is healthy, and has the same time."""
     name = f"peer {facts.address}"
+    if facts.loss is not None:
+        return warn(name, facts.loss.text("this machine", facts.address), facts.loss.advice)
     if not facts.connects:
         return fail(name, f"cannot be reached: {facts.trouble}", "start it, open its port, or correct the address")
     if facts.trouble:

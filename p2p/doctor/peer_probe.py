@@ -14,10 +14,12 @@ from p2p.doctor.facts import PeerFacts
 from p2p.membership.bootstrap import Card
 from p2p.net.http_client import HttpClient
 from p2p.net.node_errors import fault_in, why_no_connection
+from p2p.net.path_probe import PathProbe
 
 TOGETHER_MAX = 16  # peers that are asked at once
 PEERS_MAX = 256
 ANSWER_S = 10.0
+SILENT = f"no answer in {ANSWER_S:g} s"
 LIMITS = aiohttp.ClientTimeout(total=ANSWER_S, sock_connect=5.0)
 ANSWER_BYTES_MAX = 64 << 10
 HALF_SECOND = 0.5  # the Date header has whole seconds
@@ -47,6 +49,9 @@ async def _all(
     async def one(http: HttpClient, address: str) -> PeerFacts:
         async with places:
             facts = await peer_found(http, address, now_s)
+            probe = await PathProbe.of(address, tls) if facts.health or facts.trouble == SILENT else None
+            if probe is not None and await probe.drops_large_packets():
+                return facts.model_copy(update={"loss": await probe.measure()})
             if not facts.health:
                 return facts
             cluster = await cluster_found(http, address, token)
@@ -73,7 +78,7 @@ async def peer_found(http: HttpClient, address: str, now_s: Callable[[], float])
     except ValueError:
         return facts.model_copy(update={"trouble": "it is no HOST:PORT"})
     except TimeoutError:
-        return facts.model_copy(update={"trouble": f"no answer in {ANSWER_S:g} s"})
+        return facts.model_copy(update={"trouble": SILENT})
     except (aiohttp.ClientError, OSError) as error:
         words = str(error) or type(error).__name__
         if isinstance(error, aiohttp.ServerDisconnectedError) and http.tls is None:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from managers.runtime.every import every
+from managers.runtime.finding import Finding
 from managers.runtime.service import Beat
 from p2p.membership.bootstrap import Card
 from p2p.membership.peer_calls import PeerError
@@ -40,6 +41,11 @@ class PeerWatch:
         self._cluster_id = cluster_id
         self.remarks: tuple[str, ...] = ()
         self._spared: dict[str, int] = {}  # looks that leave out a peer which is in this cluster, by address
+
+    @property
+    def findings(self) -> tuple[Finding, ...]:
+        """The first of the warnings, for the health and the advice of the node."""
+        return tuple(Finding("peers", text) for text in self.remarks[:1])
 
     async def run(self, asking: Asking, beat: Beat) -> None:
         """Check all peers at intervals until cancelled."""

@@ -18,6 +18,7 @@ import aiohttp
 from aiohttp.client_proto import ResponseHandler
 from yarl import URL
 
+from p2p.net.segments import limited_socket
 from p2p.net.tls import NodeTrust
 from ringrift_core.errors import InvariantError
 
@@ -106,6 +107,7 @@ class HttpClient:
                 limit=CONNECTIONS_MAX,
                 limit_per_host=self._per_node_max,
                 keepalive_timeout=KEPT_S,
+                socket_factory=limited_socket,
             ),
             cookie_jar=aiohttp.DummyCookieJar(),
             trust_env=False,

@@ -65,7 +65,10 @@ def candidates() -> Iterator[Path]:
     runtime = runtime_dir()
     if runtime is not None and runtime.is_absolute() and runtime.is_dir():
         yield runtime / "ringrift"
-    for base in dict.fromkeys((Path(tempfile.gettempdir()), Path("/tmp"))):  # noqa: S108 - checked for its owner
+    bases = [Path("/tmp")]  # noqa: S108 - checked for its owner
+    with suppress(FileNotFoundError):  # no folder for temporary files can be written
+        bases.insert(0, Path(tempfile.gettempdir()))
+    for base in dict.fromkeys(bases):
         yield base / f"ringrift-{os.getuid()}"
 
 

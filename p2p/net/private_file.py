@@ -86,7 +86,26 @@ def make_private_folder(folder: Path) -> None:
         raise StorageError(f"{folder}: cannot be created ({error.strerror}); {advice}") from error
     if not stat.S_ISDIR(found.st_mode):
         raise StorageError(f"{folder}: is a file, not a folder; move it away")
+    if (found.st_uid != os.getuid() or stat.S_IMODE(found.st_mode) & OTHERS) and (why := why_no_secrets(folder.parent)):
+        raise StorageError(why)
     if found.st_uid != os.getuid():
         raise StorageError(f"{folder}: belongs to another user; choose another folder")
     if stat.S_IMODE(found.st_mode) & OTHERS:
         raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
+
+
+def why_no_secrets(folder: Path) -> str:
+    """Why the disk of a folder cannot keep files private; "" if it can, or if that cannot be tested."""
+    probe = folder / f"{TEMPORARY}private-{secrets.token_hex(4)}"
+    try:
+        probe.mkdir(mode=0o700)
+        found = probe.stat()
+        probe.rmdir()
+    except OSError:
+        return ""
+    if found.st_uid == os.getuid() and not stat.S_IMODE(found.st_mode) & OTHERS:
+        return ""
+    return (
+        f"{folder}: this disk has no file permissions (like exFAT or FAT), so it cannot hold a node; choose another "
+        "--data-dir"
+    )

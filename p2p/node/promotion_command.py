@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import typer
@@ -26,8 +27,11 @@ from p2p.node.promotion import (
     watch,
 )
 from ringrift_core.commands.progress import progress
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.checkpoint_head import comment_of, describe
+from ringrift_core.registry.model_files import SIZE_MAX
+from ringrift_core.storage import read_bounded
 
 DAEMON_CONFIG = Path("config/promotion_daemon.yaml")  # settings of --daemon without --config
 HEAD = f"{'opponent':22} {'games':>6} {'wins':>6} {'share':>7}  {'95 %':15} outcome"
@@ -75,12 +79,17 @@ def promote_net(
     return 0 if result.succeeded else 1
 
 
-def champion_game(champions: Sequence[str], board_type: str | None, num_players: int | None) -> ConfigKey:
-    """The one game with a champion that matches the options; RulesError if several do, or none."""
+def champion_game(
+    champions: Sequence[str], board_type: str | None, num_players: int | None, default: ConfigKey
+) -> ConfigKey:
+    """The game with a champion that matches the options, of several the default one; RulesError if there is none."""
     keys = [ConfigKey.parse(name) for name in champions]
     fits = [it for it in keys if board_type in {None, it.board_type} and num_players in {None, it.players}]
     if len(fits) == 1:
         return fits[0]
+    if default in fits:
+        typer.echo(f"note: several games have champions; rolling back {default} (--game chooses another)", err=True)
+        return default
     if fits:
         names = [str(it) for it in fits]
         raise RulesError(
@@ -88,6 +97,18 @@ def champion_game(champions: Sequence[str], board_type: str | None, num_players:
         )
     text = f"only {', '.join(champions)} have one" if champions else "no game has one"
     raise RulesError(f"no champion to roll back: {text}")
+
+
+def game_of_net(path: Path, default: ConfigKey) -> ConfigKey:
+    """The game of the net in a file; `default` if it cannot be read, which the promotion then reports."""
+    with suppress(RingriftError):
+        form = comment_of(read_bounded(path, SIZE_MAX))
+        if form is not None:
+            return describe(path, form).key
+        from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
+
+        return load_checkpoint(path).net.key
+    return default
 
 
 def roll_back(settings: Settings, order: RollbackSection, *, as_json: bool, http: NodeHttp | None = None) -> int:

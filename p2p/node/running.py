@@ -65,7 +65,7 @@ from p2p.backup.external_sync import ExternalSync
 from p2p.client.attached import attach, detach
 from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.bootstrap import Entry
-from p2p.membership.kept import Facts
+from p2p.membership.kept import Facts, kept_contacts
 from p2p.membership.peer_calls import PeerCalls
 from p2p.membership.peer_watch import PeerWatch
 from p2p.net.cluster_tokens import ClusterTokens
@@ -79,6 +79,7 @@ from p2p.node.joining import Arrival, come_in
 from p2p.node.local_services import local_services
 from p2p.node.node_facade import NodeFacade
 from p2p.node.orchestrator import Node, whole_node
+from p2p.node.path_watch import PathWatch
 from p2p.node.rental_parts import renting_of, services_of_a_rented_machine
 from p2p.node.screen import NodeScreen, NoScreen
 from p2p.node.stop import Stop, notices, signals
@@ -151,8 +152,10 @@ async def _run_until(
 ) -> None:
     """Run a node until it ends or should stop, again whenever its address has changed."""
     access = await asyncio.to_thread(access_of, settings.node, process_environment())
+    paths = PathWatch(strangers(settings.node.peers, own_addresses(settings.node)), access.trust)
 
     async def arrive(node: NodeSettings, facts: Facts, key: NodeKey, record: Record, last_failure: str) -> Entry:
+        paths.peers |= {it.address for it in await kept_contacts(facts)}
         arrival = Arrival(
             node,
             access,
@@ -169,11 +172,12 @@ async def _run_until(
     sources = sources_of(settings) if provenance is None else provenance
     began_s, goes_on = time.monotonic(), True
     with suppress(StoppedError):
-        while goes_on:
-            async with whole_node(settings, arrive=arrive, tls=access.trust) as node:
-                stop.kill_now = killing(node.pipeline)
-                server = NodeServer(node, access, screen, sources)
-                goes_on = await server.run(limits.after(time.monotonic() - began_s), stop)
+        async with paths.running():
+            while goes_on:
+                async with whole_node(settings, arrive=arrive, tls=access.trust) as node:
+                    stop.kill_now = killing(node.pipeline)
+                    server = NodeServer(node, access, screen, sources, paths)
+                    goes_on = await server.run(limits.after(time.monotonic() - began_s), stop)
 
 
 @asynccontextmanager
@@ -185,7 +189,7 @@ async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING)
     """
     access = await asyncio.to_thread(access_of, settings.node, process_environment())
     async with whole_node(settings, duty=duty, tls=access.trust) as node:
-        server = NodeServer(node, access, NoScreen(), sources_of(settings))
+        server = NodeServer(node, access, NoScreen(), sources_of(settings), PathWatch((), None))
         async with server.serving(node.pipeline.settings.node.model_copy(update=NO_PORTS)):
             yield node.pipeline
 
@@ -193,7 +197,9 @@ async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING)
 class NodeServer:
     """Connects a running node with its users: HTTP handlers, status, log and screen."""
 
-    def __init__(self, node: Node, access: Access, screen: NodeScreen, provenance: Mapping[str, str]) -> None:
+    def __init__(
+        self, node: Node, access: Access, screen: NodeScreen, provenance: Mapping[str, str], paths: PathWatch
+    ) -> None:
         self._node = node
         self._pipeline = pipeline = node.pipeline
         self._access = access
@@ -202,6 +208,7 @@ class NodeServer:
         clock = pipeline.clock
         self._peers = peer_watch(pipeline)
         self._backups = external_syncs(pipeline)
+        paths.members = lambda: other_members(pipeline)
         self.board = StatusBoard(
             pipeline,
             self._services,
@@ -216,6 +223,7 @@ class NodeServer:
             machine_ahead_s=lambda: clock.machine_ahead_s if isinstance(clock, SteadyClock) else 0.0,
             pid=os.getpid(),
         )
+        self.board.warnings = lambda: (*paths.findings(pipeline.identity.node), *self._peers.findings)
         consensus = pipeline.consensus
         self._tokens = ClusterTokens(access.credentials, pipeline.identity.node, lambda: consensus.state, wall)
         self._forwarder = node.mesh.forwarder(access.credentials, self._tokens)
@@ -305,7 +313,7 @@ class NodeServer:
         elsewhere = Elsewhere(pipeline.identity.node, self._node.link.calls)
         machines = NodeTable(facade, time.monotonic)
         handlers: Handlers = {
-            **status_handlers(facade, metrics),
+            **status_handlers(facade, metrics, pipeline.rollback.baseline_elo),
             **event_handlers(pipeline.journal, pipeline.router, self._streams),
             **cluster_handlers(facade, time.monotonic),
             **nodes_handlers(facade, elsewhere, machines),
@@ -357,6 +365,12 @@ def external_syncs(pipeline: Pipeline) -> tuple[ExternalSync, ...]:
     targets = (exchange.backup_folder,) if exchange.backup_folder is not None else ()
     role, clock = pipeline.role(EXTERNAL_SYNC_LEADER), pipeline.clock
     return tuple(ExternalSync(root, it.absolute(), exchange.backup_hours, role, clock) for it in targets)
+
+
+def other_members(pipeline: Pipeline) -> dict[str, str]:
+    """The names of the other members, by the first address of each."""
+    members = pipeline.consensus.state.members.values()
+    return {it.addresses[0]: it.node for it in members if it.addresses and it.node != pipeline.identity.node}
 
 
 def peer_watch(pipeline: Pipeline) -> PeerWatch:

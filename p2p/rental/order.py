@@ -58,7 +58,6 @@ def machine_order(
     token: str,
     source: str,
     *,
-    sha256: str = "",
     image: str = IMAGE,
     disk_gb: int = 20,
     lost_minutes: int = 30,
@@ -67,13 +66,14 @@ def machine_order(
 ) -> MachineOrder:
     """Make the order for a machine that runs one node.
 
-    `token`: of `ringrift-p2p tokens create`. `source`: URL of a tar archive of this repository, with the digest
-    `sha256` if that is known. `lost_minutes`: after so long without its cluster the machine ends itself.
-    `options`: more ones for ringrift-p2p. `url`: another address of the provider's API, for tests. RulesError if
-    an option has blanks, which would make two of it.
+    `token`: of `ringrift-p2p tokens create`. `source`: URL of a tar archive of this repository; if it ends in
+    `#sha256=DIGEST`, the machine checks that. `lost_minutes`: after so long without its cluster the machine ends
+    itself. `options`: more ones for ringrift-p2p. `url`: another address of the provider's API, for tests. RulesError
+    if an option has blanks, which would make two of it.
     """
     if any(len(option.split()) != 1 for option in options):
         raise RulesError(f"options of a rented node cannot have blanks: {' '.join(options)!r}")
+    source, _, sha256 = source.partition("#sha256=")
     environment: Mapping[str, str] = {
         "RENTAL_TOKEN": token,
         "RENTAL_SOURCE": source,

@@ -102,7 +102,9 @@ class OwnCluster:
             return chosen
         own = self._tools.state().members.get(self._tools.node)
         addresses = [it for it in (() if own is None else own.addresses) if is_reached(it, self._apis)]
-        return f"http://{addresses[0]}/package/{self._package.digest}" if addresses and self._package else ""
+        if not addresses or self._package is None:
+            return ""
+        return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
 
     def _contacts(self) -> tuple[Contact, ...]:
         return tuple(it for it in self._tools.contacts() if is_reached(it.address, self._apis))[:CONTACTS_MAX]

@@ -155,7 +155,6 @@ class Renting:
             name,
             token,
             cluster.source,
-            sha256="" if self.package is None else self.package.digest,
             image=settings.image,
             disk_gb=request.disk_gb,
             lost_minutes=settings.lost_minutes,

@@ -143,7 +143,9 @@ class Vast:
             filters["gpu_name"] = {"eq": search.gpu.replace("_", " ")}
         found = _checked(await self._calls.ask(OFFERS, body=filters)).read(_Offers).offers
         offers = [_offer(it, spot=search.spot) for it in found if not search.spot or it.min_bid is not None]
-        affordable = (it for it in offers if it.dollars_per_hour <= search.dollars_per_hour_max and it.bid <= BID_DOLLARS[1])
+        affordable = (
+            it for it in offers if it.dollars_per_hour <= search.dollars_per_hour_max and it.bid <= BID_DOLLARS[1]
+        )
         return sorted(affordable, key=lambda it: it.dollars_per_hour)
 
     async def machines(self) -> Sequence[Machine]:

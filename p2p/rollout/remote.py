@@ -4,6 +4,7 @@ import shlex
 
 import asyncssh
 
+from config.environment import process_environment
 from config.hosts_file import SshHost
 from ringrift_core.errors import RingriftError
 
@@ -25,10 +26,13 @@ async def run_as_root(host: SshHost, command: str, content: bytes = b"", limit_s
     Others on the machine can read the command, but not the input. It is ended there after `limit_s`, because closing a
     connection ends nothing.
     """
+    is_locked = _has_passphrase(host)
+    if is_locked and "SSH_AUTH_SOCK" not in process_environment():
+        raise RemoteError(f"{host.name}: {_unlock(host)}")
     options = {
         "port": host.ssh_port,
         "username": host.ssh_user,
-        "client_keys": None if host.key_file is None else [host.key_file],
+        "client_keys": None if host.key_file is None or is_locked else [host.key_file],  # None: the agent's too
     }
     whole = AS_ROOT.format(grace=GRACE_S, limit=limit_s, command=shlex.quote(command))
     try:
@@ -55,8 +59,26 @@ def reason_of(error: Exception, host: SshHost) -> str:
     match error:
         case asyncssh.HostKeyNotVerifiable():
             return f"its host key is unknown or has changed; see what `ssh {host.ssh_host}` says"
+        case asyncssh.PermissionDenied() if _has_passphrase(host):
+            return _unlock(host)
         case asyncssh.PermissionDenied():
             return "it accepts none of your keys; see ssh_user and ssh_key in the file of hosts"
         case TimeoutError():
             return f"{host.ssh_host} did not answer within {CONNECT_S} seconds"
     return f"no connection to {host.ssh_host}: {error}"
+
+
+def _has_passphrase(host: SshHost) -> bool:
+    """Whether the machine's key is encrypted; RemoteError if it cannot be read for another reason."""
+    try:
+        if host.key_file is not None:
+            asyncssh.read_private_key(host.key_file)
+    except (OSError, asyncssh.KeyImportError) as error:
+        if isinstance(error, OSError) or "passphrase" not in str(error).lower():
+            raise RemoteError(f"{host.name}: the key {host.key_file} cannot be read: {error}") from None
+        return True
+    return False
+
+
+def _unlock(host: SshHost) -> str:
+    return f"its key has a passphrase; start ssh-agent if none is running, then run: ssh-add {host.key_file}"

@@ -246,6 +246,8 @@ def play_move(position: Position, move: dict[str, Any]) -> bool:
     kind = move["type"]
     if kind in NO_EFFECT and not move.get(NO_EFFECT[kind]):
         return False
+    if kind == "process_line" and len(move["formedLines"][0]["positions"]) > position.read[at.LINE_LENGTH]:
+        return False  # a line that is longer than needed stays until `choose_line_option`
     wanted = tuple(f"{prefix} " for prefix in _ply_prefixes(position, move))
     for ids in legal_sequences(position):
         if f"{ply_text(position, ids)} ".startswith(wanted):

@@ -10,7 +10,6 @@ from aiohttp import web
 from config.rental import MachineRequest, RentalSettings
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import Ledger
-from p2p.rental.renter import Renter
 from managers.rental.provider import (
     Machine,
     MachineStatus,
@@ -25,6 +24,7 @@ from p2p.net.credentials import Token
 from p2p.rental import own_machine
 from p2p.rental.order import machine_order
 from p2p.rental.provider_calls import ProviderCalls
+from p2p.rental.renter import Renter
 from p2p.rental.runpod import Runpod
 from p2p.rental.vast import Vast
 from tests.clouds.market import Fault, Habits, Host, Market

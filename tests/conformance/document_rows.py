@@ -117,7 +117,7 @@ ROWS = (
         edits=(("await adapter.run()", "print(adapter.role, await adapter.check())"),),
         shows=("DISTILLATION_LEADER True",),
     ),
-    Row(COORDINATION, "launch_daemons.py --all", edits=(("ringrift daemons --all", f"ringrift loop {SHORT}"),)),
+    Row(COORDINATION, "launch_daemons.py --all", shows=("JOB_REAPER",)),
     Row(COORDINATION, "launch_daemons.py --sync", shows=("SHARD_SYNC",)),
     Row(COORDINATION, "launch_daemons.py --training-only", shows=("TRAINING_COORDINATOR",)),
     Row(COORDINATION, "launch_daemons.py --status", shows=("JOB_REAPER",)),

@@ -157,7 +157,7 @@ def test_a_machine_on_which_no_node_runs_is_ended(provider, tmp_path: Path, sour
 
     use(provider, tmp_path / "token", machine_order("rr-1", "bad-token", source, lost_minutes=0), work)
     use(provider, tmp_path / "source", machine_order("rr-1", "good-token", f"{source}.none", lost_minutes=0), work)
-    changed = machine_order("rr-1", "good-token", source, sha256="0" * 64, lost_minutes=0)
+    changed = machine_order("rr-1", "good-token", f"{source}#sha256={'0' * 64}", lost_minutes=0)
     use(provider, tmp_path / "digest", changed, work)
 
 

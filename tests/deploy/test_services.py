@@ -181,17 +181,30 @@ def test_bad_names_addresses_and_missing_tokens_are_refused(tmp_path: Path):
     assert lines[3] == "error: RINGRIFT_CLUSTER_AUTH_TOKEN has 5 characters; a token needs at least 16"
 
 
+LAUNCHCTL = """#!/bin/sh
+# as the real one: a service is still loaded for a moment after bootout, and cannot be bootstrapped meanwhile
+state=/usr/local/bin/service
+[ "$1" = print ] || echo launchctl "$@"
+case $1 in
+    bootout) mv $state.loaded $state.ending ;;
+    print) [ -e $state.loaded ] || rm $state.ending ;;
+    bootstrap) [ ! -e $state.ending ] && touch $state.loaded || exit 5 ;;
+esac
+"""
+
+
 def test_a_mac_is_set_up_by_launchd(tmp_path: Path):
     """There is no Mac here: a script stands for launchctl, and Python reads the file that launchd would get."""
     said, _ = run_in_copy(
         tmp_path,
         f"""
-        printf '#!/bin/sh\necho launchctl "$@"\n' > /usr/local/bin/launchctl; chmod +x /usr/local/bin/launchctl
+        printf %s {shlex.quote(LAUNCHCTL)} > /usr/local/bin/launchctl; chmod +x /usr/local/bin/launchctl
         mkdir -p /Library/LaunchDaemons /opt/ringrift/bin; ln -s /bin/true /opt/ringrift/bin/python
         export {TOKENS} SUDO_USER=nobody PATH="/usr/local/bin:$PATH"
         for each in 1 2; do sh deploy/setup_node_resilience_macos.sh mac-1 http://198.51.100.11:8770; done
         cat /Library/LaunchDaemons/org.ringrift.node.plist > plist
-        '{sys.prefix}/bin/python' -c 'import plistlib; print(plistlib.load(open("plist", "rb"))["UserName"])'; rm plist
+        '{sys.prefix}/bin/python' -c 'import plistlib; it = plistlib.load(open("plist", "rb"))
+print(it["UserName"], it["ProcessType"])'; rm plist
         (set -a; . /etc/ringrift/node.conf; echo "$RINGRIFT_NODE_ID at $RINGRIFT_P2P_PEERS, $RINGRIFT_ADMIN_TOKEN")
         sh deploy/setup_node_resilience_macos.sh --remove
         ls /Library/LaunchDaemons
@@ -205,7 +218,7 @@ def test_a_mac_is_set_up_by_launchd(tmp_path: Path):
     assert said.splitlines() == [
         *begun,
         *begun,
-        "nobody",
+        "nobody Interactive",
         "mac-1 at http://198.51.100.11:8770, admin token/+=1234",
         "launchctl bootout system/org.ringrift.node",
         "removed; /usr/local/var/ringrift and /etc/ringrift/node.conf stay",

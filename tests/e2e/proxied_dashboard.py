@@ -1,6 +1,6 @@
 """The dashboard of a real cluster behind real web servers, below a path, in real Chromium.
 
-    python -m tests.e2e.proxied_dashboard FOLDER [--servers nginx caddy haproxy traefik]
+    python -m tests.e2e.proxied_dashboard FOLDER [--servers nginx caddy haproxy traefik] [--plies N]
 
 For each server, with the guide's block: without TLS, with TLS ended there, and with TLS to the node too. A visitor is
 refused, looks with a view token, signs in as admin, plays a game, promotes a net and gets its event from the stream.
@@ -16,7 +16,7 @@ from pathlib import Path
 
 from managers.runtime.node_folder import NodeFolder
 from tests.browser.chromium import Page, chromium
-from tests.browser.playing import PLY, play_by_mouse
+from tests.browser.playing import NEXT, OVER, PLY
 from tests.e2e.dashboard_cluster import BUTTON, REFUSED
 from tests.e2e.servers import TOKENS
 from tests.mesh_cluster import Cluster, agreed
@@ -49,7 +49,7 @@ async def sign_in(page: Page, token: str) -> None:
     await page.until("document.querySelector('nav a') && !document.querySelector('.signin')")
 
 
-async def visit(page: Page, cluster: Cluster, url: str, view_token: str) -> object:
+async def visit(page: Page, cluster: Cluster, url: str, view_token: str, plies_max: int) -> object:
     """All that a person does; returns the plies of the game."""
     net, models = saved_net(cluster.folder, next(SEEDS)), NodeFolder(cluster.folder / FRONT).models
     models.mkdir(exist_ok=True)
@@ -70,12 +70,13 @@ async def visit(page: Page, cluster: Cluster, url: str, view_token: str) -> obje
     await page.until(f"window.heard?.includes('{net.sha256}')")
     await page.open(f"{url}dashboard#games/new")
     await page.click("document.querySelector('.newgame .b.p:not(:disabled)')")
-    await play_by_mouse(page)
+    while not await page.js(OVER) and (await page.js(PLY) or 0) < plies_max:
+        await page.click(NEXT)
     assert [it for it in page.errors if not it.startswith(REFUSED)] == []
     return await page.js(PLY)
 
 
-async def run(folder: Path, servers: list[str], *, tls: bool, node_tls: bool) -> None:
+async def run(folder: Path, wish: argparse.Namespace, *, tls: bool, node_tls: bool) -> None:
     """One cluster, behind each server in turn."""
     cluster, (port,) = Cluster(folder, NAMES), free_ports(1)
     url = f"{'https' if tls else 'http'}://{HOST}:{port}/ringrift/"
@@ -96,11 +97,11 @@ async def run(folder: Path, servers: list[str], *, tls: bool, node_tls: bool) ->
         view_token = json.loads(made.stdout)["tokens"][0]["token"]
         async with chromium(folder / "profile", *BROWSER) as page:
             await page.look(1280)
-            for name in servers:
+            for name in wish.servers:
                 block = guide_block(name, tls=tls, node_certificate=folder / "cluster.pem" if node_tls else None)
                 with web_server(name, block, folder / name, port, cluster.ports[FRONT]):
                     await asyncio.sleep(3)  # Traefik reads its file after it listens
-                    plies = await visit(page, cluster, url, view_token)
+                    plies = await visit(page, cluster, url, view_token, wish.plies)
                     await page.call("Page.navigate", url="about:blank")
                 page.errors.clear()
                 print(json.dumps({"server": name, "url": url, "node_tls": node_tls, "plies": plies}), flush=True)
@@ -112,7 +113,8 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Uses the dashboard of a cluster through web servers.")
     parser.add_argument("folder", type=Path)
     parser.add_argument("--servers", nargs="+", default=[it for it in LANGUAGES if it != "traefik" or program(it)])
+    parser.add_argument("--plies", type=int, default=10_000, help="of each game, at most")
     wish = parser.parse_args()
     for kind, (outer, inner) in {"plain": (False, False), "ended": (True, False), "both": (True, True)}.items():
         (wish.folder / kind).mkdir(parents=True)
-        asyncio.run(run(wish.folder.absolute() / kind, wish.servers, tls=outer, node_tls=inner))
+        asyncio.run(run(wish.folder.absolute() / kind, wish, tls=outer, node_tls=inner))

@@ -45,7 +45,9 @@ def install(folder: Path) -> None:
     """Install this RingRift without its dependencies into a folder, and have the owner's node run from there."""
     archive = folder / "ringrift.tar.gz"
     archive.write_bytes(own_package().archive)
-    subprocess.run([sys.executable, "-m", "pip", "install", "-qI", "--no-deps", f"--prefix={folder}", archive], check=True)
+    subprocess.run(
+        [sys.executable, "-m", "pip", "install", "-qI", "--no-deps", f"--prefix={folder}", archive], check=True
+    )
     (packages,) = folder.glob("lib/*/site-packages")
     rented_machines.PROGRAM = ("env", f"PYTHONPATH={packages}", *rented_machines.PROGRAM)
 

@@ -102,7 +102,7 @@ class Owner:
     """The user's own node, and what the user types."""
 
     def __init__(self, folder: Path, cloud: RentedMachines, advertise: str = "", **rental: object) -> None:
-        """`advertise`: another address of the node than the one that it has; `rental`: settings, besides short times."""
+        """`advertise`: the address that the node gives to others; `rental`: settings, besides short times."""
         self.folder = folder
         self._file = folder.with_suffix(".json")
         self._at_home = cloud.places.at_home

@@ -20,7 +20,7 @@ from p2p.api.answers import ConfigAnswer, DaemonAnswer, DaemonsAnswer, JobsAnswe
 from p2p.cli.main import app as ringrift
 from p2p.cli.node import app, peers_of
 from p2p.cli.node import main as node_main
-from p2p.cli.node_questions import setting_lines
+from p2p.cli.node_questions import setting_lines, show_live
 from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.voter_report import VoterRow, VotersAnswer
 from p2p.net.node_errors import NodeUnreachable
@@ -316,3 +316,17 @@ def test_doctor_ends_with_1_when_a_check_fails(tmp_path: Path, monkeypatch: pyte
     wrong = CliRunner().invoke(app, [*arguments[:3], "--set", "gamse=1"])
     assert "fail settings" in wrong.stdout
     assert "gamse" in wrong.stdout
+
+
+def test_watching_into_a_pipe_prints_each_status_as_it_comes(monkeypatch, capsys):
+    printed = []
+
+    def answer(*_: object) -> bytes:
+        printed.append(capsys.readouterr().out.strip())
+        if len(printed) == 3:
+            raise KeyboardInterrupt
+        return str(len(printed)).encode()
+
+    monkeypatch.setattr("p2p.cli.node_questions.answer", answer)
+    show_live(None, bytes.decode, 0.0, as_json=False)
+    assert printed == ["", "1", "2"]

@@ -38,12 +38,13 @@ from p2p.net.node_socket import make_socket_path, write_record
 from p2p.node import promotion, promotion_command
 from p2p.node.promotion_command import settings_of
 from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import gauntlet as gauntlet_job
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.names import expert_net
 from ringrift_core.registry.model_files import digest_of
 from tests.unit.managers.verdicts import BEGAN, GAME, KEY, NETS, World, played, told
-from tests.unit.registry.nets import SavedNet, family
+from tests.unit.registry.nets import SavedNet, family, saved_net
 
 A, B, *_ = NETS
 MET = OpponentResult(opponent="random", sha256=A, games=50, wins=48, share=0.96, low=0.9, high=0.99, outcome="passed")
@@ -187,15 +188,16 @@ def test_a_rollback_to_neither_a_version_nor_a_digest_is_refused():
     ("champions", "words", "meant"),
     [
         (("square8_2p",), (), "square8_2p"),
-        (("hex8_2p", "square8_2p"), (), "hex8_2p, square8_2p have champions; choose which one to roll back"),
+        (("hex8_2p", "square8_2p"), (), "hex8_2p"),
+        (("hex8_3p", "square8_2p"), (), "hex8_3p, square8_2p have champions; choose which one to roll back"),
         (("hex8_2p", "square8_2p"), ("--board-type", "square8"), "square8_2p"),
-        (("hex8_2p", "hex8_3p"), ("--board-type", "hex8"), "hex8_2p, hex8_3p have champions; choose which one"),
+        (("hex8_3p", "hex8_4p"), ("--board-type", "hex8"), "hex8_3p, hex8_4p have champions; choose which one"),
         (("hex8_2p",), ("--num-players", "3"), "no champion to roll back: only hex8_2p have one"),
         ((), (), "no champion to roll back: no game has one"),
         (("hex8_2p",), ("--game", "hex8_3p"), "hex8_3p"),
     ],
 )
-def test_a_rollback_without_a_game_takes_the_only_champion_and_never_guesses(
+def test_a_rollback_without_a_game_takes_the_only_champion_or_that_of_the_default_game(
     monkeypatch, tmp_path, champions, words, meant
 ):
     asked: list[str] = []
@@ -528,3 +530,13 @@ def test_the_daemon_without_a_loop_is_a_node_that_judges(tmp_path):
     asyncio.run(main())
     assert said[0] == f"no loop is running here: testing and promoting nets of {GAME}; press Ctrl-C to stop"
     assert said[1].startswith("jobs: none")
+
+
+def test_a_net_without_a_named_game_is_promoted_in_its_own(monkeypatch, tmp_path):
+    asked, key = [], ConfigKey.parse("square8_2p")
+    monkeypatch.setattr(
+        promotion_command, "promote_net", lambda _settings, request, **_: asked.append(request.key) or 0
+    )
+    net = saved_net(tmp_path, 1, key=key).path
+    assert CliRunner().invoke(app, ["promote", "--candidate", str(net), "--data-dir", str(tmp_path)]).exit_code == 0
+    assert asked == [key]

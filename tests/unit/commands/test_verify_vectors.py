@@ -179,6 +179,14 @@ def test_a_line_is_named_by_its_index_alone(tmp_path, move):
     assert (code, lines[-1]) == (0, "vectors=1 passed=1 skipped=0 mismatches=0"), lines
 
 
+def test_a_line_that_is_longer_than_needed_stays_until_an_option_is_chosen(tmp_path):
+    vector = line_vector({}, "5", "5")
+    vector["input"]["state"]["board"]["markers"] = {f"{x},5": {"player": 1} for x in range(6)}
+    vector["expectedOutput"]["assertions"] = {"collapsedCount": 0, "markerCount": 6}
+    code, lines = run(tmp_path, vector, "immediate")
+    assert code == 0, lines
+
+
 @pytest.mark.parametrize(("index", "cells"), [(0, "0,5 1,5 2,5 3,5"), (1, "0,2 1,2 2,2 3,2")])
 def test_lines_are_numbered_in_the_order_of_their_markers(index, cells):
     vector = line_vector({"lineIndex": index}, "5", "2")["input"]

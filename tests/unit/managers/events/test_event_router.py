@@ -111,6 +111,7 @@ def test_the_call_of_the_documents_works_awaited_or_not():
     event = run(body).get_recent_events(limit=100)[0]
     assert (event.timestamp, event.type, event.source) == (1.5, "TRAINING_COMPLETED", "training_daemon")
     assert seen[0].payload == {"config_key": "square8_2p", "board_type": "square8", "num_players": 2}
+    assert seen[0].payload["config"] == seen[0].payload.get("config") == "square8_2p"
 
 
 def test_what_is_published_before_the_start_is_delivered():

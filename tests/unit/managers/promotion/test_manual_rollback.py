@@ -18,8 +18,10 @@ from managers.report.status import Sight, status_of
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Promote
+from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
+from managers.state.tasks import AgentRating
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, Trigger
 from ringrift_core.registry.model_files import digest_of
@@ -155,6 +157,21 @@ def test_a_baseline_is_kept_with_the_production_version(tmp_path, nets):
     (measured,) = ModelRegistry(tmp_path / "models").metrics(KEY, 2)
     assert measured.values == {"baseline": {"elo": 1850, "win_rate": 0.62}}
     assert measured.at == datetime.fromtimestamp(BEGAN + 600, UTC)
+
+
+@pytest.mark.parametrize(("baseline", "should"), [(1850, True), (1560, False), ("high", False)])
+def test_a_champion_surely_below_the_baseline_that_was_set_should_be_rolled_back(
+    tmp_path, nets, monkeypatch, baseline, should
+):
+    rating = AgentRating(sha256=nets[1].sha256, sims=64, elo=1500, margin=30)
+    monkeypatch.setattr(Learner, "rating", lambda _learner, _sha256: rating)
+
+    async def ask(rollback: ManualRollback) -> object:
+        assert rollback.should_rollback(GAME)[0] is False
+        await rollback.set_baseline(GAME, {"elo": baseline})
+        return rollback.should_rollback(GAME)[0]
+
+    assert asked(tmp_path, nets[:2], ask) is should
 
 
 def test_a_rollback_that_cannot_be_written_is_given_up_and_not_carried_out_later(tmp_path, nets, monkeypatch):

@@ -7,12 +7,12 @@ import pytest
 from config.rental import MachineRequest, RentalPlan, RentalSettings
 from config.schema import Settings
 from config.sections import NodeSettings
-from p2p.membership.bootstrap import Contact
 from managers.rental.costs import BudgetForm
 from managers.rental.ledger import Ledger
 from managers.state.cluster_role import LEASE_S
 from managers.state.commands import Join
 from managers.state.members import RENTER
+from p2p.membership.bootstrap import Contact
 from p2p.net.credentials import Token
 from p2p.net.node_calls import CallError
 from p2p.rental.ledger_file import LedgerFile
@@ -173,7 +173,12 @@ def test_rented_machines_get_only_addresses_that_they_may_reach(address: str, re
         ("192.168.1.7:8770", "192.168.1.7:8770", {}, "no rented machine would reach this cluster at 192.168.1.7:8770"),
         ("8.8.4.4:8770", "192.168.1.7:8770", {}, "rented machines could not download RingRift from this node"),
         ("8.8.4.4:8770", "192.168.1.7:8770", {"rental": RentalSettings(source="https://example.org/a.tar")}, ""),
-        ("8.8.4.4:8770", "8.8.4.4:8770", {"node": NodeSettings(tls_cert="a", tls_key="b")}, "rented machines cannot join a cluster that uses TLS, because they have no certificate"),
+        (
+            "8.8.4.4:8770",
+            "8.8.4.4:8770",
+            {"node": NodeSettings(tls_cert="a", tls_key="b")},
+            "rented machines cannot join a cluster that uses TLS, because they have no certificate",
+        ),
         ("8.8.4.4:8770", "8.8.4.4:8770", {}, ""),
     ],
 )

@@ -217,5 +217,7 @@ def test_offers_are_sorted_and_spot_offers_have_a_bid():
     ]
     assert (body["gpu_name"], body["dph_total"], body["type"]) == ({"eq": "RTX 4090"}, {"lte": 0.6}, "on-demand")
     found, body = offers(spot=True)
-    assert [(it.offer_id, it.bid, it.dollars_per_hour, it.spot) for it in found] == [("2", 0.21, pytest.approx(0.41), True)]
+    assert [(it.offer_id, it.bid, it.dollars_per_hour, it.spot) for it in found] == [
+        ("2", 0.21, pytest.approx(0.41), True)
+    ]
     assert (body["min_bid"], body["type"]) == ({"lte": 0.6}, "bid")

@@ -1,0 +1,113 @@
+"""Finds out whether the path to a node silently drops large packets, as a VPN with a wrong MTU does.
+
+A probe is a request that needs no token, so nodes of all versions answer it. A path drops large packets if probes get
+through with small segments and not with those that the machines choose by themselves, twice in a row.
+"""
+
+import asyncio
+import socket
+import ssl
+from contextlib import suppress
+from dataclasses import dataclass
+
+from aiohttp import AddrInfoType
+
+from p2p.net.peer import is_loopback
+from p2p.net.segments import connected
+
+ANY = 0  # a segment size without a limit
+LEAST_BYTES = 536  # of a segment; every path carries these
+MOST_BYTES = 4000  # of a segment that probes can fill
+HEADER_BYTES: dict[int, int] = {socket.AF_INET: 40, socket.AF_INET6: 60}  # of IP and TCP
+LARGE_FILE = "/dashboard/main.js"  # has more than MOST_BYTES
+FIRST_S = 5.0  # for a probe whose usual time is not known
+LOST_S = 1.0  # after which a probe is lost, besides ten times its usual time
+
+
+@dataclass(frozen=True, slots=True)
+class PacketLoss:
+    """What the path to a node drops."""
+
+    ip: str
+    segment_bytes: int  # the largest segments that get through
+    mtu_bytes: int  # the same as whole packets
+    outward: bool  # large packets to the node are lost
+    inward: bool  # those from it
+
+    def text(self, here: str, there: str) -> str:
+        """What is wrong, given the names of both ends."""
+        start, end = (there, here) if self.inward and not self.outward else (here, there)
+        way = (
+            f"from {start} to {end}" if self.inward != self.outward else f"in both directions between {start} and {end}"
+        )
+        return f"the network loses packets larger than {self.mtu_bytes} bytes {way}"
+
+    @property
+    def advice(self) -> str:
+        """What to do."""
+        return f"set the MTU of the VPN or tunnel to {self.mtu_bytes}; until then nodes use smaller packets there"
+
+
+class PathProbe:
+    """Probes the path to one node."""
+
+    def __init__(self, address: str, place: AddrInfoType, tls: ssl.SSLContext | None) -> None:
+        """`address` is HOST:PORT, `place` what it resolves to; with `tls` the node is asked over https."""
+        self.ip = str(place[4][0])
+        self._address = address
+        self._place = place
+        self._tls = tls
+        self._limit_s = FIRST_S
+
+    @staticmethod
+    async def of(address: str, tls: ssl.SSLContext | None) -> "PathProbe | None":
+        """The probe for HOST:PORT; None for an address on this machine, and for one that cannot be dialled."""
+        host, _, port = address.rpartition(":")
+        with suppress(OSError, ValueError):
+            async with asyncio.timeout(FIRST_S):
+                found = await asyncio.get_running_loop().getaddrinfo(
+                    host.strip("[]"), int(port), type=socket.SOCK_STREAM
+                )
+            place = min(found, key=lambda it: it[0] != socket.AF_INET)  # nodes listen at 0.0.0.0 far more often than ::
+            if int(port) and not is_loopback(str(place[4][0])):
+                return PathProbe(address, place, tls)
+        return None
+
+    async def drops_large_packets(self) -> bool | None:
+        """Whether the path drops large packets; None if the node does not respond at all."""
+        for _ in range(2):
+            if await self._passes(ANY):
+                return False
+            began = asyncio.get_running_loop().time()
+            if not await self._passes(LEAST_BYTES):
+                return None
+            self._limit_s = LOST_S + 10 * (asyncio.get_running_loop().time() - began)
+        return True
+
+    async def measure(self) -> PacketLoss:
+        """Find the directions and the MTU of a path that drops large packets."""
+        outward, inward = not await self._passes(ANY, inward=False), not await self._passes(ANY, outward=False)
+        passing, lost = LEAST_BYTES, MOST_BYTES
+        while lost - passing > 1:
+            middle = (passing + lost) // 2
+            passing, lost = (middle, lost) if await self._passes(middle) else (passing, middle)
+        return PacketLoss(self.ip, passing, passing + HEADER_BYTES[self._place[0]], outward, inward)
+
+    async def _passes(self, segment_bytes: int, *, outward: bool = True, inward: bool = True) -> bool:
+        """Whether a probe gets its whole response; `outward`: with a large request, `inward`: a large response."""
+        padding = "x" * MOST_BYTES if outward else ""
+        head = f"{'GET' if inward else 'HEAD'} {LARGE_FILE} HTTP/1.1\r\nHost: {self._address}\r\nConnection: close"
+        name = self._address.rpartition(":")[0].strip("[]") if self._tls else None
+        try:
+            async with asyncio.timeout(self._limit_s):
+                connection = await connected(self._place, segment_bytes)
+                reader, writer = await asyncio.open_connection(sock=connection, ssl=self._tls, server_hostname=name)
+                try:
+                    writer.write(f"{head}\r\nX-Padding: {padding}\r\n\r\n".encode())
+                    with suppress(asyncio.IncompleteReadError):  # the response is shorter
+                        await reader.readexactly(MOST_BYTES)
+                finally:
+                    writer.transport.abort()
+        except OSError:  # includes TimeoutError
+            return False
+        return True

@@ -1,0 +1,51 @@
+"""Opens TCP connections with smaller segments, for paths that silently drop large packets.
+
+A connection announces its segment size in its first packet, so a limit at one end holds in both directions.
+"""
+
+import asyncio
+import socket
+from collections.abc import Mapping
+from contextlib import suppress
+from contextvars import ContextVar
+from types import MappingProxyType
+
+from aiohttp import AddrInfoType
+
+from p2p.net.peer import is_loopback
+
+SAFE_BYTES = 1200  # with headers less than the 1,280 bytes that every IPv6 path, and nearly every VPN, carries
+# The largest segments that reach an IP address, as far as the node of this task has found limits (path_watch.py)
+LIMITS: ContextVar[Mapping[str, int]] = ContextVar("segment limits", default=MappingProxyType({}))
+
+
+def limited_socket(place: AddrInfoType, segment_bytes: int | None = None) -> socket.socket:
+    """A socket for a result of getaddrinfo whose segments have at most this size, by default the address's limit."""
+    family, kind, protocol, _, address = place
+    made = socket.socket(family, kind, protocol)
+    limit = LIMITS.get().get(str(address[0])) if segment_bytes is None else segment_bytes
+    if limit and not is_loopback(str(address[0])):
+        with suppress(OSError):  # macOS takes no limit before a socket is connected
+            made.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, limit)
+    return made
+
+
+async def connected(place: AddrInfoType, segment_bytes: int) -> socket.socket:
+    """A connection whose segments have at most this size, 0 for any; OSError if it cannot be opened."""
+    made = limited_socket(place, segment_bytes)
+    try:
+        made.setblocking(False)  # noqa: FBT003 - the library's signature
+        await asyncio.get_running_loop().sock_connect(made, place[4])
+    except BaseException:
+        made.close()
+        raise
+    return made
+
+
+async def safe_connection(host: str, port: int) -> socket.socket:
+    """A connection with segments of SAFE_BYTES to the first address of a host that takes one; OSError if none does."""
+    *others, last = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    for place in others:
+        with suppress(OSError):
+            return await connected(place, SAFE_BYTES)
+    return await connected(last, SAFE_BYTES)

@@ -1,0 +1,89 @@
+"""PathWatch: finds the paths to other nodes that drop large packets, names them, and has requests use smaller ones.
+
+It runs from the start of the process, because a node behind such a path cannot even join. Each node probes for itself,
+one address in each round, so a large cluster takes longer to cover; the node behind the VPN notices at once.
+"""
+
+import asyncio
+import logging
+import ssl
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import asynccontextmanager
+
+from managers.runtime.every import every
+from managers.runtime.finding import Finding
+from managers.runtime.task_group import leave_group
+from p2p.net.path_probe import LEAST_BYTES, PacketLoss, PathProbe
+from p2p.net.segments import LIMITS
+
+ROUND_S = 15.0
+ROUND_TIMEOUT_S = 3600.0  # each probe has its own limit
+FIRST_MAX = 4  # addresses that a round probes for the first time, and so as many as a small cluster has
+SHOWN_MAX = 3  # findings
+
+logger = logging.getLogger(__name__)
+
+
+class PathWatch:
+    """Watches the paths from one node."""
+
+    def __init__(self, peers: Iterable[str], tls: ssl.SSLContext | None) -> None:
+        """`peers` are the addresses that are known before the node is in a cluster."""
+        self.peers = set(peers)
+        self.members: Callable[[], Mapping[str, str]] = dict  # the names of other nodes, by address
+        self._tls = tls
+        self._probed: dict[str, int] = {}  # the round in which each address was last probed
+        self._round = 0
+        self._losses: dict[str, PacketLoss] = {}  # by address
+        self._limits: dict[str, int] = {}  # by IP address
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Probe until the block ends; requests within the block keep to the limits that are found."""
+        before, group = LIMITS.set(self._limits), await asyncio.TaskGroup().__aenter__()
+        task = group.create_task(every(ROUND_S, self.probe_some, timeout_s=ROUND_TIMEOUT_S), name="path watch")
+        try:
+            yield
+        finally:
+            task.cancel()
+            LIMITS.reset(before)
+            await leave_group(group, None)
+
+    def findings(self, node: str) -> tuple[Finding, ...]:
+        """What is wrong with the paths from this node, whose name is `node`."""
+        names = self.members() if self._losses else {}
+        lossy = [(names.get(address, ""), address, it) for address, it in self._losses.items()][:SHOWN_MAX]
+        return tuple(
+            Finding("mtu", it.text(node, name or address), advice=it.advice, node=name) for name, address, it in lossy
+        )
+
+    async def probe_some(self) -> None:
+        """Probe the address that has waited longest, or some new ones while few are known."""
+        self._round += 1
+        self._probed = {it: self._probed.get(it, 0) for it in (*sorted(self.peers), *self.members())}
+        self._losses = {address: it for address, it in self._losses.items() if address in self._probed}
+        waiting = sorted(self._probed, key=self._probed.__getitem__)
+        new = (
+            [it for it in waiting[:FIRST_MAX] if not self._probed[it]]
+            if self._round <= FIRST_MAX or self._losses
+            else []
+        )
+        async with asyncio.TaskGroup() as probes:
+            for address in new or waiting[:1]:
+                probes.create_task(self._probe(address))
+
+    async def _probe(self, address: str) -> None:
+        probe = await PathProbe.of(address, self._tls)
+        drops = None if probe is None else await probe.drops_large_packets()
+        if drops is not None or self._round > FIRST_MAX:  # in the first rounds the other node may still be starting
+            self._probed[address] = self._round
+        if probe is None or drops is None:
+            return
+        if not drops:
+            self._losses.pop(address, None)
+            self._limits.pop(probe.ip, None)
+        elif address not in self._losses:
+            self._limits[probe.ip] = LEAST_BYTES  # requests get through while the path is measured
+            self._losses[address] = loss = await probe.measure()
+            self._limits[probe.ip] = loss.segment_bytes
+            logger.warning("%s: %s", loss.text("this node", address), loss.advice)

@@ -1,0 +1,53 @@
+"""A path that drops large packets in one direction; tests/e2e/lossy_path.py has a whole cluster behind one."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.e2e.lossy_path import MTU, drop_large_packets
+from tests.e2e.servers import HOSTS, hindered, hosts
+
+SERVER = """
+from aiohttp import web
+from p2p.api.dashboard_api import dashboard_handlers
+app = web.Application()
+app.router.add_get("/dashboard/{file}", dashboard_handlers()["GET /dashboard/{file}"])
+web.run_app(app, port=8770, print=lambda _: print(flush=True))
+"""
+CLIENT = """
+import asyncio, aiohttp
+from p2p.net.http_client import HttpClient
+from p2p.node import path_watch
+async def main():
+    watch = path_watch.PathWatch(["b:8770"], None)
+    async with watch.running(), HttpClient() as http:
+        while not watch.findings("a"):
+            await asyncio.sleep(0.1)
+        limits = aiohttp.ClientTimeout(total=60)
+        answer = await http.ask("GET", "b:8770", "/dashboard/main.js", limits=limits, bytes_max=1 << 20)
+        print(answer.status, watch.findings("a")[0].text)
+asyncio.run(main())
+"""
+
+
+def test_the_direction_and_the_mtu_are_named_and_requests_get_through():
+    if why := hindered():
+        (pytest.fail if os.environ.get("CI") == "true" and "missing" in why else pytest.skip)(f"SKIPPED LOUDLY: {why}")
+    net = f"lossy-{os.getpid()}"
+    options = {"env": {**os.environ, "HOSTS_NET": net}, "stdout": subprocess.PIPE, "text": True}
+    hosts(net, "up", "a/public", "b/public")
+    try:
+        drop_large_packets(net, "iifname b")
+        with subprocess.Popen([HOSTS, "exec", "b", sys.executable, "-c", SERVER], **options) as server:
+            try:
+                server.stdout.readline()
+                done = subprocess.run(
+                    [HOSTS, "exec", "a", sys.executable, "-c", CLIENT], check=True, timeout=180, **options
+                )
+            finally:
+                server.kill()
+    finally:
+        hosts(net, "down")
+    assert done.stdout == f"200 the network loses packets larger than {MTU} bytes from b:8770 to a\n"
