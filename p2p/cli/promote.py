@@ -74,13 +74,12 @@ def promote(
     from p2p.node.promotion_command import champion_game, game_of_net, promote_net, roll_back, run_daemon, settings_of
     from ringrift_core.game.config_key import ConfigKey
 
-    key = ConfigKey.parse(config_key(game, board_type, num_players))
+    path, key = model or candidate, ConfigKey.parse(config_key(game, board_type, num_players))
     named = (game, board_type, num_players) != (None, None, None)
     settings = settings_of(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
     http = None if url is None else choose_node(url, None).http
     if rollback and game is None and (board_type is None or num_players is None):
         key = champion_game(ended_by_signals(games_with_champions(settings, http)), board_type, num_players, key)
-    path = model or candidate
     if url is None:
         prepare()
         key = key if named or path is None else game_of_net(path, key)

@@ -3,7 +3,7 @@
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -12,6 +12,7 @@ from config.schema import Settings
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogSettings
 from managers.log.log_files import DiskFiles, InUseError
+from managers.runtime.every import wait_for_beat
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.runtime.steady_clock import SteadyClock
@@ -24,6 +25,7 @@ from p2p.net.node_key import NodeKey
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import prepare_folder
 
+FOLDER_CHECK_S = 10.0
 NOT_ALONE = (
     "belongs to a node of a larger cluster, which must be running for this: start it (ringrift-p2p), then try again"
 )
@@ -76,6 +78,19 @@ async def owned(folder: NodeFolder) -> AsyncIterator[None]:
         yield
     finally:
         files.unlock()
+
+
+async def folder_lost(folder: NodeFolder) -> None:
+    """Raise StorageError once the folder of a running node is gone: else new files would go to an empty one."""
+
+    def is_gone() -> bool:
+        with suppress(OSError):  # a disk that fails is reported by those who write to it
+            return not (folder.key.exists() or folder.node_state.exists())
+        return False
+
+    while not await asyncio.to_thread(is_gone):
+        await wait_for_beat(FOLDER_CHECK_S)
+    raise StorageError(f"{folder.root} was renamed, moved or removed; start the node again with its new --data-dir")
 
 
 def kind_of(folder: NodeFolder, known: Mapping[str, object]) -> ConsensusMode:

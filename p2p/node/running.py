@@ -74,6 +74,7 @@ from p2p.net.json_answer import Handlers
 from p2p.net.member_keys import MemberKeys
 from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import wall
+from p2p.node.data_folder import folder_lost
 from p2p.node.http_watch import HttpWatch
 from p2p.node.joining import Arrival, come_in
 from p2p.node.local_services import local_services
@@ -384,10 +385,10 @@ async def _until(
 ) -> bool:
     """Wait until the node should stop; True if it should only restart because its address has changed.
 
-    It stops on a signal, when the time is over, after the last champion, when a critical service has failed, or when
-    `removed` raises, because the node was removed from its cluster.
+    It stops on a signal, when the time is over, after the last champion, when a critical service has failed, when its
+    folder is gone, or when `removed` raises, because the node was removed from its cluster.
     """
-    ends = [stop.requested.wait(), pipeline.supervisor.ended(), removed]
+    ends = [stop.requested.wait(), pipeline.supervisor.ended(), removed, folder_lost(pipeline.folder)]
     if limits.champions is not None:
         ends.append(_promoted_enough(pipeline, limits.champions))
     tasks = [asyncio.ensure_future(end) for end in ends]

@@ -11,10 +11,11 @@ import argparse
 import asyncio
 import json
 import shutil
-from itertools import count
+from itertools import cycle
 from pathlib import Path
 
 from managers.runtime.node_folder import NodeFolder
+from tests.browser import chromium as browser
 from tests.browser.chromium import Page, chromium
 from tests.browser.playing import NEXT, OVER, PLY
 from tests.e2e.dashboard_cluster import BUTTON, REFUSED
@@ -33,7 +34,7 @@ STREAM = """new Promise(done => {
   stream.onmessage = (it) => { window.heard += it.data };
   stream.addEventListener('MODEL_PROMOTED', stream.onmessage);
 })"""
-SEEDS = count(1)
+SEEDS = cycle((1, 2))  # of the nets that are promoted in turn
 
 
 async def status_of(page: Page, path: str, body: object = None) -> object:
@@ -115,6 +116,7 @@ if __name__ == "__main__":
     parser.add_argument("--servers", nargs="+", default=[it for it in LANGUAGES if it != "traefik" or program(it)])
     parser.add_argument("--plies", type=int, default=10_000, help="of each game, at most")
     wish = parser.parse_args()
+    browser.WAIT_S = 300.0  # a promotion loads PyTorch
     for kind, (outer, inner) in {"plain": (False, False), "ended": (True, False), "both": (True, True)}.items():
         (wish.folder / kind).mkdir(parents=True)
         asyncio.run(run(wish.folder.absolute() / kind, wish, tls=outer, node_tls=inner))

@@ -49,7 +49,7 @@ def test_machines_count_in_every_phase():
         ),
         (
             {"failed_starts": 4, "failed_at": 999_990.0},
-            "4 machines in a row did not start; the next one is tried in 110 s",
+            "4 machines in a row did not start or cost too much; the next one is tried in 110 s",
         ),
         ({"plan": PLAN.model_copy(update={"machines": ()})}, "no machines are wanted"),
     ],

@@ -12,6 +12,7 @@ L = Principal.VIEWER  # who looks
 ANYBODY = (
     ("GET", "/health"),
     ("GET", "/health/"),
+    ("GET", f"/package/{'a' * 64}"),
     ("GET", "/"),
     ("GET", "/dashboard"),
     ("GET", "/dashboard/main.js"),

@@ -1,6 +1,7 @@
 """What the adapter for Vast.ai sends, and how it reads answers, odd ones too."""
 
 import asyncio
+import random
 
 import pytest
 
@@ -171,7 +172,7 @@ def test_a_machine_that_a_refused_order_leaves_is_destroyed():
 
 def test_a_start_script_that_is_too_long_is_not_sent():
     with pytest.raises(OrderRefusedError):
-        rent(order=MachineOrder("rr-1", "image", "x" * 16_001))
+        rent(order=MachineOrder("rr-1", "image", random.Random(1).randbytes(4000).hex()))
 
 
 def test_destroying_what_is_gone_is_no_error():
