@@ -98,10 +98,12 @@ async def _peer(gate: Gate, proxies: LocalProxies, request: web.Request) -> Peer
     peer = peer_of(request.transport, request.headers)
     if peer.kind is ConnectionKind.OUTSIDE:
         return peer
+    # neither a signed request nor a health check gets any right from its connection
+    is_by_connection = HEADER not in request.headers and _path(request) != "/health"
     is_proxied = (
         request.version < HttpVersion11  # nginx speaks HTTP/1.0 to servers unless it is told otherwise
         or (gate.public_url is not None and peer.kind is ConnectionKind.LOOPBACK)
-        or (HEADER not in request.headers and await proxies.opened(request.transport, changes=_changes(request)))
+        or (is_by_connection and await proxies.opened(request.transport, changes=_changes(request)))
     )
     return peer.behind_proxy() if is_proxied else peer
 

@@ -19,7 +19,7 @@ ANY = 0  # a segment size without a limit
 LEAST_BYTES = 536  # of a segment; every path carries these
 MOST_BYTES = 4000  # of a segment that probes can fill
 HEADER_BYTES: dict[int, int] = {socket.AF_INET: 40, socket.AF_INET6: 60}  # of IP and TCP
-LARGE_FILE = "/dashboard/main.js"  # has more than MOST_BYTES
+LARGE_FILE = "/dashboard/main.js"  # its compressed response has about MOST_BYTES
 FIRST_S = 5.0  # for a probe whose usual time is not known
 LOST_S = 1.0  # after which a probe is lost, besides ten times its usual time
 
@@ -103,7 +103,7 @@ class PathProbe:
                 connection = await connected(self._place, segment_bytes)
                 reader, writer = await asyncio.open_connection(sock=connection, ssl=self._tls, server_hostname=name)
                 try:
-                    writer.write(f"{head}\r\nX-Padding: {padding}\r\n\r\n".encode())
+                    writer.write(f"{head}\r\nAccept-Encoding: gzip\r\nX-Padding: {padding}\r\n\r\n".encode())
                     with suppress(asyncio.IncompleteReadError):  # the response is shorter
                         await reader.readexactly(MOST_BYTES)
                 finally:

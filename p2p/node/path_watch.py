@@ -1,7 +1,7 @@
 """PathWatch: finds the paths to other nodes that drop large packets, names them, and has requests use smaller ones.
 
 It runs from the start of the process, because a node behind such a path cannot even join. Each node probes for itself,
-one address in each round, so a large cluster takes longer to cover; the node behind the VPN notices at once.
+one address every 30 s, so a large cluster takes longer to cover; the node behind the VPN notices at once.
 """
 
 import asyncio
@@ -58,18 +58,19 @@ class PathWatch:
         )
 
     async def probe_some(self) -> None:
-        """Probe the address that has waited longest, or some new ones while few are known."""
+        """Probe some new addresses at first and after a loss; else, in every second round, the one that is due."""
         self._round += 1
-        self._probed = {it: self._probed.get(it, 0) for it in (*sorted(self.peers), *self.members())}
+        self._probed = {it: self._probed.get(it, 0) for it in (*self.peers, *self.members())}
         self._losses = {address: it for address, it in self._losses.items() if address in self._probed}
-        waiting = sorted(self._probed, key=self._probed.__getitem__)
+        # the hash differs between processes, so that the nodes of a cluster do not all probe the same one
+        waiting = sorted(self._probed, key=lambda it: (self._probed[it], it not in self.peers, hash(it)))
         new = (
             [it for it in waiting[:FIRST_MAX] if not self._probed[it]]
             if self._round <= FIRST_MAX or self._losses
             else []
         )
         async with asyncio.TaskGroup() as probes:
-            for address in new or waiting[:1]:
+            for address in new or waiting[: self._round % 2]:
                 probes.create_task(self._probe(address))
 
     async def _probe(self, address: str) -> None:

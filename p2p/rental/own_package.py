@@ -47,7 +47,8 @@ def archive_of(files: Mapping[str, Path]) -> bytes:
     ):
         for name, path in files.items():
             content, head = path.read_bytes(), tarfile.TarInfo(name)
-            head.size, head.mode = len(content), 0o755 if path.stat().st_mode & 0o100 else 0o644
+            is_program = path.suffix == ".sh" or path.stat().st_mode & 0o100  # installers may drop the mode
+            head.size, head.mode = len(content), 0o755 if is_program else 0o644
             archive.addfile(head, io.BytesIO(content))
     return packed.getvalue()
 

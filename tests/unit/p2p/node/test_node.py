@@ -135,12 +135,13 @@ async def main():
         await asyncio.sleep(0.1)
     return 10 + stop.requested.is_set()
 os.setsid()
-if sys.argv[1] == "terminal":
+signal.signal(signal.SIGHUP, signal.SIG_IGN if sys.argv[1] == "nohup" else signal.SIG_DFL)
+if sys.argv[1] != "service":
     os.open(os.ttyname(os.openpty()[1]), os.O_RDWR)
 os._exit(asyncio.run(main()))
 """
 
 
-@pytest.mark.parametrize(("place", "stops"), [("terminal", True), ("service", False)])
+@pytest.mark.parametrize(("place", "stops"), [("terminal", True), ("nohup", False), ("service", False)])
 def test_sighup_stops_only_a_process_with_a_terminal(place: str, stops: bool):
     assert subprocess.run([sys.executable, "-c", HANG_UP, place], check=False).returncode == 10 + stops
