@@ -190,7 +190,7 @@ async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING)
     """
     access = await asyncio.to_thread(access_of, settings.node, process_environment())
     async with whole_node(settings, duty=duty, tls=access.trust) as node:
-        server = NodeServer(node, access, NoScreen(), sources_of(settings), PathWatch((), None))
+        server = NodeServer(node, access, NoScreen(), sources_of(settings))
         async with server.serving(node.pipeline.settings.node.model_copy(update=NO_PORTS)):
             yield node.pipeline
 
@@ -199,7 +199,12 @@ class NodeServer:
     """Connects a running node with its users: HTTP handlers, status, log and screen."""
 
     def __init__(
-        self, node: Node, access: Access, screen: NodeScreen, provenance: Mapping[str, str], paths: PathWatch
+        self,
+        node: Node,
+        access: Access,
+        screen: NodeScreen,
+        provenance: Mapping[str, str],
+        paths: PathWatch | None = None,
     ) -> None:
         self._node = node
         self._pipeline = pipeline = node.pipeline
@@ -209,7 +214,8 @@ class NodeServer:
         clock = pipeline.clock
         self._peers = peer_watch(pipeline)
         self._backups = external_syncs(pipeline)
-        paths.members = lambda: other_members(pipeline)
+        watch = paths or PathWatch((), None)
+        watch.members = lambda: other_members(pipeline)
         self.board = StatusBoard(
             pipeline,
             self._services,
@@ -224,7 +230,7 @@ class NodeServer:
             machine_ahead_s=lambda: clock.machine_ahead_s if isinstance(clock, SteadyClock) else 0.0,
             pid=os.getpid(),
         )
-        self.board.warnings = lambda: (*paths.findings(pipeline.identity.node), *self._peers.findings)
+        self.board.warnings = lambda: (*watch.findings(pipeline.identity.node), *self._peers.findings)
         consensus = pipeline.consensus
         self._tokens = ClusterTokens(access.credentials, pipeline.identity.node, lambda: consensus.state, wall)
         self._forwarder = node.mesh.forwarder(access.credentials, self._tokens)
