@@ -238,7 +238,7 @@ class Leader:
             silent=self.membership.silent(state, self.at),
         )  # fmt: skip
         status = status_of(sight)
-        assert list(NodeCollector(status, state, NOTHING).collect())
+        assert list(NodeCollector(status, state, NOTHING, {}).collect())
         return encode_status(status)
 
 
