@@ -101,11 +101,11 @@ class Node:
 
     def app(self, gate: Gate) -> web.Application:
         app = web.Application(middlewares=[errors_as_answers, guard(gate)], client_max_size=BODY_BYTES_MAX)
-        questions = ("/status", "/jobs/{number}", "/admin/promote", "/secrets")
+        questions = ("/health", "/health/", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
         app.add_routes([web.get(path, self.handle) for path in questions])
         orders = ("/admin/halt", "/admin/promote", "/admin/{anything}", "/secrets")
         app.add_routes([web.post(path, self.handle) for path in orders])
-        app.add_routes(mounted({**session_handlers(gate, secrets.token_bytes), "GET /health": self.handle}))
+        app.add_routes(mounted(session_handlers(gate, secrets.token_bytes)))
         return app
 
     def envelope(

@@ -31,8 +31,6 @@ def mounted(handlers: Handlers, rows: Iterable[Route] = ROUTES) -> list[web.Rout
     known = {f"{route.method} {route.pattern}" for route in ROUTES}
     if strange := sorted(handlers.keys() - known):
         raise InvariantError(f"no route is called {', '.join(strange)}")
-    if "GET /health" in handlers:
-        handlers = {**handlers, "GET /health/": handlers["GET /health"]}
     return [
         web.route(route.method, route.pattern, handler)
         if route.method != "GET"

@@ -98,6 +98,7 @@ def status_handlers(
 
     return {
         "GET /health": health,
+        "GET /health/": health,
         "GET /status": status,
         "GET /metrics": scrape,
         "GET /admin/state": stored_state,

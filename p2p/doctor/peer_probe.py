@@ -50,8 +50,8 @@ async def _all(
         async with places:
             facts = await peer_found(http, address, now_s)
             probe = await PathProbe.of(address, tls) if facts.health or facts.trouble == SILENT else None
-            if probe is not None and await probe.drops_large_packets():
-                return facts.model_copy(update={"loss": await probe.measure()})
+            if probe is not None and await probe.drops_large_packets() and (loss := await probe.measure()):
+                return facts.model_copy(update={"loss": loss})
             if not facts.health:
                 return facts
             cluster = await cluster_found(http, address, token)

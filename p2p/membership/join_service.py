@@ -166,6 +166,7 @@ class JoinService:
 
         return {
             "GET /health": health,
+            "GET /health/": health,
             "GET /status": status,
             "GET /cluster/who": who,
             "POST /cluster/adopt": adopt,

@@ -1,7 +1,7 @@
 """Finds out whether the path to a node silently drops large packets, as a VPN with a wrong MTU does.
 
-A probe is a request that needs no token, so nodes of all versions answer it. A path drops large packets if probes get
-through with small segments and not with those that the machines choose by themselves, twice in a row.
+A probe asks for a file of the dashboard, which needs no token. A path drops large packets if, twice in a row, a probe
+gets through with small segments and not with those that the machines choose by themselves.
 """
 
 import asyncio
@@ -19,7 +19,8 @@ ANY = 0  # a segment size without a limit
 LEAST_BYTES = 536  # of a segment; every path carries these
 MOST_BYTES = 4000  # of a segment that probes can fill
 HEADER_BYTES: dict[int, int] = {socket.AF_INET: 40, socket.AF_INET6: 60}  # of IP and TCP
-LARGE_FILE = "/dashboard/main.js"  # its compressed response has about MOST_BYTES
+LARGE_FILE = "/dashboard/main.js"
+RESPONSE_BYTES = 3000  # that a probe waits for; the compressed file has more
 FIRST_S = 5.0  # for a probe whose usual time is not known
 LOST_S = 1.0  # after which a probe is lost, besides ten times its usual time
 
@@ -84,13 +85,15 @@ class PathProbe:
             self._limit_s = LOST_S + 10 * (asyncio.get_running_loop().time() - began)
         return True
 
-    async def measure(self) -> PacketLoss:
-        """Find the directions and the MTU of a path that drops large packets."""
+    async def measure(self) -> PacketLoss | None:
+        """Find the directions and the MTU of a path that drops large packets; None if the result does not repeat."""
         outward, inward = not await self._passes(ANY, inward=False), not await self._passes(ANY, outward=False)
         passing, lost = LEAST_BYTES, MOST_BYTES
         while lost - passing > 1:
             middle = (passing + lost) // 2
             passing, lost = (middle, lost) if await self._passes(middle) else (passing, middle)
+        if await self._passes(lost) or not await self._passes(passing):  # the node was busy or restarted meanwhile
+            return None
         return PacketLoss(self.ip, passing, passing + HEADER_BYTES[self._place[0]], outward, inward)
 
     async def _passes(self, segment_bytes: int, *, outward: bool = True, inward: bool = True) -> bool:
@@ -104,10 +107,9 @@ class PathProbe:
                 reader, writer = await asyncio.open_connection(sock=connection, ssl=self._tls, server_hostname=name)
                 try:
                     writer.write(f"{head}\r\nAccept-Encoding: gzip\r\nX-Padding: {padding}\r\n\r\n".encode())
-                    with suppress(asyncio.IncompleteReadError):  # the response is shorter
-                        await reader.readexactly(MOST_BYTES)
+                    response = await (reader.readexactly(RESPONSE_BYTES) if inward else reader.readline())
                 finally:
                     writer.transport.abort()
-        except OSError:  # includes TimeoutError
+        except (OSError, EOFError, ValueError):  # a timeout, a short response, a line without an end
             return False
-        return True
+        return response.startswith(b"HTTP/1.1 200")

@@ -85,6 +85,6 @@ class PathWatch:
             self._limits.pop(probe.ip, None)
         elif address not in self._losses:
             self._limits[probe.ip] = LEAST_BYTES  # requests get through while the path is measured
-            self._losses[address] = loss = await probe.measure()
-            self._limits[probe.ip] = loss.segment_bytes
-            logger.warning("%s: %s", loss.text("this node", address), loss.advice)
+            if (loss := await probe.measure()) is not None:
+                self._losses[address], self._limits[probe.ip] = loss, loss.segment_bytes
+                logger.warning("%s: %s", loss.text("this node", address), loss.advice)
