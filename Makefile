@@ -35,6 +35,7 @@ tools: $(BIN)/python  ## programs that some tests need, where they can be instal
 	@sh tests/get_network_tools.sh
 	@sh tests/get_chromium.sh
 	@sh tests/get_axe.sh $(BIN)
+	@sh tests/get_typescript.sh $(BIN)
 	@sh tests/get_slurm.sh
 	@sh tests/get_web_servers.sh $(VENV)/web
 
@@ -46,6 +47,8 @@ bench: $(VENV)/run.stamp  ## engine, shards, search, selfplay, training and the 
 	$(BIN)/ringrift bench train --json
 	$(BIN)/python benchmarks/consensus_log.py
 	$(BIN)/python -m benchmarks.node_http
+	$(BIN)/python -m benchmarks.serve
+	$(BIN)/python -m benchmarks.onnx_export
 	$(BIN)/python -m benchmarks.gossip
 
 learn: $(VENV)/run.stamp  ## how strong hex8_2p gets within 120 core-minutes, three seeds; may be stopped and goes on

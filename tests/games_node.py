@@ -1,4 +1,4 @@
-"""A node whose routes for games work: its child process runs, nothing else does."""
+"""A node whose routes for games work: its child processes run, nothing else does."""
 
 import asyncio
 import json
@@ -30,6 +30,7 @@ class GamesClient:
     def __init__(self, client: TestClient[web.Request, web.Application], server: NodeServer) -> None:
         self._client = client
         self.server = server
+        self.url = str(client.make_url(""))
 
     async def ask(self, method: str, path: str, body: Mapping[str, Any] | None = None, status: int = 200) -> Json:
         """The JSON of an answer with this status."""
@@ -61,7 +62,9 @@ async def games_node(folder: Path, name: str = "n1") -> AsyncIterator[GamesClien
         server = NodeServer(found, access, FakeScreen(), {})
         gate = access.gate(time.time, time.monotonic)
         metrics = RequestMetrics({})
-        running = asyncio.ensure_future(server.play.service.run(lambda: None))
+        running = asyncio.gather(
+            *(it.service.run(lambda: None) for it in (server.play, server.moves)), return_exceptions=True
+        )
         try:
             async with TestClient(TestServer(node_app(server.handlers(gate, metrics), gate, metrics))) as client:
                 yield GamesClient(client, server)

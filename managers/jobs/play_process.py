@@ -7,20 +7,16 @@ progress are lost and the next request starts another one. Nothing here blocks t
 import asyncio
 import json
 import logging
-import socket
-import subprocess
 import sys
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from config.environment import SECRETS, process_environment
 from config.schema import Settings
-from managers.jobs.job_environment import DEVICES, THREADS
-from managers.jobs.process_group import OOM_SCORE
+from managers.jobs.connected_process import connected_process
+from managers.jobs.job_environment import DEVICES
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from ringrift_core.errors import StorageError
@@ -122,15 +118,15 @@ class PlayProcess:
     async def _run_once(self) -> None:
         """Run one process until it is idle or fails."""
         try:
-            async with self._running() as (reader, writer):
-                self._writer = writer
+            async with connected_process(self._command, {DEVICES: ""}, self._log, END_S) as (pid, reader, writer):
+                self.pid, self._writer = pid, writer
                 try:
                     writer.writelines(question.line for question in self._questions)
                     await self._read(reader)
                 except StorageError as error:
                     self._fail(str(error))  # at once: ending the process may take some seconds
                 finally:
-                    self._writer = None
+                    self.pid = self._writer = None
         except StorageError as error:
             self._fail(str(error))
 
@@ -166,46 +162,3 @@ class PlayProcess:
             answer = self._questions.popleft().answer
             if not answer.done():
                 answer.set_exception(StorageError(why))
-
-    @asynccontextmanager
-    async def _running(self) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-        """The process, until the block ends; it also ends with this process, whose socket then closes."""
-        mine, theirs = socket.socketpair()
-        try:
-            process = await asyncio.to_thread(self._spawn, theirs)
-        except OSError as error:
-            mine.close()
-            raise StorageError(f"no process can be started for games: {error.strerror}; free some memory") from error
-        reader, writer = await asyncio.open_unix_connection(sock=mine)
-        self.pid = process.pid
-        try:
-            yield reader, writer
-        finally:
-            self.pid = None
-            writer.close()
-            await asyncio.to_thread(_end, process)
-
-    def _spawn(self, connection: socket.socket) -> subprocess.Popen[bytes]:
-        inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}
-        self._log.parent.mkdir(parents=True, exist_ok=True)
-        with connection, self._log.open("wb") as log:
-            process = subprocess.Popen(  # noqa: S603 - our own module
-                self._command,
-                env={**inherited, **dict.fromkeys(THREADS, "1"), DEVICES: ""},
-                stdin=connection.fileno(),
-                stdout=connection.fileno(),
-                stderr=log,
-                start_new_session=True,
-            )
-        with suppress(OSError):  # Linux only
-            Path(f"/proc/{process.pid}/oom_score_adj").write_text(OOM_SCORE, encoding="ascii")
-        return process
-
-
-def _end(process: subprocess.Popen[bytes]) -> None:
-    """Wait for the end of a process that has lost its connection, and kill it if it does not end."""
-    with suppress(subprocess.TimeoutExpired):
-        process.wait(END_S)
-        return
-    process.kill()
-    process.wait()

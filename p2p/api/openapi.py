@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from pydantic import BaseModel
@@ -12,6 +12,7 @@ from p2p.api.answers import OpenApiAnswer
 from p2p.api.routes import ROUTES, Query, Route
 from p2p.net.principals import EVERYBODY
 
+TITLE = "RingRift node"
 SCHEMAS = "#/components/schemas/{model}"
 ERROR: dict[str, object] = {
     "type": "object",
@@ -30,21 +31,21 @@ ERROR: dict[str, object] = {
 }
 
 
-def openapi_json() -> str:
+def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> str:
     """The OpenAPI description as JSON."""
-    return json.dumps(openapi(), sort_keys=True)
+    return json.dumps(openapi(routes, title), sort_keys=True)
 
 
-def openapi() -> dict[str, object]:
+def openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, object]:
     """The OpenAPI description."""
-    models = _models()
+    models = _models(routes)
     _, schemas = models_json_schema([(model, "validation") for model in models], ref_template=SCHEMAS)
     paths: dict[str, dict[str, object]] = {}
-    for route in ROUTES:
+    for route in routes:
         paths.setdefault(route.pattern, {})[route.method.lower()] = _operation(route)
     return {
         "openapi": "3.1.0",
-        "info": {"title": "RingRift node", "version": "1"},
+        "info": {"title": title, "version": "1"},
         "paths": paths,
         "components": {
             "schemas": {**schemas.get("$defs", {}), "Error": ERROR},
@@ -53,8 +54,8 @@ def openapi() -> dict[str, object]:
     }
 
 
-def _models() -> list[type[BaseModel]]:
-    used = (it for route in ROUTES for it in (route.body, route.answer, *(model for _, model in route.others)))
+def _models(routes: Sequence[Route]) -> list[type[BaseModel]]:
+    used = (it for route in routes for it in (route.body, route.answer, *(model for _, model in route.others)))
     return list(dict.fromkeys(model for model in used if model is not None and model is not OpenApiAnswer))
 
 

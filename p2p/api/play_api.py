@@ -23,9 +23,10 @@ from p2p.net.json_answer import Handlers, json_answer, serialized_answer
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play.records import PlayerRow, PlayersAnswer, SeatRow
+from ringrift_core.players.levels import CHAMPION, LEVELS, PREFIX, Level, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS, expert_net
 
-PERSON, CHAMPION = "person", "champion"
+PERSON = "person"
 PLAYERS_MAX = 50  # nets in the list of players
 SEARCHING = "heuristic"  # the built-in player that can search; for the others `sims` has no meaning
 
@@ -87,6 +88,9 @@ class PlayApi:
             if seat.who == SEARCHING:
                 row = row.model_copy(update={"sims": seat.sims or None, "seconds": seat.seconds})
             return {"who": seat.who, "row": row.model_dump()}
+        if seat.who.startswith(PREFIX):
+            name = _level_name(level_of(key, seat.who.removeprefix(PREFIX)))
+            return {"who": seat.who, "row": SeatRow(name=name).model_dump()}
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
         if seat.who == EXPERT:
             expert_net(key)  # refuses games without one
@@ -126,6 +130,10 @@ class PlayApi:
             PlayerRow(who=who, name=known.label, version=None, elo=elos.get(known.sha256, known.elo))
             for who, known in reversed(BUILT_IN_PLAYERS.items())
         ]
+        rows += [
+            PlayerRow(who=f"{PREFIX}{level.name}", name=_level_name(level), version=None, elo=level.elo)
+            for level in reversed(LEVELS.get(game, ()))
+        ]
         return json_answer(PlayersAnswer(players=tuple(rows)))
 
     async def _state(self, request: web.Request) -> web.Response:
@@ -149,6 +157,10 @@ class PlayApi:
 def _strongest(key: ConfigKey) -> str:
     """The strongest player that comes with RingRift."""
     return EXPERT if str(key) in EXPERT_ELOS else SEARCHING
+
+
+def _level_name(level: Level) -> str:
+    return f"{level.name} level"
 
 
 def _name(net: ModelRow) -> str:

@@ -37,12 +37,14 @@ from p2p.membership.state_check import StateDigests
 from p2p.membership.voter_report import VoterReport, VotersAnswer
 from p2p.net.principals import ADMINS, EVERYBODY, FETCHERS, NODES, READERS, VIEWERS, WATCHERS, Principal
 from ringrift_core.play import records as play
+from ringrift_core.serving import records as serving
 
 SEGMENT = "[A-Za-z0-9._~-]{1,128}"  # what a {name} in a path matches; no characters that need escaping
 PATH_CHARS_MAX = 1024
 CACHED = 1024  # latest paths whose route is known
 BODY_BYTES_MAX = 64 << 10
 EVENT_BYTES_MAX = 16 << 10
+GAME_BYTES_MAX = 256 << 10  # of a request with a whole game; long ones on the largest board have a tenth of this
 COMMAND_BYTES_MAX = 1 << 20  # as much as a record of the log may have (managers/log/log_format.py)
 
 
@@ -165,7 +167,8 @@ GAME_ROUTES = (
         play.AgainstAnswer),
     get("/play/players", "who can play a configuration on this node", play.PlayersAnswer, READERS, GAME),
     Route("POST", "/play", READERS, "begin a game on this node, also from a position of a recorded one; `who` is "
-          "`person`, `champion`, `expert`, a digest or a built-in player", play.PlayState, PlayForm),
+          "`person`, `champion`, `expert`, a digest, a built-in player or a level such as `level:beginner`",
+          play.PlayState, PlayForm),
     get("/play/{id}", "a game in play; ask again while `thinking` is true", play.PlayState, READERS, PLIES),
     Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyForm),
     Route("POST", "/play/{id}/undo", READERS, "take back the last choice, until the turn ends", play.PlayState,
@@ -175,6 +178,16 @@ GAME_ROUTES = (
     Route("POST", "/play/{id}/save", READERS, "keep a finished game among the recorded ones", play.GameRow,
           forms.EmptyForm),
     Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndAnswer),
+)  # fmt: skip
+
+MOVE_ROUTES = (  # `ringrift serve` has them too
+    Route("POST", "/move", READERS, "the ply that a level or a player chooses in a position", serving.MoveAnswer,
+          serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
+    Route("POST", "/analysis", READERS, "the same with a longer search, and with all plies that it has considered",
+          serving.MoveAnswer, serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
+    Route("POST", "/position", READERS, "the board, the legal plies or the result after some plies",
+          serving.PositionAnswer, serving.PositionForm, body_bytes_max=GAME_BYTES_MAX),
+    get("/players", "the champion and the levels of each game, with their Elo", serving.ServedPlayersAnswer, READERS),
 )  # fmt: skip
 
 ROUTES = (
@@ -300,6 +313,8 @@ ROUTES = (
     Route("POST", "/cluster/propose", NODES, "append a command of a node that does not vote to the log", Proposed,
           Command, queries=BEHIND, body_bytes_max=COMMAND_BYTES_MAX),
     *GAME_ROUTES,
+    *MOVE_ROUTES,
+    get("/champions/{sha256}", "the file of a present champion, for `ringrift serve --follow`", None, READERS),
 )  # fmt: skip
 
 

@@ -25,6 +25,7 @@ from p2p.cli.options import (
 )
 from p2p.cli.promote import promote
 from p2p.cli.report import report
+from p2p.cli.serve import serve
 from p2p.cli.sync import sync
 from p2p.cli.tournament import tournament
 from ringrift_core.nn.arch import ARCHS
@@ -41,6 +42,7 @@ app.command()(loop)
 app.add_typer(bench, name="bench")
 app.command()(promote)
 app.command()(report)
+app.command()(serve)
 app.command()(daemons)
 app.command()(sync)
 app.command()(backup)
@@ -69,7 +71,9 @@ def play(
         typer.Option(
             help="Players in the order of seats: human, random, greedy, beginner, casual, heuristic, expert (a net "
             "that comes with RingRift, for two or three players) or the path of a net; heuristic:64 and PATH:64 search "
-            "with 64 simulations, PATH:2s for two seconds, PATH:0 plays the policy alone. Missing players are random."
+            "with 64 simulations, PATH:2s for two seconds, PATH:0 plays the policy alone. level:beginner, "
+            "level:novice, level:intermediate and level:advanced are easier forms of the expert. Missing players are "
+            "random."
         ),
     ] = "human",
     seed: Annotated[int, typer.Option(min=0, help="Seed of the computer players.")] = 0,
@@ -423,6 +427,20 @@ def net_show(
     from ringrift_core.commands.net import show_net
 
     typer.echo(show_net(path, as_json=as_json))
+
+
+@net.command("export")
+def net_export(
+    path: Annotated[Path, typer.Argument(metavar="FILE", help="The file to write: NAME.onnx or NAME.safetensors.")],
+    source: Annotated[
+        Path | None, typer.Option("--from", metavar="NET", help="The checkpoint (default: the expert of --game).")
+    ] = None,
+    game: GameOption = None,
+) -> None:
+    """Write a net for programs that run it without RingRift."""
+    from ringrift_core.commands.net import export
+
+    typer.echo(export(path, source, game))
 
 
 @shards.command("ls")

@@ -26,6 +26,7 @@ from config.schema import Settings
 from config.sections import NodeSettings
 from managers.events.outcomes import OutcomeLine
 from managers.events.service_events import ServiceEvents
+from managers.jobs.move_workers import MoveWorkers
 from managers.jobs.play_process import play_process
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.report.status_board import StatusBoard
@@ -53,6 +54,7 @@ from p2p.api.jobs_api import job_handlers
 from p2p.api.members_api import own_first
 from p2p.api.models_api import model_handlers
 from p2p.api.node_api import table_handlers
+from p2p.api.node_champions import NodeChampions
 from p2p.api.nodes_api import NodeTable, nodes_handlers
 from p2p.api.play_api import PlayApi
 from p2p.api.promotion_api import promotion_handlers
@@ -237,6 +239,7 @@ class NodeServer:
         self._facade = NodeFacade(pipeline, self.board, lambda: self._supervisor, provenance)
         self._streams = EventStreams(pipeline.journal)
         self.play = play_process(pipeline.settings, pipeline.folder)
+        self.moves = MoveWorkers(1, log=pipeline.folder.logs / "moves.log", on_demand=True)
         self._renting = renting_of(pipeline, node.mesh, node.link.calls)
         self._games = Games(self.play, node.exchange, lambda: pipeline.consensus.state)
 
@@ -275,6 +278,7 @@ class NodeServer:
                     )
                 rng, events = np.random.default_rng(pipeline.identity.session), ServiceEvents(pipeline.router, node)
                 services = [board, *local, watch.service, self.play.service, *self._node.mesh.services]
+                services.append(self.moves.service)
                 services.append(self._node.mesh.admin_token(self._tokens).service)
                 services += [*self._renting.services, *services_of_a_rented_machine(pipeline, self._node.mesh)]
                 services += [it.service for it in self._backups]
@@ -335,6 +339,7 @@ class NodeServer:
             **advice_handlers(facade, self._forwarder.wrap, machines.rows),
             **self._games.handlers,
             **PlayApi(pipeline, self.play, self._games).handlers,
+            **NodeChampions(pipeline).handlers(self.moves),
             **self._node.mesh.handlers,
             **table_handlers(),
             **dashboard_handlers(),

@@ -1,4 +1,4 @@
-"""`ringrift net`: makes a net, or describes a checkpoint."""
+"""`ringrift net`: makes a net, describes a checkpoint, or exports it."""
 
 import json
 from dataclasses import asdict
@@ -7,14 +7,16 @@ from pathlib import Path
 
 import torch
 
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.adaptation import adapted
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.export import export_net
 from ringrift_core.nn.growth import grown
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import weights_of
+from ringrift_core.players.names import expert_net
 from ringrift_core.typed_text import keyword
 
 
@@ -58,3 +60,16 @@ def show_net(path: Path, *, as_json: bool) -> str:
     if as_json:
         return json.dumps(form)
     return "\n".join(f"{name:12} {value}" for name, value in form.items())
+
+
+def export(path: Path, source: Path | None, game: str | None) -> str:
+    """Export the net in `source`, which must be for `game` if that is given; without a source, the game's expert."""
+    key = None if game is None else ConfigKey.parse_typed(game)
+    if source is None:
+        if key is None:
+            raise RulesError("choose a net with --from NET.pth, or the expert of a game with --game")
+        source = expert_net(key)
+    checkpoint = load_checkpoint(source, key)
+    export_net(checkpoint, path)
+    net = checkpoint.net
+    return f"wrote {path}: {net.arch.name} net for {net.key}, version {checkpoint.head.version}"

@@ -8,7 +8,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.explain import why_illegal
-from ringrift_core.game.notation import Ids, Position, legal_sequences, ply_text
+from ringrift_core.game.notation import Ids, Position, legal_sequences, likely_id, ply_text
 from ringrift_core.game.record import GameRecord, as_number, parse_head, plies_of
 from ringrift_core.game.rules import entries, jit
 from ringrift_core.game.rules import layout as at
@@ -17,6 +17,8 @@ from ringrift_core.game.state import PHASE_NAMES, REASONS, Row, Variant, new_row
 from ringrift_core.game.svg import svg_board
 from ringrift_core.game.text_board import text_board
 from ringrift_core.game.typed_ply import normalise_ply
+
+SHORT_PLY_CHARS = 32  # placements, moves and captures are shorter
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,10 +262,13 @@ class Game:
 
     def ids_of(self, ply: str) -> Ids:
         """The decisions that play a ply, or complete it if it is unfinished; errors as `play`."""
-        legal = self.legal()
         text = str(ply)
-        if text not in legal:
-            text = normalise_ply(text)
+        if (ids := self._common_ply(text)) is not None:
+            return ids
+        text = normalise_ply(text)
+        if (ids := self._common_ply(text)) is not None:
+            return ids
+        legal = self.legal()
         ids = legal.get(text)
         if ids is None:
             raise RulesError(why_illegal(self._before_ply(), legal, text))
@@ -312,6 +317,13 @@ class Game:
             self._record.append((ply_text(self._before_ply(), open_ids), open_ids))
             self._open = ()
         self._at.apply(action_id)
+
+    def _common_ply(self, text: str) -> Ids | None:
+        """The decision of a legal placement, move, capture or skip, found without writing out all legal plies."""
+        action_id = None if self._open or len(text) > SHORT_PLY_CHARS else likely_id(self.board, text)
+        if action_id is None or action_id not in self._at.legal() or self._at.leaves_ply_open(action_id):
+            return None
+        return (action_id,) if ply_text(self._at, (action_id,)) == text else None
 
     def _before_ply(self) -> Position:
         return self._at.before_ply() if self._open else self._at

@@ -4,12 +4,14 @@ A ply consists of one to three decisions (action ids). The board changes only wi
 follows from its ids and the state before it.
 """
 
+import re
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.game.actions import ActionKind, Special
+from ringrift_core.game.actions import ActionKind, GameAction, Special
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import entries, jit
 from ringrift_core.game.rules import layout as at
@@ -26,6 +28,11 @@ SPECIAL_TEXT = {
     Special.SWAP_SIDES: "SW",
 }
 NO_ACTION_TEXT = {at.PLACEMENT: "NP", at.MOVEMENT: "NM", at.LINES: "NL", at.TERRITORY_PHASE: "NT"}
+SPECIAL_NUMBERS = {
+    **{text: list(Special).index(special) for special, text in SPECIAL_TEXT.items()},
+    **dict.fromkeys(NO_ACTION_TEXT.values(), at.NO_ACTION),
+}
+TEXTS_KEPT = 1 << 15  # whose ids are remembered
 
 
 class Position:
@@ -108,6 +115,21 @@ def ply_text(position: Position, ids: Ids) -> str:
     if len(ids) > 1:
         return _slide_text(position, ids)
     return _WRITERS[position.board.actions.kind(ids[0])](position, ids[0])
+
+
+@lru_cache(TEXTS_KEPT)
+def likely_id(board: Board, text: str) -> int | None:
+    """The id of a placement, move, capture or skip in exact notation; None for all other texts.
+
+    It says nothing about a position: check that the id is legal there, and that `ply_text` gives this text.
+    """
+    letter, *words = re.split("[ >*]", text)
+    cells = [board.cell_text.index(word) for word in words if word in board.cell_text]
+    if text in SPECIAL_NUMBERS:
+        return board.encode(GameAction(ActionKind.SPECIAL, -1, SPECIAL_NUMBERS[text]))
+    if letter == "P" and len(cells) == 1 and words[-1] in {"1", "2", "3"}:
+        return board.encode(GameAction(ActionKind.PLACE, cells[0], int(words[-1])))
+    return board.actions.ray_number(cells[0], cells[-1]) if letter in {"M", "C", "K"} and cells else None
 
 
 def _cells_text(position: Position, cells: list[int]) -> str:

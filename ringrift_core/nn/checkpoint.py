@@ -83,7 +83,11 @@ def save_checkpoint(path: Path, net: Net, head: CheckpointHead) -> str:
 
 def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
     """Read a checkpoint; StorageError says why it is rejected, also when it is not for `key`, if given."""
-    content = read_bounded(path, SIZE_MAX)
+    return parse_checkpoint(path, read_bounded(path, SIZE_MAX), key)
+
+
+def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -> Checkpoint:
+    """The checkpoint in the content of a file; errors as `load_checkpoint`, and they name `path`."""
     form = parse_container(path, content, FORMAT)
     found = describe(path, form, key)
     _refuse_other_comment(path, form, content)

@@ -14,7 +14,10 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state import Row, Variant
 from ringrift_core.play.game_file import Findings
-from ringrift_core.players.names import BUILT_IN_PLAYERS
+from ringrift_core.players.level_player import level_player
+from ringrift_core.players.levels import PREFIX, level_of
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT
+from ringrift_core.players.player import Player
 from ringrift_core.players.roster import NamedEvaluator, judge_of, player_of
 from ringrift_core.search.findings import findings_at
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
@@ -61,14 +64,14 @@ class Thinker:
         self._loading = Lock()
 
     def choose(self, position: Snapshot, who: str, sims: int | None, seconds: float | None = None) -> Found:
-        """The decision of a player, which is a built-in one or the path of a net.
+        """The decision of a player, which is a built-in one, a level or the path of a net.
 
         It searches with `sims` simulations or for `seconds`; if both are None, a built-in player does not search.
         RulesError or StorageError if there is no such player.
         """
-        if sims is None and seconds is None and who in BUILT_IN_PLAYERS:
+        if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(PREFIX)):
             batch = GameBatch(position.board, position.variant, position.row[None].copy())
-            return Found(int(player_of(who, position.key, self._rng).choose(batch, ONLY)[0]), None)
+            return Found(int(self._player(who, position.key).choose(batch, ONLY)[0]), None)
         judge = self._judge(who, position.key)
         search = GumbelSearch(position.board, position.variant.players, 1, SearchSettings(cache_entries=CACHE_ENTRIES))
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
@@ -76,6 +79,11 @@ class Thinker:
         roots = SearchLimit(most, seconds).run(search, judge.evaluator, ONLY, position.row[None], seeds)
         found = findings_at(search, roots, 0, 0)
         return Found(int(roots.best[0]), Findings(values=tuple(found.values), top=tuple(found.top)))
+
+    def _player(self, who: str, key: ConfigKey) -> Player:
+        if who in BUILT_IN_PLAYERS:
+            return player_of(who, key, self._rng)
+        return level_player(level_of(key, who.removeprefix(PREFIX)), self._judge(EXPERT, key).evaluator, self._rng)
 
     def _judge(self, who: str, key: ConfigKey) -> NamedEvaluator:
         with self._loading:

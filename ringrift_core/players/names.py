@@ -10,6 +10,7 @@ from pathlib import Path
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.levels import PREFIX
 from ringrift_core.typed_text import keyword
 
 HEURISTIC_V1_DIGEST = "f557dad18b93fabbf9f0d9075224837b52ac284a4c3d87456deb3afe19f7c6eb"
@@ -51,7 +52,7 @@ EXPERT_ELOS = {  # docs/measurements.md
 }
 NETS = Path(__file__).with_name("nets")
 NAMED = re.compile(
-    f"({'|'.join(['human', *BUILT_IN_PLAYERS, EXPERT])})(:[0-9]+([.][0-9]+)?s?)?"
+    f"({'|'.join(['human', *BUILT_IN_PLAYERS, EXPERT])})(:[0-9]+([.][0-9]+)?s?)?|{PREFIX}[a-z]+"
 )  # a player that is not a file, and how long it searches
 
 

@@ -1,11 +1,12 @@
 """Creates players and evaluators from the names in commands and job specs.
 
 The name of an evaluator is `random`, `heuristic`, `expert` or the path of a checkpoint. The name of a player is one of
-these, `greedy`, `beginner`, `casual`, or an evaluator followed by `:N` for a search with N simulations, `:0` for its
-policy alone, or `:Ns` for a search of N seconds. These searches have no noise. torch is imported only to load a
-checkpoint.
+these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, or an evaluator followed by `:N` for a search
+with N simulations, `:0` for its policy alone, or `:Ns` for a search of N seconds. These searches have no noise. torch
+is imported only to load a checkpoint.
 """
 
+import hashlib
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -18,6 +19,8 @@ from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.heuristic import HeuristicEvaluator
+from ringrift_core.players.level_player import level_player
+from ringrift_core.players.levels import PREFIX, level_of
 from ringrift_core.players.names import (
     BUILT_IN_PLAYERS,
     EXPERT,
@@ -140,6 +143,8 @@ def agent_of(
     name, sims = _parse(text)
     if isinstance(sims, float):
         raise RulesError(f"{text!r}: how strong a player with a time per move is depends on the machine, write :SIMS")
+    if sims is None and name.startswith(PREFIX):
+        return _level_agent(name, key, judge_of(EXPERT, key, device=device, deterministic=deterministic))
     if sims is None and name in BUILT_IN_PLAYERS:
         known = BUILT_IN_PLAYERS[name]
         return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), MAKERS[name])
@@ -158,7 +163,17 @@ def agent_of(
     return Agent(identity, player, judge)
 
 
+def _level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Agent:
+    level = level_of(key, name.removeprefix(PREFIX))
+    sha256 = hashlib.sha256(f"{expert.sha256} {level.temperature} {level.sims}".encode()).hexdigest()
+    return Agent(
+        MatchAgent(name=name, sha256=sha256, sims=None), partial(level_player, level, expert.evaluator), expert
+    )
+
+
 def _searching(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
+    if name.startswith(PREFIX):
+        raise RulesError(f"{name} has a fixed strength; expert:16 is the same net with 16 simulations")
     if name in BUILT_IN_PLAYERS.keys() - {"random", "heuristic"}:
         raise RulesError(f"{name} has no search; heuristic:64 is the heuristic with 64 simulations")
     return judge_of(name, key, device=device, deterministic=deterministic)

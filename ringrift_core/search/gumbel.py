@@ -179,6 +179,10 @@ class GumbelSearch:
         simulate.feed(self._tree, *(jit.for_kernel(array) for array in arrays))
         self._asked, self._asked_legal = asked[:0], Ragged(legal.ids[:0], legal.offsets[:1])
 
+    def stop(self, slots: IntArray) -> None:
+        """End searches with the simulations that they have made; call it after `feed`, when none waits."""
+        self._slot[slots, tree.BUDGET] = self._slot[slots, tree.DONE]
+
     def finished(self, slots: IntArray) -> IntArray:
         """Those of `slots` that have made all their simulations."""
         rows = self._slot[slots]
@@ -210,6 +214,11 @@ class GumbelSearch:
     def prior(self, slot: int) -> Float32Array:
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
         return self._trees["root_priors"][slot, : self._trees["node"][slot, 0, tree.COUNT]].copy()
+
+    def nodes(self, slot: int) -> tuple[npt.NDArray[np.int32], Float32Array]:
+        """The rows of `node` and `stat` (kernels/tree.py) in the tree of a slot, until its next search begins."""
+        count = self._slot[slot, tree.NODES]
+        return self._trees["node"][slot, :count], self._trees["stat"][slot, :count]
 
     def run(self, evaluator: Evaluator, slots: IntArray) -> Roots:
         """Finish the searches in `slots` with one evaluator and return their results."""

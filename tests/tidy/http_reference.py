@@ -16,6 +16,7 @@ from p2p.api.routes import ROUTES, Route
 from p2p.net.principals import Principal
 from ringrift_core.play import records as play
 from ringrift_core.registry import RollbackEvent
+from ringrift_core.serving import records as serving
 from tests.tidy import ROOT
 
 PAGE = ROOT / "docs" / "reference" / "http.md"
@@ -109,6 +110,7 @@ With `Accept: text/event-stream` the same objects come as server-sent events, ev
 ends the stream, and a client should not connect again. Such streams count with those of `GET /events`.
 """
 PLAY_ROWS = (play.PlyRow, play.SearchedPly, play.LegalPly, play.PlayerRow, play.DecidedPosition)
+MOVE_ROWS = (serving.Ply, serving.ConsideredPly, serving.GameResult, serving.ServedPlayer, serving.GamePlayers)
 ROWS = (
     Headline,
     AdviceLine,
@@ -123,6 +125,7 @@ ROWS = (
     GateRow,
     Ancestor,
     *PLAY_ROWS,
+    *MOVE_ROWS,
 )  # of lists in answers
 
 

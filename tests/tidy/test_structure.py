@@ -71,6 +71,7 @@ CATCH_ALL = {  # a fault of whatever kind ends there: the Supervisor, the dispat
     "managers.state.apply",
     "ringrift_core.jobs.__main__",
     "ringrift_core.play.__main__",
+    "ringrift_core.serving.__main__",
     "p2p.consensus.process",
 }
 EVERYTHING = {"Exception", "BaseException"}
@@ -116,6 +117,7 @@ def test_every_module_is_used():
         "ringrift_core.registry.__main__",
         "ringrift_core.selfplay.__main__",
         "ringrift_core.selfplay.reader",
+        "ringrift_core.serving.__main__",
     }
     imported: set[str] = set()
     for path in (*sources(*PACKAGES), *(ROOT / "deploy").glob("*.py")):

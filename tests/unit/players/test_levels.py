@@ -9,7 +9,10 @@ from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.odds import share_at
 from ringrift_core.evaluation.openings import random_openings
+from ringrift_core.game.batch import Ragged
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.level_player import plausible_ids
+from ringrift_core.players.levels import LEVELS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net
 from ringrift_core.players.roster import player_of
 
@@ -48,3 +51,33 @@ def test_a_game_without_an_expert_says_which_have_one():
         RulesError, match=r"expert is available only for .*hex8_2p.*; `ringrift loop --game square19_4p`"
     ):
         expert_net(ConfigKey.parse("square19_4p"))
+
+
+def test_a_level_errs_only_among_the_decisions_that_the_net_finds_plausible():
+    draws, priors = 4000, np.array([0.8, 0.2, 0.001], np.float32)
+    legal = Ragged(np.tile(np.arange(3, dtype=np.uint16), draws), 3 * np.arange(draws + 1))
+    for temperature, second in ((0.0, 0.0), (1.0, 0.2), (2.0, 1 / 3), (1000.0, 0.5)):
+        chosen = plausible_ids(legal, np.tile(np.log(priors), draws), temperature, np.random.default_rng(1))
+        assert chosen.max() <= 1
+        assert chosen.mean() == pytest.approx(second, abs=0.03)
+
+
+def test_a_higher_level_beats_a_lower_one():
+    key = ConfigKey.parse("square8_2p")
+    players = [player_of(it, key, np.random.default_rng(1)) for it in ("Level : Intermediate", "level:beginner")]
+    assert [it.name for it in players] == ["level:intermediate", "level:beginner"]
+    assert play_match(key, players, random_openings(key, 30, 7)).share(0)[1] > 0.5
+
+
+@pytest.mark.parametrize("game", LEVELS)
+def test_levels_are_listed_from_the_weakest_to_the_strongest(game):
+    elos = [level.elo for level in LEVELS[game]]
+    assert elos == sorted(elos)
+
+
+@pytest.mark.parametrize(
+    ("name", "message"), [("level:hard", "choose beginner, novice"), ("level:beginner:8", "fixed strength")]
+)
+def test_a_wrong_level_is_explained(name, message):
+    with pytest.raises(RulesError, match=message):
+        player_of(name, KEY, np.random.default_rng(0))

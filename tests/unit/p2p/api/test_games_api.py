@@ -105,6 +105,10 @@ def test_the_expert_plays_on_a_node_without_nets(tmp_path: Path):
             players = (await node.ask("GET", "/play/players?game=hex8_2p"))["players"]
             assert [it["who"] for it in players[:2]] == ["expert", "heuristic"]
             assert players[0]["elo"] > players[1]["elo"]
+            easy = [{"who": players[-1]["who"], "sims": 4}, {"who": "person"}]
+            state = await node.ask("POST", "/play", {"game": "hex8_2p", "seats": easy})
+            state = await node.play_out(state, lambda now: now["legal"][0]["text"])
+            assert {it["name"] for it in state["seats"]} == {"beginner level", "person"}
             seats = [{"who": "expert", "sims": 4}, {"who": "person"}]
             state = await node.ask("POST", "/play", {"game": "hex8_2p", "seats": seats})
             while state["thinking"]:

@@ -30,8 +30,9 @@ VIEWERS = (
     "/games/1", "/costs", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
     f"/models/{'a' * 64}/against/{'b' * 64}",
 )  # fmt: skip
-READERS = ("/config", "/play/players", "/play/1")
+READERS = ("/config", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")
 PLAYERS = (
+    *(("POST", path) for path in ("/move", "/analysis", "/position")),
     ("POST", "/play"),
     *(("POST", f"/play/1/{it}") for it in ("ply", "undo", "hint", "save")),
     ("DELETE", "/play/1"),

@@ -1,0 +1,91 @@
+"""Measures the levels: how often each beats the one below, and their Elo.
+
+    python -m benchmarks.levels [--games 400,400,400,400] [GAME ...]
+
+Two levels share the seats equally, so that equal players win half of the games with any number of seats; of three seats
+each has two in half of the games. The expert's net plays the level `champion`. Elo comes from games of `novice`
+against heuristic-v1 (1200) and from the steps. Prints JSON, and exits with 1 if a step is outside 65 to 85 %.
+"""
+
+import argparse
+import json
+import sys
+from itertools import pairwise
+from time import process_time
+
+import numpy as np
+from scipy.optimize import brentq
+
+from ringrift_core.evaluation.match import play_match
+from ringrift_core.evaluation.odds import ELO_SCALE
+from ringrift_core.evaluation.openings import openings_for
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.levels import LEVELS, NAMES, PREFIX
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT
+from ringrift_core.players.roster import agent_of
+
+TABLES = {2: ((0, 1),), 3: ((0, 1, 1), (0, 0, 1)), 4: ((0, 1, 0, 1),)}  # by seats: which of two players sits there
+STEP = (0.65, 0.85)  # share of games that a level is to win against the one below
+
+
+def duel(key: ConfigKey, names: tuple[str, str], games: int, seed: int) -> tuple[int, int]:
+    """The games that the first player has won, and all games: at least `games`."""
+    rng, tables = np.random.default_rng(seed), TABLES[key.players]
+    players = [agent_of(name, key, device="cpu", deterministic=True).player(rng) for name in names]
+    won = played = 0
+    for number, table in enumerate(tables):
+        openings, _ = openings_for(key, -(-games // len(tables)), len(tables) * seed + number)
+        result = play_match(key, [players[it] for it in table], openings)
+        won += sum(wins for wins, player in zip(result.wins, table, strict=True) if player == 0)
+        played += len(result.games)
+    return won, played
+
+
+def elo_of_duel(players: int, won: int, played: int) -> float:
+    """The difference in Elo that makes this result the expected one; half a game each way keeps it finite."""
+
+    def excess(elo: float) -> float:
+        odds = 10.0 ** (elo / ELO_SCALE)
+        shares = [odds * table.count(0) / (odds * table.count(0) + table.count(1)) for table in TABLES[players]]
+        return float(np.mean(shares)) - (won + 0.5) / (played + 1)
+
+    return float(brentq(excess, -3000, 3000))
+
+
+def measure(key: ConfigKey, games: list[int], seed: int) -> bool:
+    """Print the steps of a game, and the Elo of its levels; whether all steps are as they should be."""
+    levels, elos, is_even = [f"{PREFIX}{name}" for name in NAMES], [0.0], True
+
+    def played(names: tuple[str, str], count: int) -> tuple[int, int]:
+        begun, (won, total) = process_time(), duel(key, names, count, seed)
+        line = {"game": str(key), "players": names, "won": won, "games": total, "share": round(won / total, 3)}
+        print(json.dumps(line | {"cpu_s": round(process_time() - begun)}), flush=True)
+        return won, total
+
+    for (lower, upper), count in zip(pairwise([*levels, EXPERT]), games, strict=True):
+        if count:
+            won, total = played((upper, lower), count)
+            elos.append(elos[-1] + elo_of_duel(key.players, won, total))
+            is_even &= STEP[0] <= won / total <= STEP[1]
+    if all(games[:-1]):
+        anchor = elo_of_duel(key.players, *played((levels[1], "heuristic"), games[0]))
+        novice = BUILT_IN_PLAYERS["heuristic"].elo + anchor
+        rated = {name: round(elo - elos[1] + novice) for name, elo in zip(NAMES, elos, strict=False)}
+        print(json.dumps({"game": str(key), "elo": rated}), flush=True)
+    return is_even
+
+
+def main() -> None:
+    """Run the benchmark."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("keys", nargs="*", metavar="GAME", default=list(LEVELS))
+    parser.add_argument("--games", default="400,400,400,400", help="of each step, the lowest first; 0: none")
+    parser.add_argument("--seed", type=int, default=1)
+    asked = parser.parse_args()
+    games = [int(it) for it in asked.games.split(",")]
+    results = [measure(ConfigKey.parse(it), games, asked.seed) for it in asked.keys]
+    sys.exit(0 if all(results) else 1)
+
+
+if __name__ == "__main__":
+    main()

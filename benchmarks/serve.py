@@ -1,0 +1,192 @@
+"""Plays many games at once against `ringrift serve`, and compares its speed with that of `ringrift match`.
+
+    python -m benchmarks.serve [--game hex8_2p] [--games 200] [--sims 64] [--ms 1000] [--workers 2]
+
+First a match and the server play the same openings with the same net; their speeds are in searched decisions per
+second of CPU time, that of the server with all its processes. Then games are played with a time limit while the
+champion is replaced, a worker is killed, and the server is killed and started again. Every answer is checked by a copy
+of its game. Prints JSON, and exits with 1 if an answer was wrong or was lost without a reason.
+"""
+
+import argparse
+import asyncio
+import hashlib
+import json
+import shutil
+import sys
+import tempfile
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from itertools import count, cycle
+from pathlib import Path
+from time import monotonic, process_time
+from typing import Any
+
+import aiohttp
+import numpy as np
+
+from benchmarks.serve_process import ServeProcess
+from ringrift_core.commands.net import new_net
+from ringrift_core.errors import RulesError
+from ringrift_core.evaluation.match import play_match
+from ringrift_core.evaluation.openings import Opening, openings_for
+from ringrift_core.game import Game
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.names import expert_net
+from ringrift_core.players.roster import player_of
+
+RETRY_S = 0.2
+STEADY_S = 20.0  # of play before and between the faults
+
+
+@dataclass(slots=True)
+class Tally:
+    """What the players have seen."""
+
+    seconds: list[float] = field(default_factory=list)  # of each answer
+    sims: list[int] = field(default_factory=list)
+    champions: list[tuple[float, str]] = field(default_factory=list)  # when a request was sent, and who answered
+    failed: list[tuple[float, float]] = field(default_factory=list)  # when such a request was sent, and when it failed
+    wrong: int = 0
+    games: int = 0
+
+
+def opened(key: ConfigKey, opening: Opening) -> Game:
+    """A game after an opening."""
+    game = Game.start(key)
+    for choice in opening.choices:
+        game.advance()
+        game.decide(choice)
+    game.advance()
+    return game
+
+
+async def play(session: aiohttp.ClientSession, url: str, game: Game, effort: dict[str, int], tally: Tally) -> None:
+    """Let the server play all seats of a game; a request that fails is sent again."""
+    while not game.over:
+        sent = monotonic()
+        try:
+            async with session.post(url, json={"game": str(game.config_key), "plies": game.plies, **effort}) as answer:
+                answer.raise_for_status()
+                move = await answer.json()
+        except aiohttp.ClientError:
+            tally.failed.append((sent, monotonic()))
+            await asyncio.sleep(RETRY_S)
+            continue
+        tally.seconds.append(monotonic() - sent)
+        tally.sims.append(move["sims"])
+        tally.champions.append((sent, move["player"]["sha256"]))
+        if not is_right(game, move):
+            tally.wrong += 1
+            return
+    tally.games += 1
+
+
+def is_right(game: Game, move: dict[str, Any]) -> bool:
+    """Play an answer, and check that it describes this game."""
+    seat, before = game.player, len(game.plies)
+    try:
+        game.play(move["ply"]["text"])
+    except RulesError:
+        return False
+    game.advance()
+    expected = seat, list(game.record[before][1]), game.plies[before + 1 :], None if game.over else game.player
+    return expected == (move["seat"], move["ply"]["ids"], move["forced"], move["to_move"])
+
+
+def match_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening]) -> dict[str, float]:
+    """What `ringrift match NET,NET` does, without its start."""
+    players = [player_of(f"{net}:{sims}", key, np.random.default_rng(seat)) for seat in range(key.players)]
+    begun, begun_cpu = monotonic(), process_time()
+    result = play_match(key, players, openings)
+    cpu_s, wall_s = process_time() - begun_cpu, monotonic() - begun
+    moves = -key.players * sum(len(it.choices) for it in openings)
+    for played in result.games:
+        game = Game.start(key)
+        for decision in played.decisions:
+            moves += len(game.legal_decisions()) > 1
+            game.decide_legal(decision)
+    return {"moves": moves, "per_cpu_s": round(moves / cpu_s, 1), "per_s": round(moves / wall_s, 1)}
+
+
+async def serve_speed(server: ServeProcess, games: list[Game], sims: int) -> dict[str, float]:
+    """Play all games at once."""
+    tally, begun, begun_cpu = Tally(), monotonic(), server.cpu_s()
+    async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session:
+        await asyncio.gather(*(play(session, f"{server.url}/move", it, {"sims": sims}, tally) for it in games))
+    moves, cpu_s, wall_s = len(tally.seconds), server.cpu_s() - begun_cpu, monotonic() - begun
+    speed = {"moves": moves, "per_cpu_s": round(moves / cpu_s, 1), "per_s": round(moves / wall_s, 1)}
+    return speed | times_of(tally.seconds) | {"wrong": tally.wrong, "failed": len(tally.failed)}
+
+
+async def with_faults(
+    server: ServeProcess, new_game: Callable[[], Game], games: int, effort: dict[str, int], net: Path
+) -> dict[str, float]:
+    """Keep `games` games going while things happen to the server; `net` is the file of its champion."""
+    tally, faults = Tally(), []
+
+    async def player(session: aiohttp.ClientSession) -> None:
+        for _ in count():
+            await play(session, f"{server.url}/move", new_game(), effort, tally)
+
+    newer = net.with_name("newer.pth")
+    await asyncio.to_thread(new_net, newer, str(new_game().config_key), None, 0, net)
+    digests = [hashlib.sha256(it.read_bytes()).hexdigest() for it in (net, newer)]
+    async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session:
+        players = [asyncio.create_task(player(session)) for _ in range(games)]
+        await asyncio.sleep(STEADY_S)
+        replaced = monotonic()
+        newer.replace(net)
+        await asyncio.sleep(STEADY_S)
+        steady, sims = list(tally.seconds), float(np.mean(tally.sims))
+        for fault in (server.kill_worker, server.kill_and_restart):
+            begun = monotonic()
+            await asyncio.to_thread(fault)
+            faults.append((begun, monotonic()))
+            await asyncio.sleep(STEADY_S / 2)
+        for it in players:
+            it.cancel()
+        await asyncio.gather(*players, return_exceptions=True)
+    changed = max(sent for sent, sha256 in tally.champions if sha256 != digests[1])
+    return times_of(steady) | {
+        "answers": len(tally.seconds),
+        "games": tally.games,
+        "mean_sims": round(sims, 1),
+        "champion_changed_after_s": round(changed - replaced, 2),
+        "wrong": tally.wrong + sum(sha256 not in digests for _, sha256 in tally.champions),
+        "in_flight_at_worker_kill": sum(sent <= faults[0][1] and faults[0][0] <= at for sent, at in tally.failed),
+        "in_flight_at_server_kill": sum(sent <= faults[1][0] <= at for sent, at in tally.failed),
+        "restart_s": round(faults[1][1] - faults[1][0], 1),
+        "failed": sum(not any(sent <= end and begin <= at for begin, end in faults) for sent, at in tally.failed),
+    }
+
+
+def times_of(seconds: list[float]) -> dict[str, float]:
+    """Percentiles of the time to an answer."""
+    return {f"p{it}_ms": round(1000 * float(np.percentile(seconds, it))) for it in (50, 99)}
+
+
+def main() -> None:
+    """Run the benchmark."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--game", type=ConfigKey.parse, default="hex8_2p")
+    for name, usual in (("games", 200), ("sims", 64), ("ms", 1000), ("workers", 2)):
+        parser.add_argument(f"--{name}", type=int, default=usual)
+    asked = parser.parse_args()
+    key = asked.game
+    openings = list(openings_for(key, asked.games * key.players, 1)[0])  # one for each game of the server
+    with tempfile.TemporaryDirectory() as folder:
+        net = Path(shutil.copy(expert_net(key), Path(folder) / f"canonical_{key}.pth"))
+        match = match_speed(key, net, asked.sims, openings[: -(-asked.games // key.players)])
+        with ServeProcess("--follow", folder, "--workers", str(asked.workers)) as server:
+            speed = asyncio.run(serve_speed(server, [opened(key, it) for it in openings], asked.sims))
+            ratio = round(speed["per_cpu_s"] / match["per_cpu_s"], 2)
+            print(json.dumps({"game": str(key), "match": match, "serve": speed, "ratio": ratio}), flush=True)
+            others, effort = cycle(openings_for(key, 20 * asked.games, 2)[0]), {"sims": asked.sims, "ms": asked.ms}
+            faults = asyncio.run(with_faults(server, lambda: opened(key, next(others)), asked.games, effort, net))
+    print(json.dumps({"promised_ms": asked.ms, **faults}))
+    sys.exit(1 if any(it[name] for it in (speed, faults) for name in ("wrong", "failed")) else 0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,76 @@
+"""Runs one of our modules as a child process whose standard input and output are a socket to this process.
+
+The child ends when the socket closes, so it also ends with this process. Nothing here blocks the event loop.
+"""
+
+import asyncio
+import socket
+import subprocess
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from config.environment import SECRETS, process_environment
+from managers.jobs.job_environment import THREADS
+from managers.jobs.process_group import OOM_SCORE
+from ringrift_core.errors import StorageError
+
+
+class ConnectedProcess(NamedTuple):
+    """A running child process and the connection to it."""
+
+    pid: int
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+
+
+@asynccontextmanager
+async def connected_process(
+    command: Sequence[str], variables: Mapping[str, str], log: Path | None, end_s: float
+) -> AsyncIterator[ConnectedProcess]:
+    """The process, with one thread and without secrets, until the block ends; StorageError if it cannot be started.
+
+    Its standard error goes to `log`, or without one to ours. It is killed if it still runs `end_s` after the block.
+    """
+    mine, theirs = socket.socketpair()
+    try:
+        process = await asyncio.to_thread(_spawn, command, variables, log, theirs)
+    except OSError as error:
+        mine.close()
+        raise StorageError(f"no process can be started for games: {error.strerror}; free some memory") from error
+    reader, writer = await asyncio.open_unix_connection(sock=mine)
+    try:
+        yield ConnectedProcess(process.pid, reader, writer)
+    finally:
+        writer.transport.abort()
+        await asyncio.to_thread(_end, process, end_s)
+
+
+def _spawn(
+    command: Sequence[str], variables: Mapping[str, str], log: Path | None, connection: socket.socket
+) -> subprocess.Popen[bytes]:
+    inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}
+    with connection, ExitStack() as stack:
+        if log is not None:
+            log.parent.mkdir(parents=True, exist_ok=True)
+        process = subprocess.Popen(  # noqa: S603 - our own module
+            command,
+            env={**inherited, **dict.fromkeys(THREADS, "1"), **variables},
+            stdin=connection.fileno(),
+            stdout=connection.fileno(),
+            stderr=None if log is None else stack.enter_context(log.open("wb")),
+            start_new_session=True,
+        )
+    with suppress(OSError):  # Linux only
+        Path(f"/proc/{process.pid}/oom_score_adj").write_text(OOM_SCORE, encoding="ascii")
+    return process
+
+
+def _end(process: subprocess.Popen[bytes], end_s: float) -> None:
+    """Wait for the end of a process that has lost its connection, and kill it if it does not end."""
+    with suppress(subprocess.TimeoutExpired):
+        process.wait(end_s)
+        return
+    process.kill()
+    process.wait()

@@ -1,0 +1,200 @@
+"""MoveWorkers: the child processes that answer requests for moves (ringrift_core/serving).
+
+A request goes to the worker with the fewest open ones, preceded by its champion's net unless the worker has that
+already. So a new champion needs no pause, and a worker that was started again needs no files. When a worker fails,
+only its open requests fail. Nothing here blocks the event loop.
+"""
+
+import asyncio
+import itertools
+import logging
+import sys
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from managers.jobs.connected_process import ConnectedProcess, connected_process
+from managers.jobs.job_environment import DEVICES
+from managers.jobs.play_process import END_S, IDLE_S, PlayAnswer
+from managers.runtime.service import Beat, Service
+from managers.state.ports import BusyError
+from ringrift_core.errors import StorageError
+from ringrift_core.serving.orders import Task
+from ringrift_core.serving.records import MS_MAX
+
+COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by the device and the niceness
+OPEN_MAX = 512  # requests for each worker
+WAIT_S = 30.0  # of a request for a worker that is starting
+START_S = 3600.0  # of a worker: the first one on a machine compiles the rules
+HANG_S = MS_MAX / 1000 + 60.0  # for one answer
+PAUSE_S = 1.0  # before a failed worker is started again
+NODE_NICE = 10  # as jobs
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class ChampionFile:
+    """The content of a champion's checkpoint."""
+
+    game: str
+    sha256: str
+    content: bytes = field(repr=False)
+
+
+@dataclass(slots=True, eq=False)
+class _Worker:
+    process: ConnectedProcess
+    open: dict[int, asyncio.Future[PlayAnswer]] = field(default_factory=dict)  # by number
+    champions: dict[str, str] = field(default_factory=dict)  # by game: the digest of the net that it was sent last
+
+
+class MoveWorkers:
+    """Passes requests to the workers; its service runs them."""
+
+    def __init__(
+        self,
+        count: int,
+        *,
+        device: str = "cpu",
+        log: Path | None = None,
+        on_demand: bool = False,
+        command: Sequence[str] = COMMAND,
+    ) -> None:
+        """`on_demand`: workers run only while there are requests, and yield to other programs as jobs do."""
+        self.count = count
+        self._command = (*command, device, str(NODE_NICE if on_demand else 0))
+        self._variables = {DEVICES: ""} if device == "cpu" else {}
+        self._log = log
+        self._on_demand = on_demand
+        self._ready: list[_Worker] = []
+        self._wanted = asyncio.Event()  # a request has found no worker
+        self._any_ready = asyncio.Event()
+        self._numbers = itertools.count(1)
+        self.open_requests = 0
+        self.failures = 0
+
+    @property
+    def service(self) -> Service:
+        """The service that runs the workers."""
+        return Service(name="MOVES", run=self._run, stop_timeout_s=3 * END_S)
+
+    @property
+    def pids(self) -> list[int]:
+        """The workers that take requests now."""
+        return [it.process.pid for it in self._ready]
+
+    async def started(self) -> None:
+        """Wait until a worker takes requests."""
+        while not self._ready:
+            self._wanted.set()
+            await self._any_ready.wait()
+
+    async def ask(self, task: Task, content: bytes, champion: ChampionFile | None = None) -> PlayAnswer:
+        """The answer of a worker; BusyError when too many requests are open, StorageError when no worker answers."""
+        async with self._free_worker() as worker:
+            if champion is not None and worker.champions.get(champion.game) != champion.sha256:
+                self._send_net(worker, champion)
+            return await self._answer(worker, self._send(worker, task, content))
+
+    async def load(self, champion: ChampionFile) -> PlayAnswer:
+        """Have a worker load a net: the answer is a `ServedPlayer`, or why it is unusable. Errors as `ask`."""
+        async with self._free_worker() as worker:
+            return await self._answer(worker, self._send_net(worker, champion))
+
+    @asynccontextmanager
+    async def _free_worker(self) -> AsyncIterator[_Worker]:
+        if self.open_requests >= OPEN_MAX * self.count:
+            raise BusyError(f"the server is working on {self.open_requests} requests, its maximum; try again")
+        self.open_requests += 1
+        try:
+            try:
+                async with asyncio.timeout(WAIT_S):
+                    await self.started()
+            except TimeoutError:
+                raise StorageError("the game engine is still starting; try again in a minute") from None
+            yield min(self._ready, key=lambda it: len(it.open))
+        finally:
+            self.open_requests -= 1
+
+    def _send_net(self, worker: _Worker, champion: ChampionFile) -> int:
+        worker.champions[champion.game] = champion.sha256
+        return self._send(worker, "net", f"{champion.game}\n".encode() + champion.content)
+
+    def _send(self, worker: _Worker, task: Task, content: bytes) -> int:
+        number = next(self._numbers)
+        worker.process.writer.write(b"%d %s %d\n%s" % (number, task.encode(), len(content), content))
+        return number
+
+    async def _answer(self, worker: _Worker, number: int) -> PlayAnswer:
+        answer = worker.open[number] = asyncio.Future[PlayAnswer]()
+        try:
+            async with asyncio.timeout(HANG_S):
+                return await answer
+        except TimeoutError:
+            worker.process.writer.transport.abort()
+            raise StorageError("the worker for this request hung and is being restarted; try again") from None
+
+    # ---- the service ----
+
+    async def _run(self, _beat: Beat) -> None:
+        async with asyncio.TaskGroup() as group:
+            for _ in range(self.count):
+                group.create_task(self._keep_running())
+
+    async def _keep_running(self) -> None:
+        while True:
+            if self._on_demand:
+                await self._wanted.wait()
+                self._wanted.clear()
+            try:
+                async with connected_process(self._command, self._variables, self._log, END_S) as process:
+                    await self._use(_Worker(process))
+            except StorageError as error:
+                self.failures += 1
+                logger.warning("MOVES: %s", error)
+                await asyncio.sleep(PAUSE_S)
+
+    async def _use(self, worker: _Worker) -> None:
+        """Take the answers of a worker until it is idle; StorageError when it fails."""
+        try:
+            async with asyncio.timeout(START_S):
+                await _next_answer(worker.process.reader, await worker.process.reader.readline())
+            self._ready.append(worker)
+            self._wanted.clear()
+            self._any_ready.set()
+            while (head := await self._next_head(worker)) is not None:
+                number, answer = await _next_answer(worker.process.reader, head)
+                waiting = worker.open.pop(number, None)
+                if waiting is not None and not waiting.done():
+                    waiting.set_result(answer)
+        except (ValueError, OSError, asyncio.IncompleteReadError):
+            where = "" if self._log is None else f"; see {self._log}"
+            raise StorageError(f"worker {worker.process.pid} has failed{where}") from None
+        finally:
+            self._retire(worker)
+
+    async def _next_head(self, worker: _Worker) -> bytes | None:
+        """The first line of the next answer; None when the worker is no longer needed."""
+        if not self._on_demand:
+            return await worker.process.reader.readline()
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(IDLE_S):
+                    return await worker.process.reader.readline()
+            if not worker.open:
+                return None
+
+    def _retire(self, worker: _Worker) -> None:
+        self._ready = [it for it in self._ready if it is not worker]
+        if not self._ready:
+            self._any_ready.clear()
+        for waiting in worker.open.values():
+            if not waiting.done():
+                waiting.set_exception(StorageError("the worker for this request has stopped; try again"))
+
+
+async def _next_answer(reader: asyncio.StreamReader, head: bytes) -> tuple[int, PlayAnswer]:
+    number, status, size = map(int, head.split())
+    return number, PlayAnswer(status, await reader.readexactly(size))

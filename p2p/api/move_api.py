@@ -1,0 +1,86 @@
+"""Handlers for moves and analyses, the same on nodes and in `ringrift serve` (docs/guide/serve.md).
+
+POST /move, /analysis   {"game": "hex8_2p", "plies": ["P 0,0 2"], "level": "beginner"}
+POST /position          {"game": "hex8_2p", "plies": ["P 0,0 2"]}
+GET  /players
+"""
+
+import json
+import time
+from functools import partial
+from typing import NamedTuple, Protocol
+
+from aiohttp import web
+from pydantic import BaseModel
+from pydantic_core import PydanticSerializationError
+
+from managers.jobs.move_workers import ChampionFile, MoveWorkers
+from managers.jobs.play_process import PlayAnswer
+from p2p.net.errors import RequestError, body_of
+from p2p.net.json_answer import Handlers, json_answer, serialized_answer
+from ringrift_core.game.config_key import CONFIG_KEYS
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.serving.orders import Task, may_be_for_champion, order_of, players_of
+from ringrift_core.serving.records import MoveForm, PositionForm, ServedPlayer, ServedPlayersAnswer, UnplayableError
+
+
+class Champion(NamedTuple):
+    """A champion as answers describe it, and its net."""
+
+    player: ServedPlayer
+    file: ChampionFile
+
+
+class Champions(Protocol):
+    """Knows the champion of each game."""
+
+    def player(self, game: str) -> ServedPlayer | None:
+        """The champion of a game; None if it has none."""
+
+    async def champion(self, game: str) -> Champion | None:
+        """The same with its net; StorageError if that is not available."""
+
+
+def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
+    """The handlers, by route."""
+
+    async def move(task: Task, request: web.Request) -> web.Response:
+        now, form = time.monotonic(), await body_of(request, MoveForm)
+        champion = await champions.champion(str(form.key)) if may_be_for_champion(form) else None
+        try:
+            order = order_of(form, task, champion and champion.player, now)
+        except UnplayableError as error:
+            raise RequestError(str(error), 409, code=error.code) from None
+        answer = await workers.ask(task, json_of(order), champion and champion.file)
+        return serialized_answer(content_of(answer))
+
+    async def position(request: web.Request) -> web.Response:
+        form = await body_of(request, PositionForm)
+        return serialized_answer(content_of(await workers.ask("position", json_of(form))))
+
+    async def players(_request: web.Request) -> web.Response:
+        games = {str(key): players_of(key, champions.player(str(key))) for key in CONFIG_KEYS}
+        return json_answer(ServedPlayersAnswer(rules=RULES_DIGEST, games=games))
+
+    return {
+        "POST /move": partial(move, "move"),
+        "POST /analysis": partial(move, "analysis"),
+        "POST /position": position,
+        "GET /players": players,
+    }
+
+
+def json_of(record: BaseModel) -> bytes:
+    """A request as the workers take it; RequestError for what JSON can hold but UTF-8 cannot, or nested too deeply."""
+    try:
+        return record.model_dump_json().encode()
+    except PydanticSerializationError:
+        raise RequestError("the request body has invalid characters or is nested too deeply") from None
+
+
+def content_of(answer: PlayAnswer) -> bytes:
+    """The JSON of a worker's answer; RequestError if it is an error."""
+    if answer.status != 200:
+        error = json.loads(answer.content)
+        raise RequestError(error["message"], answer.status, code=error["code"])
+    return answer.content

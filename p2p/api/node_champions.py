@@ -1,0 +1,65 @@
+"""NodeChampions: the champions of the cluster, for the routes of a node that play with them or hand them out."""
+
+import asyncio
+
+from aiohttp import web
+
+from managers.jobs.move_workers import ChampionFile, MoveWorkers
+from managers.pipeline import Pipeline
+from managers.state.ratings import promotion_elo
+from p2p.api.move_api import Champion, move_handlers
+from p2p.net.errors import RequestError
+from p2p.net.json_answer import Handlers
+from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import CONFIG_KEYS
+from ringrift_core.players.levels import CHAMPION
+from ringrift_core.serving.records import ServedPlayer
+
+
+class NodeChampions:
+    """Reads champions from the replicated state, and their nets from the registry of this node."""
+
+    def __init__(self, pipeline: Pipeline) -> None:
+        self._pipeline = pipeline
+        self._read: dict[str, Champion] = {}  # by game: the latest champion whose net was read
+        self._reading = asyncio.Lock()
+
+    def handlers(self, workers: MoveWorkers) -> Handlers:
+        """The handlers, by route."""
+        return {**move_handlers(workers, self), "GET /champions/{sha256}": self._download}
+
+    def player(self, game: str) -> ServedPlayer | None:
+        """The champion of a game; None if it has none."""
+        learner = self._pipeline.consensus.state.learner(game)
+        if (sha256 := learner.champion) is None:
+            return None
+        rating = learner.rating(sha256)
+        elo = promotion_elo(learner, sha256) if rating is None else rating.elo
+        return ServedPlayer(name=CHAMPION, sha256=sha256, version=learner.version_of(sha256), elo=elo)
+
+    async def champion(self, game: str) -> Champion | None:
+        """The champion with its net; the previous one until the new net has reached this node, else StorageError."""
+        async with self._reading:
+            player, known = self.player(game), self._read.get(game)
+            if player is None or player.sha256 is None:
+                return None
+            if known is not None and known.file.sha256 == player.sha256:
+                return Champion(player, known.file)
+            try:
+                content = await asyncio.to_thread(self._pipeline.installer.registry.files.read_blob, player.sha256)
+            except StorageError as error:
+                if known is None:
+                    raise StorageError(f"the champion of {game} has not reached this node yet; try again") from error
+                return known
+            self._read[game] = Champion(player, ChampionFile(game, player.sha256, content))
+            return self._read[game]
+
+    async def _download(self, request: web.Request) -> web.Response:
+        sha256, state = request.match_info["sha256"], self._pipeline.consensus.state
+        game = next((it for it in map(str, CONFIG_KEYS) if state.learner(it).champion == sha256), None)
+        if game is None:
+            raise RequestError(f"{sha256} is not a champion now; GET /players lists them", 404)
+        champion = await self.champion(game)
+        if champion is None or champion.file.sha256 != sha256:
+            raise StorageError(f"the champion of {game} has not reached this node yet; try again")
+        return web.Response(body=champion.file.content, content_type="application/octet-stream")

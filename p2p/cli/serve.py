@@ -1,0 +1,65 @@
+"""`ringrift serve`: runs a server that answers requests for moves."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+
+def serve(
+    follow: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="URL|FOLDER",
+            help="Where the champions come from: a node of a cluster (repeatable), a node's data folder, or a folder "
+            "with files canonical_GAME.pth. Without it, the nets that come with RingRift play.",
+        ),
+    ] = None,
+    host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",
+    port: Annotated[int, typer.Option(min=0, max=65535, help="Port to listen on; 0 picks a free one.")] = 8760,
+    workers: Annotated[
+        int | None, typer.Option(min=1, max=256, help="Processes that search (default: one per core, at most 8).")
+    ] = None,
+    device: Annotated[str, typer.Option(help="Where nets run: cpu, cuda or cuda:1.")] = "cpu",
+    tokens: Annotated[
+        Path | None, typer.Option(help="File with a caller's name and token on each line; changes apply at once.")
+    ] = None,
+    public: Annotated[bool, typer.Option("--public", help="Let other machines call without a token.")] = False,
+    max_open: Annotated[int, typer.Option(min=1, help="Requests that one caller may have open at once.")] = 256,
+    max_rate: Annotated[
+        float | None, typer.Option(min=0.001, help="Requests per second of one caller (default: no limit).")
+    ] = None,
+    allow_origin: Annotated[
+        list[str] | None,
+        typer.Option(help="Website whose pages may call, such as https://example.org, or * for all (repeatable)."),
+    ] = None,
+    tls_cert: Annotated[Path | None, typer.Option(help="Certificate for HTTPS (PEM).")] = None,
+    tls_key: Annotated[Path | None, typer.Option(help="Key of that certificate.")] = None,
+) -> None:
+    """Answer other programs' requests for moves and analyses over HTTP, with the newest champions."""
+    import asyncio
+    import logging
+
+    from config.environment import process_environment
+    from p2p.serve.options import WORKERS_USUAL_MAX, ServeOptions
+    from p2p.serve.server import serve as run
+    from ringrift_core.capacity import usable_cores
+
+    if (tls_cert is None) != (tls_key is None):
+        raise typer.BadParameter("use --tls-cert and --tls-key together")
+    options = ServeOptions(
+        host=host,
+        port=port,
+        follow=tuple(follow or ()),
+        workers=workers or min(usable_cores(), WORKERS_USUAL_MAX),
+        device=device,
+        tokens=tokens,
+        public=public,
+        open_max=max_open,
+        per_s=max_rate,
+        origins=tuple(it.rstrip("/").lower() for it in allow_origin or ()),
+        tls=None if tls_cert is None or tls_key is None else (tls_cert, tls_key),
+    )
+    logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
+    logging.getLogger("p2p.serve").setLevel(logging.INFO)
+    asyncio.run(run(options, process_environment()))

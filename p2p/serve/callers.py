@@ -1,0 +1,93 @@
+"""Who may call the server, and how much: the file of tokens, and the limits of each caller."""
+
+import hashlib
+import re
+from collections import Counter, OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from config.environment import ConfigError, unquoted
+from config.text_file import read_text
+from p2p.net.credentials import CHARS_MAX, CHARS_MIN, is_token
+from p2p.net.errors import RequestError
+from p2p.net.private_file import read_private
+from p2p.net.refusal_log import Bucket
+from ringrift_core.errors import StorageError
+
+FILE_BYTES_MAX = 1 << 20
+LINE = re.compile(r"([A-Za-z0-9][A-Za-z0-9._-]{0,63})\s+(\S+)")
+CALLERS_MAX = 10_000  # whose rate is remembered, the latest
+BURST_S = 2.0  # a caller may use the requests of so many seconds at once
+
+
+class Tokens:
+    """The names of callers by their tokens. Only digests are kept and compared."""
+
+    def __init__(self, path: Path) -> None:
+        """Read a file with a name and a token on each line; ConfigError names the wrong line, but never a token."""
+        try:
+            text = read_text(read_private(path, FILE_BYTES_MAX), str(path))
+        except (StorageError, ValueError) as error:
+            raise ConfigError(f"--tokens: {error}") from error
+        self._names: dict[bytes, str] = {}
+        for number, line in enumerate(text.split("\n"), 1):
+            if not (content := line.partition("#")[0].strip()):
+                continue
+            found = LINE.fullmatch(content)
+            if found is None or not is_token(token := unquoted(found[2])):
+                raise ConfigError(
+                    f"{path}:{number}: expected a name, a space and a token of {CHARS_MIN} to {CHARS_MAX} letters, "
+                    "digits and -._~+/="
+                )
+            if self._names.setdefault(_digest(token), found[1]) != found[1]:
+                raise ConfigError(f"{path}:{number}: another caller has the same token; give each caller its own")
+
+    def __len__(self) -> int:
+        return len(self._names)
+
+    def name_of(self, token: str) -> str | None:
+        """The caller that a token belongs to; None for an unknown token."""
+        return self._names.get(_digest(token))
+
+
+class CallerLimits:
+    """Limits the open requests and the rate of each caller."""
+
+    def __init__(self, open_max: int, per_s: float | None) -> None:
+        """`per_s` None: any rate."""
+        self._open_max = open_max
+        self._per_s = per_s
+        self._open: Counter[str] = Counter()
+        self._buckets: OrderedDict[str, Bucket] = OrderedDict()  # the latest caller last
+
+    @contextmanager
+    def admitted(self, caller: str, now: float) -> Iterator[None]:
+        """Count a request as open during the block; RequestError with status 429 if the caller is over a limit."""
+        if self._open[caller] >= self._open_max:
+            raise _too_many(f"you have {self._open_max} open requests, the maximum; wait for their answers")
+        if self._per_s is not None and not self._bucket(caller, self._per_s, now).take(now):
+            raise _too_many(f"you may send {self._per_s:g} requests per second; slow down")
+        self._open[caller] += 1
+        try:
+            yield
+        finally:
+            self._open[caller] -= 1
+            if not self._open[caller]:
+                del self._open[caller]
+
+    def _bucket(self, caller: str, per_s: float, now: float) -> Bucket:
+        burst = max(1.0, BURST_S * per_s)
+        bucket = self._buckets.setdefault(caller, Bucket(burst, per_s, burst, now))
+        self._buckets.move_to_end(caller)
+        if len(self._buckets) > CALLERS_MAX:
+            self._buckets.popitem(last=False)
+        return bucket
+
+
+def _too_many(message: str) -> RequestError:
+    return RequestError(message, 429, code="too_many_requests")
+
+
+def _digest(token: str) -> bytes:
+    return hashlib.sha256(token.encode()).digest()

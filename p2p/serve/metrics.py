@@ -1,0 +1,59 @@
+"""The metrics of `ringrift serve`, for Prometheus (docs/guide/serve.md)."""
+
+from collections.abc import Callable, Iterator
+
+from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from managers.jobs.move_workers import MoveWorkers
+from p2p.api.move_api import Champions
+from ringrift_core.game.config_key import CONFIG_KEYS
+
+BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
+
+
+class ServeMetrics(Collector):
+    """Counts requests, and reads the other figures when it is asked for them."""
+
+    def __init__(self, workers: MoveWorkers, champions: Champions, problems: Callable[[], list[str]]) -> None:
+        self._workers = workers
+        self._champions = champions
+        self._problems = problems
+        self._registry = CollectorRegistry()
+        self._requests = Counter(
+            "ringrift_serve_requests", "Requests answered.", ("route", "status", "caller"), registry=self._registry
+        )
+        self._seconds = Histogram(
+            "ringrift_serve_request_seconds",
+            "Time to a successful answer.",
+            ("route",),
+            buckets=BUCKETS_S,
+            registry=self._registry,
+        )
+        self._registry.register(self)
+
+    def count(self, route: str, status: int, caller: str, seconds: float) -> None:
+        """Count a request; `caller` is the name of its token, or "", so that there are few labels."""
+        self._requests.labels(route, status, caller).inc()
+        if status == 200:
+            self._seconds.labels(route).observe(seconds)
+
+    def text(self) -> bytes:
+        """All metrics in the text format."""
+        return generate_latest(self._registry)
+
+    def collect(self) -> Iterator[Metric]:
+        """The figures of this moment."""
+        workers = self._workers
+        yield GaugeMetricFamily("ringrift_serve_open_requests", "Requests being worked on.", workers.open_requests)
+        yield GaugeMetricFamily("ringrift_serve_workers", "Workers that take requests.", len(workers.pids))
+        yield CounterMetricFamily("ringrift_serve_worker_failures", "Workers that have failed.", workers.failures)
+        yield GaugeMetricFamily("ringrift_serve_problems", "Problems that /health lists.", len(self._problems()))
+        versions = GaugeMetricFamily(
+            "ringrift_serve_champion_version", "Version of the champion.", labels=("game", "sha256")
+        )
+        for game in map(str, CONFIG_KEYS):
+            if (player := self._champions.player(game)) is not None:
+                versions.add_metric((game, player.sha256 or ""), player.version or 0)
+        yield versions

@@ -1,0 +1,71 @@
+"""The options of `ringrift serve`, and their checks. ConfigError says what to change."""
+
+import hashlib
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+from yarl import URL
+
+from config.environment import ConfigError, cache_dir, for_message
+from p2p.net.tls import is_loopback
+
+ORIGIN = re.compile(r"\*|https?://[^/\s]+")
+WORKERS_USUAL_MAX = 8  # without --workers; the one process that speaks HTTP keeps about so many busy
+
+
+@dataclass(frozen=True, slots=True)
+class ServeOptions:
+    """How to serve; `ringrift serve --help` explains the fields."""
+
+    host: str
+    port: int
+    follow: tuple[str, ...]  # one folder, or URLs of nodes
+    workers: int
+    device: str
+    tokens: Path | None
+    public: bool
+    open_max: int  # requests of a caller
+    per_s: float | None  # requests of a caller
+    origins: tuple[str, ...]
+    tls: tuple[Path, Path] | None  # certificate and key
+
+    def __post_init__(self) -> None:
+        if self.tokens is None and not self.public and not is_loopback(self.host):
+            raise ConfigError(
+                f"other machines can reach {self.host}, and no tokens are set; use --tokens FILE, or --public to "
+                "let everybody call"
+            )
+        if re.fullmatch(r"cpu|cuda(:[0-9]+)?", self.device) is None:
+            raise ConfigError(f"unknown device {for_message(self.device)}; use cpu, cuda or cuda:0")
+        for origin in self.origins:
+            if ORIGIN.fullmatch(origin) is None:
+                raise ConfigError(f"--allow-origin {for_message(origin)} is not a website such as https://example.org")
+        if self.follow and not self.nodes and (len(self.follow) > 1 or not Path(self.follow[0]).is_dir()):
+            raise ConfigError(
+                f"--follow {for_message(self.follow[0])}: use one existing folder, or URLs such as http://gpu-1:8770"
+            )
+
+    @property
+    def nodes(self) -> list[URL]:
+        """The nodes to follow; none if a folder is followed, or nothing."""
+        return [_node_url(it) for it in self.follow] if any("://" in it for it in self.follow) else []
+
+    @property
+    def folder(self) -> Path | None:
+        """The folder with the champions; copies of a cluster's are in the cache folder."""
+        if not self.nodes:
+            return Path(self.follow[0]) if self.follow else None
+        name = hashlib.sha256(" ".join(sorted(map(str, self.nodes))).encode()).hexdigest()[:16]
+        return cache_dir() / "champions" / name
+
+
+def _node_url(text: str) -> URL:
+    wrong = ConfigError(f"--follow {for_message(text)} is not the URL of a node, such as http://gpu-1:8770")
+    try:
+        url = URL(text)
+    except ValueError:
+        raise wrong from None
+    if url.scheme not in {"http", "https"} or not url.host or url.user or url.path not in {"", "/"}:
+        raise wrong
+    return url.origin()

@@ -1,0 +1,240 @@
+"""Puts the server together and runs it until a signal stops it.
+
+It listens only after a worker has started and the champions are loaded, so no request gets a weaker player because of
+a restart. At the end it stops listening, answers the open requests, and exits.
+"""
+
+import asyncio
+import logging
+import resource
+import socket
+import ssl
+import time
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import numpy as np
+from aiohttp import web
+from pydantic import BaseModel
+
+from config.environment import ConfigError, secret_of
+from managers.jobs.move_workers import OPEN_MAX, MoveWorkers
+from managers.runtime.every import every
+from managers.runtime.service import Beat, Service
+from managers.runtime.supervisor import Supervisor
+from p2p.api.answers import OpenApiAnswer
+from p2p.api.move_api import move_handlers
+from p2p.api.openapi import openapi_json
+from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, get
+from p2p.api.server import bound, why_not_bound
+from p2p.api.status_api import METRICS_TYPE
+from p2p.net.connection_limits import Acceptor, limited_runner
+from p2p.net.connection_places import ConnectionLimits
+from p2p.net.credentials import CLUSTER_VARIABLE, Token
+from p2p.net.json_answer import json_answer, serialized_answer
+from p2p.net.principals import EVERYBODY
+from p2p.net.refusal_log import RefusalLog
+from p2p.net.tls import is_loopback, server_context
+from p2p.node.stop import SIGNALS
+from p2p.node.systemd import Systemd
+from p2p.serve.callers import CallerLimits, Tokens
+from p2p.serve.champion_folder import ChampionFolder, Stamp, stamp_of
+from p2p.serve.door import Door
+from p2p.serve.follower import Follower
+from p2p.serve.metrics import ServeMetrics
+from p2p.serve.options import ServeOptions
+from ringrift_core.errors import StorageError
+from ringrift_core.serving.records import MS_MAX
+
+FILES_S = 1.0  # between two checks of the champions' files and the file of tokens
+FOLLOW_S = 5.0  # between two questions to the cluster
+REFRESH_TIMEOUT_S = 3600.0
+POLL_S = 0.1  # while the server starts or stops
+DRAIN_S = MS_MAX / 1000 + 5.0  # for open requests at the end
+BACKLOG = 1024
+SPARE_FILES = 256  # file handles that connections leave to everything else
+
+logger = logging.getLogger(__name__)
+
+
+class ServeHealth(BaseModel):
+    """Whether the server answers requests, and what needs attention."""
+
+    healthy: bool
+    workers: int  # that take requests now
+    problems: list[str]
+
+
+ROUTES = (
+    *MOVE_ROUTES,
+    get("/health", "whether the server answers requests; 503 when not", ServeHealth, EVERYBODY),
+    get("/metrics", "for Prometheus, as text", None),
+    get("/openapi.json", "these routes, as OpenAPI 3.1", OpenApiAnswer, EVERYBODY),
+)
+
+
+class MoveServer:
+    """The parts of a server; the constructor reads the files that the options name, and starts nothing."""
+
+    def __init__(self, options: ServeOptions, environment: Mapping[str, str]) -> None:
+        self._options = options
+        self._workers = MoveWorkers(options.workers, device=options.device)
+        folder = options.folder
+        self._champions = ChampionFolder(folder, self._workers)
+        self._follower = None
+        if folder is not None and options.nodes:
+            self._follower = Follower(options.nodes, _cluster_token(environment), folder, self._champions)
+        self._metrics = ServeMetrics(self._workers, self._champions, self._problems)
+        self._door = Door(ROUTES, CallerLimits(options.open_max, options.per_s), options.origins, self._metrics)
+        self._door.tokens = None if options.tokens is None else Tokens(options.tokens)
+        self._tokens_seen: Stamp | None = None
+        self._tokens_problem = ""
+        self._tls = None if options.tls is None else _tls_context(*options.tls)
+        self._openapi = openapi_json(ROUTES, "RingRift moves")
+
+    @asynccontextmanager
+    async def serving(self) -> AsyncIterator[str]:
+        """Serve until the block ends, and yield the URL; StorageError if the port or the workers cannot be used."""
+        async with Supervisor([self._workers.service], np.random.default_rng()):
+            while not self._workers.pids:
+                if self._workers.failures >= self._workers.count:
+                    raise StorageError("the workers cannot start; the lines above say why")
+                await asyncio.sleep(POLL_S)
+            await self._follow()
+            await self._read_files()
+            async with Supervisor(self._refreshers(), np.random.default_rng()), self._listening() as url:
+                yield url
+
+    @asynccontextmanager
+    async def _listening(self) -> AsyncIterator[str]:
+        listener, refusals = await self._listener(), RefusalLog(time.monotonic)
+        most = min(2 * OPEN_MAX * self._workers.count, _most_files() - SPARE_FILES)
+        limits = ConnectionLimits(total=most, per_site=min(most, 2 * self._options.open_max))
+        runner = limited_runner(self._app(), limits, refusals)
+        await runner.setup()
+        host, port = self._options.host, listener.getsockname()[1]
+        try:
+            async with Acceptor(runner, listener, limits, refusals, self._tls):
+                yield f"http{'s' if self._tls else ''}://{f'[{host}]' if ':' in host else host}:{port}"
+            self._door.is_closing = True
+            with suppress(TimeoutError):
+                async with asyncio.timeout(DRAIN_S):
+                    while self._workers.open_requests:  # noqa: ASYNC110 - once, at the end
+                        await asyncio.sleep(POLL_S)
+        finally:
+            await runner.cleanup()
+
+    async def _listener(self) -> socket.socket:
+        host, port = self._options.host, self._options.port
+        try:
+            listener = await bound(host, port)
+        except OSError as error:
+            raise StorageError(f"{host}:{port} cannot be used ({why_not_bound(error)}); choose --port") from error
+        listener.listen(BACKLOG)
+        return listener
+
+    def _app(self) -> web.Application:
+        handlers = {
+            **move_handlers(self._workers, self._champions),
+            "GET /health": self._health,
+            "GET /metrics": self._metrics_text,
+            "GET /openapi.json": self._description,
+        }
+        app = web.Application(middlewares=[self._door.middleware], client_max_size=GAME_BYTES_MAX)
+        app.add_routes(web.route(it.method, it.pattern, handlers[f"{it.method} {it.pattern}"]) for it in ROUTES)
+        return app
+
+    # ---- routes that nodes answer differently ----
+
+    async def _health(self, _request: web.Request) -> web.Response:
+        workers = len(self._workers.pids)
+        health = ServeHealth(healthy=workers > 0, workers=workers, problems=self._problems())
+        return json_answer(health, 200 if health.healthy else 503)
+
+    async def _metrics_text(self, _request: web.Request) -> web.Response:
+        return web.Response(body=self._metrics.text(), headers={"Content-Type": METRICS_TYPE})
+
+    async def _description(self, _request: web.Request) -> web.Response:
+        return serialized_answer(self._openapi)
+
+    def _problems(self) -> list[str]:
+        following = "" if self._follower is None else self._follower.problem
+        return [it for it in (following, self._tokens_problem, *self._champions.problems.values()) if it]
+
+    # ---- keeping up to date ----
+
+    def _refreshers(self) -> list[Service]:
+        async def files(_beat: Beat) -> None:
+            await every(FILES_S, self._read_files, timeout_s=REFRESH_TIMEOUT_S)
+
+        async def follow(_beat: Beat) -> None:
+            await every(FOLLOW_S, self._follow, timeout_s=REFRESH_TIMEOUT_S)
+
+        return [Service(name="FILES", run=files), Service(name="FOLLOW", run=follow)]
+
+    async def _follow(self) -> None:
+        if self._follower is not None:
+            await self._follower.refresh()
+
+    async def _read_files(self) -> None:
+        if self._options.tokens is not None:
+            await asyncio.to_thread(self._read_tokens, self._options.tokens)
+        await self._champions.refresh()
+
+    def _read_tokens(self, path: Path) -> None:
+        """Read the tokens again if their file has changed; the old ones stay if it is faulty."""
+        stamp = None
+        with suppress(OSError):
+            stamp = stamp_of(path)
+        if stamp != self._tokens_seen:
+            self._tokens_seen = stamp
+            try:
+                self._door.tokens, self._tokens_problem = Tokens(path), ""
+            except ConfigError as error:
+                self._tokens_problem = "the file of tokens is faulty, so the previous tokens apply; see the log"
+                logger.warning("%s; the previous tokens apply", error)
+
+
+async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
+    """Run a server until a signal stops it; ConfigError or StorageError if it cannot start."""
+    server, task = MoveServer(options, environment), asyncio.current_task()
+    assert task is not None, "this is a coroutine"
+    if options.tokens is not None and options.tls is None and not is_loopback(options.host):
+        logger.warning("tokens are sent in plain text; use --tls-cert and --tls-key, or a proxy with TLS")
+    loop, stop = asyncio.get_running_loop(), asyncio.Event()
+    systemd = Systemd(environment.get("NOTIFY_SOCKET", ""), environment.get("WATCHDOG_USEC", ""))
+    for number in SIGNALS:
+        loop.add_signal_handler(number, task.cancel)
+    with suppress(asyncio.CancelledError):  # a signal before the server is ready
+        async with server.serving() as url:
+            for number in SIGNALS:
+                loop.add_signal_handler(number, stop.set)
+            logger.info("serving moves at %s", url)
+            systemd.report("READY=1")
+            alive = asyncio.create_task(systemd.run())
+            await stop.wait()
+            alive.cancel()
+            systemd.report("STOPPING=1")
+            logger.info("stopping after the open requests")
+
+
+def _cluster_token(environment: Mapping[str, str]) -> str | None:
+    secret = secret_of(CLUSTER_VARIABLE, environment)
+    return None if secret is None else Token(secret.partition(",")[0], CLUSTER_VARIABLE).reveal()
+
+
+def _tls_context(cert: Path, key: Path) -> ssl.SSLContext:
+    try:
+        return server_context(cert, key)
+    except ConfigError as error:
+        raise ConfigError(str(error).replace("node.tls_", "--tls-")) from error
+
+
+def _most_files() -> int:
+    """Raise the limit of open files as far as this process may, and return it."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with suppress(OSError, ValueError):
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+        soft = hard
+    return 1 << 20 if soft == resource.RLIM_INFINITY else max(soft, 2 * SPARE_FILES)

@@ -1,0 +1,56 @@
+"""Writes a checkpoint for other programs, as ONNX or as safetensors (docs/formats/exported-net.md).
+
+Both libraries belong to the extra `export`, so that nodes need not install them.
+"""
+
+from pathlib import Path
+
+from ringrift_core.errors import StorageError
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.nn.checkpoint import Checkpoint
+from ringrift_core.nn.encoder_digest import ENCODER
+from ringrift_core.storage import make_folder, write_whole
+
+FORMAT = "ringrift.export/1"
+
+
+def export_net(checkpoint: Checkpoint, path: Path) -> None:
+    """Write the net in the format that the suffix of `path` names; StorageError if that is not possible."""
+    writer = {".onnx": _onnx, ".safetensors": _safetensors}.get(path.suffix.lower())
+    if writer is None:
+        raise StorageError(f"{path}: unknown format; use a name that ends in .onnx or .safetensors")
+    try:
+        content = writer(checkpoint)
+    except ModuleNotFoundError as error:
+        raise StorageError(
+            f"exporting needs the package {error.name}; install it with `pip install '.[export]'` in RingRift's folder"
+        ) from error
+    make_folder(path.parent)
+    write_whole(path, content)
+
+
+def metadata_of(checkpoint: Checkpoint) -> dict[str, str]:
+    """What both formats say about the net."""
+    return {
+        "ringrift_format": FORMAT,
+        "config_key": str(checkpoint.net.key),
+        "arch": checkpoint.net.arch.name,
+        "version": str(checkpoint.head.version),
+        "sha256": checkpoint.sha256,
+        "encoder": ENCODER,
+        "rules_digest": RULES_DIGEST,
+    }
+
+
+def _onnx(checkpoint: Checkpoint) -> bytes:
+    from ringrift_core.nn.onnx_graph import onnx_model  # noqa: PLC0415 - its library is optional
+
+    content: bytes = onnx_model(checkpoint.net, metadata_of(checkpoint)).SerializeToString()
+    return content
+
+
+def _safetensors(checkpoint: Checkpoint) -> bytes:
+    from safetensors.numpy import save  # noqa: PLC0415 - optional
+
+    weights = {name: tensor.numpy() for name, tensor in checkpoint.net.state_dict().items()}
+    return save(weights, metadata_of(checkpoint))

@@ -1,0 +1,148 @@
+"""Writes a net as an ONNX graph (docs/formats/exported-net.md).
+
+The graph computes what net.py does, but for all action ids at once, so that whoever runs it needs no lists of legal
+ids. It is built node by node: PyTorch's exporter would need further packages, and follows lists of varying length
+badly. tests/unit/nn/test_export.py compares the two.
+"""
+
+from typing import Any
+
+import numpy as np
+import onnx
+import torch
+from onnx import TensorProto, helper, numpy_helper
+from torch import Tensor, nn
+
+from ringrift_core.game.actions import ActionKind
+from ringrift_core.game.board import Board
+from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
+from ringrift_core.nn.arch import RAY_WIDTH
+from ringrift_core.nn.net import Grid, Net, PolicyHead, ResidualBlock, Stem
+
+OPSET = 17
+IR_VERSION = 8  # the one that came with this opset, so that older runtimes read the file
+BATCH = "batch"
+
+
+class Graph:
+    """Collects nodes and weights; values are referred to by name."""
+
+    def __init__(self) -> None:
+        self.nodes: list[onnx.NodeProto] = []
+        self.weights: list[TensorProto] = []
+
+    def op(self, kind: str, *inputs: str | Tensor | list[int], to_name: str = "", **attributes: Any) -> str:  # noqa: ANN401
+        """Add a node; tensors and lists among its inputs become constants. Returns the name of its output."""
+        names = [it if isinstance(it, str) else self._constant(it) for it in inputs]
+        output = to_name or f"{kind.lower()}_{len(self.nodes)}"
+        self.nodes.append(helper.make_node(kind, names, [output], **attributes))
+        return output
+
+    def linear(self, x: str, layer: nn.Linear, rows: slice = slice(None)) -> str:
+        """Some outputs of a linear layer, applied to the last axis."""
+        return self.op("Add", self.op("MatMul", x, layer.weight[rows].t()), layer.bias[rows])
+
+    def _constant(self, value: Tensor | list[int]) -> str:
+        array = np.array(value, np.int64) if isinstance(value, list) else value.detach().contiguous().numpy()
+        self.weights.append(numpy_helper.from_array(array, f"constant_{len(self.weights)}"))
+        return self.weights[-1].name
+
+
+@torch.no_grad()
+def onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
+    """The net as a model with the inputs `cells` and `globals`, and the outputs `logits` and `chances`."""
+    graph, grid, board = Graph(), net.grid, Board.of(net.key.board_type)
+    vector = _global_features(graph, net.stem)
+    x = _to_grid(graph, _stem(graph, net.stem, vector), grid)
+    for block in net.blocks:
+        assert isinstance(block, ResidualBlock)
+        x = _block(graph, x, block, grid)
+    x = graph.op("Relu", x)
+    pooled = _pooled(graph, x, grid)
+    cells = graph.op(
+        "Gather", graph.op("Transpose", graph.op("Reshape", x, [0, 0, -1]), perm=[0, 2, 1]), grid.place, axis=1
+    )
+    _policy(graph, cells, pooled, net.policy, board)
+    hidden = graph.op("Relu", graph.linear(graph.op("Concat", pooled, vector, axis=1), net.hidden))
+    graph.op("Softmax", graph.linear(hidden, net.win), axis=1, to_name="chances")
+    inputs = [
+        helper.make_tensor_value_info("cells", TensorProto.INT32, [BATCH, len(CELL_FIELDS), board.cell_count]),
+        helper.make_tensor_value_info("globals", TensorProto.INT32, [BATCH, len(GLOBAL_FIELDS)]),
+    ]
+    outputs = [
+        helper.make_tensor_value_info("logits", TensorProto.FLOAT, [BATCH, board.actions.size]),
+        helper.make_tensor_value_info("chances", TensorProto.FLOAT, [BATCH, net.key.players]),
+    ]
+    model = helper.make_model(
+        helper.make_graph(graph.nodes, f"ringrift_{net.key}", inputs, outputs, graph.weights),
+        opset_imports=[helper.make_opsetid("", OPSET)],
+        ir_version=IR_VERSION,
+        producer_name="ringrift",
+    )
+    helper.set_model_props(model, metadata)
+    return model
+
+
+def _global_features(graph: Graph, stem: Stem) -> str:
+    """As `Stem.vector`."""
+    pairs = graph.op("Equal", graph.op("Gather", "globals", stem.pair_field, axis=1), stem.pair_value.int())
+    counts = graph.op("Cast", graph.op("Gather", "globals", stem.count_field, axis=1), to=TensorProto.FLOAT)
+    scaled = graph.op("Mul", counts, stem.count_scale)
+    return graph.op("Concat", graph.op("Cast", pairs, to=TensorProto.FLOAT), scaled, axis=1)
+
+
+def _stem(graph: Graph, stem: Stem, vector: str) -> str:
+    """As `Stem.forward`: [k, cells, channels]."""
+    rows = graph.op("Add", graph.op("Min", "cells", stem.last.int()[:, None]), stem.start[:, None])
+    summed = graph.op("ReduceSum", graph.op("Gather", stem.planes @ stem.cells.weight.t(), rows), [1], keepdims=0)
+    return graph.op("Add", summed, graph.op("Unsqueeze", graph.linear(vector, stem.globals), [1]))
+
+
+def _to_grid(graph: Graph, cells: str, grid: Grid) -> str:
+    """As `Grid.to_grid`."""
+    if grid.hexagonal:
+        cells = graph.op("Gather", graph.op("Pad", cells, [0, 0, 0, 0, 1, 0]), grid.cell_at, axis=1)
+    return graph.op("Reshape", graph.op("Transpose", cells, perm=[0, 2, 1]), [0, 0, grid.side, grid.side])
+
+
+def _block(graph: Graph, x: str, block: ResidualBlock, grid: Grid) -> str:
+    """As `ResidualBlock.forward`."""
+
+    def convolved(value: str, conv: nn.Conv2d) -> str:
+        assert conv.bias is not None
+        return graph.op("Conv", value, conv.weight * grid.taps, conv.bias, pads=[1, 1, 1, 1])
+
+    def cut(value: str) -> str:
+        return graph.op("Mul", value, grid.mask) if grid.hexagonal else value
+
+    active = graph.op("Relu", x)
+    hidden = convolved(active, block.first)
+    if block.pool is not None:
+        shift = graph.op("Unsqueeze", graph.linear(_pooled(graph, active, grid), block.pool), [2, 3])
+        hidden = graph.op("Add", hidden, shift)
+    return cut(graph.op("Add", convolved(cut(graph.op("Relu", hidden)), block.second), x))
+
+
+def _pooled(graph: Graph, x: str, grid: Grid) -> str:
+    """As `Grid.pool`."""
+    mean = graph.op("Mul", graph.op("GlobalAveragePool", x), torch.tensor(grid.side**2 / grid.cells))
+    return graph.op("Flatten", graph.op("Concat", mean, graph.op("GlobalMaxPool", x), axis=1))
+
+
+def _policy(graph: Graph, cells: str, pooled: str, head: PolicyHead, board: Board) -> None:
+    """`logits` for all ids; those of lines and regions are the part of a single cell."""
+    first, landing_row = board.actions.first, head.planes + RAY_WIDTH
+    planes = graph.op("Flatten", graph.linear(cells, head.out, slice(head.planes)))
+    source = graph.linear(cells, head.out, slice(head.planes, landing_row))
+    landing = graph.op("Transpose", graph.linear(cells, head.out, slice(landing_row, None)), perm=[0, 2, 1])
+    pairs = graph.op("Flatten", graph.op("MatMul", graph.op("Mul", source, torch.tensor(RAY_WIDTH**-0.5)), landing))
+    rays = graph.op("Gather", pairs, head.ray_from * head.cells + head.ray_to, axis=1)
+    graph.op(
+        "Concat",
+        graph.op("Gather", planes, head.place_of[: first[ActionKind.RAY]], axis=1),
+        graph.op("Add", rays, head.reach[head.ray_bias]),
+        graph.op("Gather", planes, head.place_of[first[ActionKind.LINE_ALL] : first[ActionKind.SPECIAL]], axis=1),
+        graph.linear(pooled, head.special),
+        axis=1,
+        to_name="logits",
+    )

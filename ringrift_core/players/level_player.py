@@ -1,0 +1,46 @@
+"""LevelPlayer: plays by a net's first impression, and sometimes prefers a move that only looks good.
+
+It does not look ahead, so it misses threats, and it never plays a decision that the net rules out.
+"""
+
+from math import log
+
+import numpy as np
+
+from ringrift_core.game.batch import GameBatch, IntArray, Ragged
+from ringrift_core.players.levels import PREFIX, Level
+from ringrift_core.players.player import Player, best, positions_of
+from ringrift_core.players.search_player import SearchPlayer
+from ringrift_core.search.evaluator import Evaluator, Float32Array
+
+PLAUSIBLE = 0.002  # a decision is ruled out if its prior is below this share of the highest one
+
+
+class LevelPlayer:
+    """Samples decisions from the plausible part of an evaluator's policy."""
+
+    def __init__(self, name: str, evaluator: Evaluator, temperature: float, rng: np.random.Generator) -> None:
+        self.name = name
+        self._evaluator = evaluator
+        self._temperature = temperature
+        self._rng = rng
+
+    def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
+        """A plausible decision for each game."""
+        positions = positions_of(batch, rows)
+        return plausible_ids(positions.legal, self._evaluator.evaluate(positions).logits, self._temperature, self._rng)
+
+
+def level_player(level: Level, expert: Evaluator, rng: np.random.Generator) -> Player:
+    """The player of a level, given the expert's net for its game."""
+    name = f"{PREFIX}{level.name}"
+    return (
+        SearchPlayer(name, expert, level.sims, rng) if level.sims else LevelPlayer(name, expert, level.temperature, rng)
+    )
+
+
+def plausible_ids(legal: Ragged, logits: Float32Array, temperature: float, rng: np.random.Generator) -> IntArray:
+    """One id of each list, sampled from softmax(logits / temperature) over the plausible ones; 0 takes the best."""
+    highest = np.repeat(np.maximum.reduceat(logits, legal.offsets[:-1]), np.diff(legal.offsets))
+    noisy = logits + temperature * rng.gumbel(size=len(logits))
+    return best(legal, np.where(logits >= highest + log(PLAUSIBLE), noisy, -np.inf).astype(np.float32), rng)

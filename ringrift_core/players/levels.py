@@ -1,0 +1,51 @@
+"""The levels of each game: opponents of known strength for people (docs/design/players.md). Loads no kernels.
+
+A level is the expert's net with a temperature (level_player.py) or a short search. benchmarks/levels.py measures them;
+run it again whenever a net or a number here changes.
+"""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from ringrift_core.errors import RulesError
+from ringrift_core.game.config_key import ConfigKey
+
+LevelName = Literal["beginner", "novice", "intermediate", "advanced", "champion"]
+CHAMPION = "champion"  # the highest level: whichever net is the strongest, so it is not in the table
+NAMES = ("beginner", "novice", "intermediate", "advanced")
+PREFIX = "level:"  # of levels among the names of players, where `beginner` alone is another one
+
+
+@dataclass(frozen=True, slots=True)
+class Level:
+    """How a level plays in one game, and its strength."""
+
+    name: str
+    temperature: float  # of the policy; 0 always takes its best decision
+    sims: int  # of a search, which replaces the temperature; 0: none
+    elo: int
+
+
+def _ladder(*rungs: tuple[float, int, int]) -> tuple[Level, ...]:
+    return tuple(Level(name, *rung) for name, rung in zip(NAMES, rungs, strict=True))
+
+
+LEVELS = {  # temperature, simulations and Elo, the weakest first
+    "square8_2p": _ladder((1.8, 0, 0), (0.95, 0, 0), (0.3, 0, 0), (0.0, 16, 0)),
+    "square8_3p": _ladder((2.2, 0, 0), (1.1, 0, 0), (0.2, 0, 0), (0.0, 12, 0)),
+    "square19_2p": _ladder((1.2, 0, 0), (0.75, 0, 0), (0.3, 0, 0), (0.0, 12, 0)),
+    "square19_3p": _ladder((1.9, 0, 0), (1.0, 0, 0), (0.2, 0, 0), (0.0, 12, 0)),
+    "hex8_2p": _ladder((1.7, 0, 0), (0.9, 0, 0), (0.3, 0, 0), (0.0, 20, 0)),
+    "hex8_3p": _ladder((5.0, 0, 0), (1.15, 0, 0), (0.2, 0, 0), (0.0, 12, 0)),
+    "hexagonal_2p": _ladder((1.2, 0, 0), (0.75, 0, 0), (0.3, 0, 0), (0.0, 12, 0)),
+    "hexagonal_3p": _ladder((2.5, 0, 0), (1.1, 0, 0), (0.2, 0, 0), (0.0, 12, 0)),
+}
+
+
+def level_of(key: ConfigKey, name: str) -> Level:
+    """A level below the champion; RulesError if the game has no such level."""
+    if str(key) not in LEVELS:
+        raise RulesError(f"{key} has no levels below the champion; only {', '.join(LEVELS)} have them")
+    if name not in NAMES:
+        raise RulesError(f"unknown level {name!r}; choose {', '.join(NAMES)}")
+    return LEVELS[str(key)][NAMES.index(name)]

@@ -1,0 +1,35 @@
+"""Reads from a search tree what each decision of the root leads to: its chances and the expected line of play."""
+
+from typing import NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from ringrift_core.search.evaluator import Float32Array
+from ringrift_core.search.kernels import tree
+
+
+class Branch(NamedTuple):
+    """A visited decision of the root."""
+
+    visits: int
+    values: list[float]  # mean chance to win, by agent
+    line: list[int]  # this decision and the most visited ones after it, without forced decisions
+
+
+def branches_of(node: npt.NDArray[np.int32], stat: Float32Array, ids: list[int], players: int) -> dict[int, Branch]:
+    """The branches by decision, from the arrays of `GumbelSearch.nodes` and the legal ids of the root."""
+    agents, parents, decisions, visits = node[:, [tree.AGENT, tree.PARENT, tree.DECISION, tree.VISITS]].T.tolist()
+    values = (stat[:, tree.WORTH : tree.WORTH + players] / np.maximum(node[:, tree.VISITS, None], 1)).tolist()
+    followed: dict[int, tuple[int, float, int]] = {}  # by node: visits, value and number of its most visited child
+    for child, parent in enumerate(parents[1:], 1):
+        rank = visits[child], values[child][agents[parent]], child
+        followed[parent] = max(followed.get(parent, rank), rank)
+    branches = {}
+    for child in (number for number, parent in enumerate(parents[1:], 1) if parent == 0):
+        line, last = [ids[decisions[child]]], child
+        while last in followed:
+            last = followed[last][2]
+            line.append(decisions[last])
+        branches[line[0]] = Branch(visits[child], values[child], line)
+    return branches

@@ -1,0 +1,146 @@
+"""`python -m ringrift_core.serving DEVICE NICE`: a worker that answers requests for moves, many at a time.
+
+A request on standard input is a line `NUMBER TASK BYTES`, followed by as many bytes: an order as JSON, or for the task
+`net` the name of a game, a line end and the file of its champion. An answer is a line `NUMBER STATUS BYTES`, followed
+by as many bytes of JSON. Answers come when they are ready; the first has the number 0 and says that the worker has
+started. The process ends with its standard input.
+"""
+
+import json
+import logging
+import os
+import select
+import sys
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from time import monotonic
+from typing import BinaryIO
+
+from pydantic import BaseModel
+
+from config.environment import let_waiting_threads_sleep
+from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.kernel_cache import KernelSet, ensure_compiled
+from ringrift_core.serving.answers import CONSIDERED, Answering, move_answer, position_answer
+from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.orders import MoveOrder
+from ringrift_core.serving.records import PositionForm, UnplayableError
+from ringrift_core.serving.searches import IDLE_S, Searches, SearchResult
+
+INTAKE_S = 0.02  # for new requests between two steps of the searches
+READ_BYTES = 1 << 20
+MESSAGE_CHARS_MAX = 1000  # errors quote what the caller has sent
+
+logger = logging.getLogger(__name__)
+
+
+class Worker:
+    """Answers requests; the caller limits how many are open."""
+
+    def __init__(self, judges: Judges, answers: BinaryIO, clock: Callable[[], float] = monotonic) -> None:
+        self._judges = judges
+        self._answers = answers
+        self._clock = clock
+        self._searches = Searches(clock)
+        self._received = bytearray()
+        self._new: deque[tuple[int, str, bytes]] = deque()
+        self._searching: dict[int, Answering] = {}
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether `step` has something to do."""
+        return bool(self._new) or self._searches.is_busy
+
+    def receive(self, data: bytes) -> None:
+        """Take the next bytes of the requests."""
+        self._received += data
+        while (end := self._received.find(b"\n")) >= 0:
+            number, task, size = self._received[:end].decode().split()
+            last = end + 1 + int(size)
+            if len(self._received) < last:
+                return
+            self._new.append((int(number), task, bytes(self._received[end + 1 : last])))
+            del self._received[:last]
+
+    def step(self) -> None:
+        """Begin some new requests, advance the searches, and send the answers that are ready."""
+        until = self._clock() + INTAKE_S
+        while self._new and self._clock() < until:
+            number, task, content = self._new.popleft()
+            self._attempt(number, partial(self._begin, number, task, content))
+        for number, result in self._searches.step():
+            self._attempt(number, partial(self._continue, number, self._searching.pop(number), result))
+        self._answers.flush()
+
+    def send(self, number: int, status: int, content: bytes) -> None:
+        """Write an answer; the next step flushes it."""
+        self._answers.write(b"%d %d %d\n%s" % (number, status, len(content), content))
+
+    def _begin(self, number: int, task: str, content: bytes) -> BaseModel | None:
+        if task == "net":
+            game, _, net = content.partition(b"\n")
+            key = ConfigKey.parse(game.decode())
+            return self._judges.load_champion(key, Path(f"canonical_{key}.pth"), net)
+        if task == "position":
+            return position_answer(PositionForm.model_validate_json(content))
+        order = MoveOrder.model_validate_json(content)
+        return self._continue(number, move_answer(order, self._judges.of(order), CONSIDERED[task], self._clock), None)
+
+    def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> BaseModel | None:
+        try:
+            question = answering.send(result)
+        except StopIteration as done:
+            answer: BaseModel = done.value
+            return answer
+        self._searches.add(number, question)
+        self._searching[number] = answering
+        return None
+
+    def _attempt(self, number: int, work: Callable[[], BaseModel | None]) -> None:
+        """Do some work for a request, and send its answer or its error if there is one."""
+        try:
+            answer = work()
+        except UnplayableError as error:
+            self._refuse(number, 409, str(error), error.code)
+        except RulesError as error:
+            self._refuse(number, 400, str(error))
+        except StorageError as error:
+            self._refuse(number, 503, str(error))
+        except Exception:
+            logger.exception("a request failed")
+            self._refuse(number, 500, "internal error; the log of the server has the details")
+        else:
+            if answer is not None:
+                self.send(number, 200, answer.model_dump_json(by_alias=True).encode())
+
+    def _refuse(self, number: int, status: int, message: str, code: str = "") -> None:
+        self.send(number, status, json.dumps({"message": message[:MESSAGE_CHARS_MAX], "code": code}).encode())
+
+
+def main() -> None:
+    """Answer the requests on the standard streams."""
+    device, nice = sys.argv[1:]
+    os.nice(int(nice))
+    let_waiting_threads_sleep()
+    answers = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)  # so that nothing else gets between the answers
+    ensure_compiled(KernelSet.ALL, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
+    worker = Worker(Judges(device), answers)
+    worker.send(0, 200, b"{}")
+    try:
+        while True:
+            worker.step()
+            if select.select([0], [], [], 0 if worker.is_busy else IDLE_S)[0]:
+                if not (data := os.read(0, READ_BYTES)):
+                    break
+                worker.receive(data)
+    except ConnectionError:  # the server was killed
+        pass
+    os._exit(0)  # without flushing answers that nobody reads
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,206 @@
+"""Works out the answer to one request.
+
+`move_answer` is a generator: it yields each position that has to be searched and is sent the result, so that the
+searches of many requests can run side by side. It returns the answer.
+"""
+
+from collections.abc import Callable, Generator, Iterable
+from math import inf
+from typing import Any
+
+import numpy as np
+
+from ringrift_core.errors import RulesError
+from ringrift_core.game import Game
+from ringrift_core.game.batch import Ragged
+from ringrift_core.game.record import GameRecord
+from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.game.state import PHASE_CODES
+from ringrift_core.game.words import describe, ending, question
+from ringrift_core.play.tables import legal_ply
+from ringrift_core.play.tape import PHASES, shape_of
+from ringrift_core.players.level_player import plausible_ids
+from ringrift_core.players.roster import NamedEvaluator
+from ringrift_core.search.limit import FIRST_SIMS
+from ringrift_core.serving.orders import MoveOrder
+from ringrift_core.serving.records import (
+    PLIES_MAX,
+    SIMS_MAX,
+    ConsideredPly,
+    GameResult,
+    MoveAnswer,
+    Ply,
+    PositionAnswer,
+    PositionForm,
+    UnplayableError,
+)
+from ringrift_core.serving.searches import Question, SearchResult
+
+CONSIDERED = {"move": 3, "analysis": 16}  # plies in an answer, at most
+GROWTH_MAX = 8  # of the simulations from one search by time to the next: cached evaluations make it look too fast
+DIGITS = 4  # of chances
+
+Clock = Callable[[], float]
+Answering = Generator[Question, SearchResult | None, MoveAnswer]
+Searching = Generator[Question, SearchResult | None, SearchResult]
+
+
+def position_answer(form: PositionForm) -> PositionAnswer:
+    """Describe a position; RulesError names what is wrong with it."""
+    game = copy_of(replayed(form))
+    game.advance()
+    legal, row = game.legal_plies(), game.row
+    return PositionAnswer(
+        **continuation(game, game.plies),
+        game=str(game.config_key),
+        board=shape_of(game.board),
+        state=game.state() | {"p": game.player, "f": PHASE_CODES[row[at.PHASE]]},
+        turn=game.turn,
+        phase=PHASES[game.phase],
+        asks=question(game, legal),
+        legal=tuple(legal_ply(game.board, row, text) for text in legal),
+    )
+
+
+def move_answer(order: MoveOrder, judge: NamedEvaluator, considered: int, clock: Clock) -> Answering:
+    """Choose a ply; RulesError names what is wrong with the position, UnplayableError says that the game is over."""
+    start = replayed(order.form)
+    if start.outcome is not None:
+        raise UnplayableError("game_over", f"the game is over: seat {start.outcome.winner} has won {ending(start)}")
+    game = copy_of(start)
+    game.advance()
+    if game.outcome is not None:
+        values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
+        return _answer(order, start, game, values, [_forced(start, game, values)], 0)
+    if game.plies:  # the ply is forced; the net's chances at the next choice cost no search
+        values = (yield from _searched(game, judge, 0, inf, clock)).values
+        return _answer(order, start, game, values, [_forced(start, game, values)], 0)
+    found = yield from _searched(game, judge, order.sims, order.until, clock)
+    chosen = _chosen(found, order)
+    others = [_considered(start, found, it) for it in _ranked(found, considered) if it != chosen]
+    game.decide_legal(chosen)
+    game.advance()
+    while not game.plies:  # a recovery slide takes up to three decisions
+        game.decide_legal(_chosen((yield from _searched(game, judge, order.sims, order.until, clock)), order))
+        game.advance()
+    plies = [_considered(start, found, chosen, game), *others][:considered]
+    return _answer(order, start, game, found.values, plies, found.sims)
+
+
+def replayed(form: PositionForm) -> Game:
+    """The game of a request; RulesError names the wrong ply or field, UnplayableError is for other rules."""
+    if form.rules not in {None, RULES_DIGEST}:
+        raise UnplayableError(
+            "other_rules", f"this server plays by the rules {RULES_DIGEST}, not {form.rules}; use the same version"
+        )
+    record = _record_of(form) if form.record is None else form.record
+    if isinstance(plies := record.get("plies"), list) and len(plies) > PLIES_MAX:
+        raise RulesError(f"the record has {len(plies)} plies; at most {PLIES_MAX} are read")
+    return Game.from_json(record)
+
+
+def copy_of(game: Game) -> Game:
+    """A game that begins at the present position of another one."""
+    return Game(game.board, game.variant, game.row, None)
+
+
+def continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
+    """The fields of `Continuation`."""
+    outcome = game.outcome
+    return {
+        "forced": forced,
+        "to_move": None if game.over else game.player,
+        "agents": game.agent_of_seat,
+        "end": outcome and GameResult(winner=outcome.winner, reason=outcome.reason, ranks=tuple(outcome.ranks)),
+    }
+
+
+def _record_of(form: PositionForm) -> GameRecord:
+    key = form.key
+    swap = key.players == 2 and form.position is None if form.swap is None else form.swap
+    record = {"bd": key.board_type, "n": key.players, "sw": int(swap), "plies": form.plies}
+    return record if form.position is None else record | {"init": form.position}
+
+
+def _searched(game: Game, judge: NamedEvaluator, sims: int | None, until: float, clock: Clock) -> Searching:
+    """Search with `sims` simulations, or with as many as fit; when there is no time for any, use the policy alone.
+
+    A search has to know its length in advance. So a search by time is repeated with more simulations while the time
+    left allows twice as many; the cache has the evaluations of the previous one.
+    """
+    best, planned = None, FIRST_SIMS if sims is None else sims
+    while planned:
+        begun = clock()
+        found = yield Question(game, judge, planned, until)
+        if found is not None and (best is None or found.sims > best.sims):
+            best = found
+        now = clock()
+        more = min(SIMS_MAX, GROWTH_MAX * planned, int(planned * (until - now) / max(now - begun, 1e-6)))
+        planned = more if sims is None and more >= 2 * planned else 0
+    best = best or (yield Question(game, judge, 0, inf))
+    assert best is not None, "a question without an end waits for its slot"
+    return best
+
+
+def _chosen(found: SearchResult, order: MoveOrder) -> int:
+    if order.temperature is None:
+        return found.best
+    legal = Ragged(np.array(found.ids, np.uint16), np.array([0, len(found.ids)]))
+    return int(plausible_ids(legal, np.log(found.priors), order.temperature, np.random.default_rng(order.form.seed))[0])
+
+
+def _ranked(found: SearchResult, count: int) -> list[int]:
+    """The decisions with the most visits; of equal ones, those with the highest prior."""
+    visits = [found.branches[it].visits if it in found.branches else 0 for it in found.ids]
+    return [found.ids[it] for it in np.lexsort((-found.priors, -np.array(visits)))[:count]]
+
+
+def _considered(start: Game, found: SearchResult, decision: int, played: Game | None = None) -> ConsideredPly:
+    """A decision as a ply with its line; `played` is the game after that ply, if it was chosen."""
+    branch, game = found.branches.get(decision), copy_of(start)
+    for action_id in [decision] if branch is None else branch.line:
+        game.advance()
+        game.decide_legal(action_id)
+    game.advance()
+    while not game.plies:  # the search has not got to the end of a recovery slide
+        game.decide_legal(game.legal_decisions()[0])
+    if played is not None and played.record[0] != game.record[0]:
+        game = played
+    text, ids = game.record[0]
+    return ConsideredPly(
+        text=text,
+        ids=ids,
+        prior=round(float(found.priors[found.ids.index(decision)]), DIGITS),
+        visits=0 if branch is None else branch.visits,
+        chances=None if branch is None else _by_seat(start, branch.values),
+        line=tuple(game.plies),
+    )
+
+
+def _forced(start: Game, game: Game, values: list[float]) -> ConsideredPly:
+    text, ids = game.record[0]
+    chances = _by_seat(start, values)
+    return ConsideredPly(text=text, ids=ids, prior=1.0, visits=0, chances=chances, line=tuple(game.plies))
+
+
+def _answer(
+    order: MoveOrder, start: Game, game: Game, values: list[float], plies: list[ConsideredPly], sims: int
+) -> MoveAnswer:
+    chosen = plies[0]
+    return MoveAnswer(
+        **continuation(game, game.plies[1:]),
+        game=str(start.config_key),
+        seat=start.player,
+        ply=Ply(text=chosen.text, ids=chosen.ids),
+        says=describe(start.board, start.row, chosen.text),
+        chances=_by_seat(start, values),
+        considered=tuple(plies),
+        line=chosen.line,
+        player=order.player,
+        sims=sims,
+    )
+
+
+def _by_seat(game: Game, values: list[float]) -> tuple[float, ...]:
+    return tuple(round(values[agent - 1], DIGITS) for agent in game.agent_of_seat)

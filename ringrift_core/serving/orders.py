@@ -1,0 +1,71 @@
+"""Turns a request into an order for a worker: which evaluator searches, and for how long. Loads no kernels."""
+
+from typing import Literal
+
+from pydantic import BaseModel
+
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.levels import CHAMPION, LEVELS, level_of
+from ringrift_core.players.names import EXPERT, EXPERT_ELOS, NET_SIMS, expert_net
+from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveForm, ServedPlayer, UnplayableError
+
+ANALYSIS_SIMS = 256  # of an analysis that names no effort
+HEURISTIC = "heuristic"
+
+Task = Literal["move", "analysis", "position", "net"]  # "net": the content is the file of a champion
+
+
+class MoveOrder(BaseModel):
+    """A request with everything that it leaves open filled in."""
+
+    form: MoveForm
+    player: ServedPlayer
+    evaluator: str  # CHAMPION, or a name that the roster knows
+    sims: int | None  # None: as many as fit into the time
+    temperature: float | None = None  # of a level without a search
+    until: float  # when the search ends, by time.monotonic(), which all processes of a machine share
+
+
+def may_be_for_champion(form: MoveForm) -> bool:
+    """Whether the champion answers a request, if there is one."""
+    return (form.level or form.player or CHAMPION) == CHAMPION
+
+
+def order_of(form: MoveForm, task: Task, champion: ServedPlayer | None, now: float) -> MoveOrder:
+    """The order for a request that came at `now`; RulesError or UnplayableError if its player is not available."""
+    key, until = form.key, now + (form.ms or MS_MAX) / 1000
+    if form.level is not None and form.level != CHAMPION:
+        level = level_of(key, form.level)
+        player = ServedPlayer(name=level.name, elo=level.elo)
+        temperature = None if level.sims else level.temperature
+        return MoveOrder(
+            form=form, player=player, evaluator=EXPERT, sims=level.sims, temperature=temperature, until=until
+        )
+    player = _strongest(key, champion) if form.player is None else _named(form.player, key, champion)
+    usual = ANALYSIS_SIMS if task == "analysis" else NET_SIMS
+    sims = usual if form.sims is None and form.ms is None else form.sims
+    return MoveOrder(form=form, player=player, evaluator=player.name, sims=sims, until=until)
+
+
+def players_of(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:
+    """The champion and the levels of a game."""
+    fixed = (ServedPlayer(name=level.name, elo=level.elo) for level in LEVELS.get(str(key), ()))
+    return GamePlayers(
+        champion=champion, levels=(*fixed, _strongest(key, champion).model_copy(update={"name": CHAMPION}))
+    )
+
+
+def _strongest(key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:
+    """Who plays the level `champion`."""
+    return champion or _named(EXPERT if str(key) in EXPERT_ELOS else HEURISTIC, key, None)
+
+
+def _named(name: str, key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:
+    if name == HEURISTIC:
+        return ServedPlayer(name=HEURISTIC)
+    if name == EXPERT:
+        expert_net(key)  # refuses games without one
+        return ServedPlayer(name=EXPERT, elo=EXPERT_ELOS[str(key)])
+    if champion is None:
+        raise UnplayableError("no_champion", f"{key} has no champion here yet; leave out player to get the strongest")
+    return champion

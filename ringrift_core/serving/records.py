@@ -1,0 +1,161 @@
+"""Requests and answers of the routes for moves (docs/guide/serve.md); deploy/client/ringrift.ts has the same types.
+
+Seats are counted from 1, and lists are by seat. This module loads no kernels.
+"""
+
+from typing import Annotated, Any, Literal, Self
+
+from pydantic import BaseModel, ConfigDict, Field, model_validator
+
+from ringrift_core.errors import RingriftError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.record import GameRecord, parse_head
+from ringrift_core.play.records import BoardShape, LegalPly, Phase, PlayRecord
+from ringrift_core.players.levels import LevelName
+
+SIMS_MAX = 2000  # on the largest board such a search takes 40 MB
+MS_MAX = 30_000  # also ends the searches of requests that name no time
+PLIES_MAX = 5000  # long games on the largest board have a fifth of this
+PLY_CHARS_MAX = 4000  # a region that covers the largest board has fewer
+
+
+class UnplayableError(RingriftError):
+    """The request is well formed, but cannot be answered; `code` tells programs why."""
+
+    def __init__(self, code: Literal["game_over", "other_rules", "no_champion"], message: str) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class PositionForm(BaseModel):
+    """A position: `game` with the `plies` so far, or a game `record`."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    game: Annotated[str | None, Field(max_length=32, description="board and players, such as hex8_2p")] = None
+    plies: Annotated[
+        list[Annotated[str, Field(max_length=PLY_CHARS_MAX)]],
+        Field(max_length=PLIES_MAX, fail_fast=True, description="all plies so far in text notation, forced ones too"),
+    ] = []
+    position: Annotated[
+        dict[str, Any] | None, Field(description="a state at the start of a turn, from which the plies were played")
+    ] = None
+    swap: Annotated[bool | None, Field(description="whether seat 2 may swap sides; on for two players")] = None
+    record: Annotated[GameRecord | None, Field(description="a game record, instead of the four fields above")] = None
+    rules: Annotated[
+        str | None, Field(max_length=64, description="digest of the rules that the caller expects, as in /players")
+    ] = None
+
+    @model_validator(mode="after")
+    def _has_one_game(self) -> Self:
+        if self.record is None and self.game is None:
+            raise ValueError('name a game, such as "game": "hex8_2p", or send a record')
+        others = self.game is not None or self.plies or self.position is not None or self.swap is not None
+        if self.record is not None and others:
+            raise ValueError("a record has the whole game; leave out game, plies, position and swap")
+        return self
+
+    @property
+    def key(self) -> ConfigKey:
+        """The board and the number of players; RulesError if there is no such game."""
+        return ConfigKey.parse_typed(self.game or "") if self.record is None else parse_head(self.record).key
+
+
+class MoveForm(PositionForm):
+    """A position, and who chooses in it with how much effort; by default the level `champion`."""
+
+    level: LevelName | None = None
+    player: Literal["champion", "expert", "heuristic"] | None = None
+    sims: Annotated[int | None, Field(ge=0, le=SIMS_MAX, description="simulations of the search")] = None
+    ms: Annotated[int | None, Field(ge=1, le=MS_MAX, description="milliseconds after which the search ends")] = None
+    seed: Annotated[int | None, Field(ge=0, lt=1 << 53, description="makes the choice of a level repeatable")] = None
+
+    @model_validator(mode="after")
+    def _has_one_player(self) -> Self:
+        if self.level is not None and self.player is not None:
+            raise ValueError("choose a level or a player, not both")
+        if self.level not in {None, "champion"} and self.sims is not None:
+            raise ValueError(f"the level {self.level} has a fixed strength; leave out sims")
+        return self
+
+
+class ServedPlayer(PlayRecord):
+    """A level or a player."""
+
+    name: str
+    sha256: Annotated[str | None, Field(pattern="^[0-9a-f]{64}$")] = None  # of a champion's file
+    version: int | None = None  # of a champion
+    elo: float | None = None  # without `sims` and `ms`; None: not rated
+
+
+class Ply(PlayRecord):
+    """A ply as text and as action ids."""
+
+    text: str
+    ids: tuple[int, ...]
+
+
+class ConsideredPly(Ply):
+    """A ply that the player has considered."""
+
+    prior: float  # the share that the net gave it before any search
+    visits: int
+    chances: tuple[float, ...] | None  # of each seat to win after it; None: not searched
+    line: tuple[str, ...]  # the expected plies, beginning with this one
+
+
+class GameResult(PlayRecord):
+    """How a game has ended."""
+
+    winner: int  # seat
+    reason: str
+    ranks: tuple[int, ...]
+
+
+class Continuation(PlayRecord):
+    """The plies that nobody has a choice about, and who is to move after them."""
+
+    forced: tuple[str, ...]
+    to_move: int | None  # seat; None: the game is over
+    agents: tuple[int, ...]  # for each seat, the seat on which its player began; a swap exchanges them
+    end: GameResult | None
+
+
+class MoveAnswer(Continuation):
+    """The chosen ply, and what the search found; the fields of the continuation describe the game after the ply."""
+
+    game: str
+    seat: int  # that plays the ply
+    ply: Ply
+    says: str  # what the ply does, to follow the name of the player
+    chances: tuple[float, ...]  # of each seat to win
+    considered: tuple[ConsideredPly, ...]  # the chosen ply first, then by visits
+    line: tuple[str, ...]  # the expected plies, beginning with the chosen one
+    player: ServedPlayer
+    sims: int  # that were made
+
+
+class PositionAnswer(Continuation):
+    """The position after the forced plies, and what may be played in it."""
+
+    game: str
+    board: BoardShape
+    state: dict[str, Any]  # as in game records
+    turn: int
+    phase: Phase
+    asks: str  # what the player to move has to do
+    legal: tuple[LegalPly, ...]
+
+
+class GamePlayers(PlayRecord):
+    """Who plays a game."""
+
+    champion: ServedPlayer | None  # None: the game has no champion here
+    levels: tuple[ServedPlayer, ...]  # the weakest first
+
+
+class ServedPlayersAnswer(PlayRecord):
+    """The rules of the server, and its players by game."""
+
+    rules: str
+    games: dict[str, GamePlayers]

@@ -1,0 +1,156 @@
+"""Searches: runs the searches of many requests side by side, so that their nets get full batches.
+
+Searches with the same evaluator and a similar length share a *lane*, a GumbelSearch whose slots are refilled as soon
+as they are free. Lanes share the time equally, so long searches and large boards do not hold up short ones.
+"""
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import numpy as np
+
+from ringrift_core.game import Game
+from ringrift_core.game.batch import IntArray
+from ringrift_core.players.roster import NamedEvaluator
+from ringrift_core.search.evaluator import Float32Array
+from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
+from ringrift_core.search.lines import Branch, branches_of
+from ringrift_core.serving.records import SIMS_MAX
+
+SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # of a lane, by its longest search in simulations
+SMALL_CELLS = 100  # larger boards get a share of the slots: their trees are larger, and their batches take longer
+LARGE_SHARE = 4
+IDLE_S = 60.0  # after which an unused lane frees its memory, and its net if that was replaced
+IDLE_LANES_MAX = 12
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """A position with a choice that is to be searched."""
+
+    game: Game
+    judge: NamedEvaluator
+    sims: int
+    until: float  # when the search is cut short
+
+
+@dataclass(frozen=True, slots=True)
+class SearchResult:
+    """What a search has found."""
+
+    ids: list[int]  # of the legal decisions
+    priors: Float32Array  # [ids]
+    values: list[float]  # chance to win, by agent
+    best: int
+    branches: dict[int, Branch]  # of the decisions that were visited
+
+    @property
+    def sims(self) -> int:
+        """The simulations that were made."""
+        return sum(it.visits for it in self.branches.values())
+
+
+Ended = list[tuple[int, SearchResult | None]]  # by the number of the request; None: no slot was free in time
+
+
+class Lane:
+    """The searches of one evaluator up to a certain length."""
+
+    def __init__(self, first: Question, slots: int) -> None:
+        self._search = GumbelSearch(first.game.board, first.game.variant.players, slots, SearchSettings())
+        self._evaluator = first.judge.evaluator
+        self._running: dict[int, tuple[int, Question]] = {}  # by slot
+        self.waiting: deque[tuple[int, Question]] = deque()
+        self.used_s = 0.0  # time that it has had, compared with the other busy lanes
+        self.stepped_at = 0.0
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether it has a search to work on."""
+        return bool(self._running or self.waiting)
+
+    def step(self, clock: Callable[[], float]) -> Ended:
+        """Evaluate one position of each running search."""
+        search = self._search
+        self._begin_waiting()
+        slots = np.fromiter(self._running, np.int64)
+        if len(positions := search.collect(slots)):
+            search.feed(self._evaluator.evaluate(positions))
+        now = clock()
+        if late := [slot for slot, (_, it) in self._running.items() if it.until <= now]:
+            search.stop(np.array(late))
+        return [*self._finished(search.finished(slots)), *self._given_up(now)]
+
+    def _begin_waiting(self) -> None:
+        if not self.waiting:
+            return
+        free = [slot for slot in range(self._search.slots) if slot not in self._running][: len(self.waiting)]
+        if not free:
+            return
+        begun = {slot: self.waiting.popleft() for slot in free}
+        states = np.stack([it.game.row for _, it in begun.values()])
+        budgets = np.array([it.sims for _, it in begun.values()])
+        self._search.begin(np.array(free), states, budgets, np.ones(len(free), np.int64), noise=False)
+        self._running |= begun
+
+    def _finished(self, slots: IntArray) -> Ended:
+        if not len(slots):
+            return []
+        roots = self._search.roots(slots)
+        return [(self._running.pop(slot)[0], self._result(roots, i, slot)) for i, slot in enumerate(slots.tolist())]
+
+    def _result(self, roots: Roots, i: int, slot: int) -> SearchResult:
+        ids = roots.legal[i].tolist()
+        branches = branches_of(*self._search.nodes(slot), ids, self._search.players)
+        return SearchResult(ids, self._search.prior(slot), roots.values[i].tolist(), int(roots.best[i]), branches)
+
+    def _given_up(self, now: float) -> Ended:
+        late: Ended = [(number, None) for number, it in self.waiting if it.until <= now]
+        if late:
+            self.waiting = deque(it for it in self.waiting if it[1].until > now)
+        return late
+
+
+class Searches:
+    """All lanes of a worker. Whoever adds questions limits their number."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        """`clock` gives the time in which questions state their end."""
+        self._clock = clock
+        self._lanes: dict[tuple[str, str, int], Lane] = {}  # by game, digest of the evaluator and longest search
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether `step` has something to do."""
+        return any(lane.is_busy for lane in self._lanes.values())
+
+    def add(self, number: int, question: Question) -> None:
+        """Queue a search for the request with this number."""
+        longest = min(it for it in SLOTS if it >= question.sims)
+        name = str(question.game.config_key), question.judge.sha256, longest
+        lane = self._lanes.get(name)
+        if lane is None:
+            is_small = question.game.board.cell_count <= SMALL_CELLS
+            lane = self._lanes[name] = Lane(question, SLOTS[longest] // (1 if is_small else LARGE_SHARE))
+        if not lane.is_busy:
+            lane.used_s = min((it.used_s for it in self._lanes.values() if it.is_busy), default=0.0)
+        lane.waiting.append((number, question))
+
+    def step(self) -> Ended:
+        """Advance the busy lane that has had the least time; returns the searches that have ended."""
+        lane = min((it for it in self._lanes.values() if it.is_busy), key=lambda it: it.used_s, default=None)
+        ended = []
+        if lane is not None:
+            begun = self._clock()
+            ended = lane.step(self._clock)
+            lane.stepped_at = self._clock()
+            lane.used_s += lane.stepped_at - begun
+        self._free_idle_lanes()
+        return ended
+
+    def _free_idle_lanes(self) -> None:
+        idle = sorted(((it.stepped_at, name) for name, it in self._lanes.items() if not it.is_busy), reverse=True)
+        for place, (at, name) in enumerate(idle):
+            if place >= IDLE_LANES_MAX or self._clock() - at > IDLE_S:
+                del self._lanes[name]

@@ -1,0 +1,196 @@
+"""A worker's answers, with real nets and a clock that ticks whenever it is read."""
+
+import io
+import json
+from itertools import count
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+from ringrift_core.game import Game
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.record import plies_of, read_records
+from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.play.thinker import Snapshot, Thinker
+from ringrift_core.players.names import expert_net
+from ringrift_core.serving import searches
+from ringrift_core.serving.__main__ import Worker
+from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.orders import order_of
+from ringrift_core.serving.records import MoveForm, ServedPlayer
+from tests.tidy import ROOT
+
+GAME = "hex8_2p"
+KEY = ConfigKey.parse(GAME)
+TICK_S = 1e-4
+OPENING = ["P 0,0 2", "M 0,0>2,0", "NL", "NT"]
+RECORDS = [it for _, it in read_records(ROOT / "tests/conformance/parity/hex8-2p.jsonl.gz")]
+
+
+class Asked:
+    """A worker, and its answers by the number of their requests."""
+
+    def __init__(self) -> None:
+        self._ticks, self._numbers, self._out = count(), count(1), io.BytesIO()
+        self.worker = Worker(Judges("cpu"), self._out, self.now)
+        self.answers: dict[int, tuple[int, dict]] = {}
+
+    def now(self) -> float:
+        return TICK_S * next(self._ticks)
+
+    def send(self, task: str, content: bytes) -> int:
+        number = next(self._numbers)
+        frame = b"%d %s %d\n%s" % (number, task.encode(), len(content), content)
+        for part in (frame[:3], frame[3:-1], frame[-1:]):
+            self.worker.receive(part)
+        return number
+
+    def order(self, task: str = "move", champion: ServedPlayer | None = None, **form) -> int:
+        order = order_of(MoveForm(**form), task, champion, self.now())
+        return self.send(task, order.model_dump_json().encode())
+
+    def answer(self, number: int, status: int = 200) -> dict:
+        while number not in self.answers:
+            assert self.worker.is_busy, "the request was lost"
+            self.worker.step()
+            written = io.BytesIO(self._out.getvalue())
+            self._out.seek(0)
+            self._out.truncate()
+            while head := written.readline():
+                answered, code, size = map(int, head.split())
+                self.answers[answered] = code, json.loads(written.read(size))
+        assert self.answers[number][0] == status, self.answers[number]
+        return self.answers[number][1]
+
+    def move(self, status: int = 200, **form) -> dict:
+        return self.answer(self.order(**form), status)
+
+    def load(self, path: Path, status: int = 200) -> dict:
+        return self.answer(self.send("net", f"{GAME}\n".encode() + path.read_bytes()), status)
+
+
+@pytest.fixture
+def asked() -> Asked:
+    return Asked()
+
+
+def after(record: dict, plies: list[str]) -> Game:
+    return Game.from_json({**record, "plies": plies, "end": None})
+
+
+def test_searches_side_by_side_choose_as_a_single_one_does(asked: Asked):
+    games = [Game.from_json(record, plies=20) for record in RECORDS[:6]]
+    for game in games:
+        game.advance()
+    numbers = [asked.order(record=game.to_json("a"), sims=16 + i) for i, game in enumerate(games)]
+    thinker = Thinker(np.random.default_rng(0))
+    for i, (game, number) in enumerate(zip(games, numbers, strict=True)):
+        answer, alone = asked.answer(number), thinker.choose(Snapshot.of(game), "expert", 16 + i)
+        assert (answer["ply"]["ids"][0], answer["sims"]) == (alone.decision, 16 + i)
+        by_seat = [alone.findings.values[agent - 1] for agent in game.agent_of_seat]
+        assert answer["chances"] == pytest.approx(by_seat, abs=1e-3)
+
+
+def test_every_line_of_an_analysis_can_be_played(asked: Asked):
+    answer = asked.move(task="analysis", game=GAME, plies=OPENING, sims=100)
+    assert len(answer["considered"]) == 16
+    assert sum(it["visits"] for it in answer["considered"]) == answer["sims"] == 100
+    assert answer["line"] == answer["considered"][0]["line"]
+    assert len(answer["line"]) > 3
+    for considered in answer["considered"]:
+        game = after({"bd": "hex8", "n": 2, "sw": 1}, [*OPENING, *considered["line"]])
+        assert game.record[len(OPENING)] == (considered["text"], tuple(considered["ids"]))
+        assert sum(considered["chances"]) == pytest.approx(1, abs=1e-3)
+
+
+@pytest.mark.parametrize("effort", [{"sims": 6}, {"level": "beginner"}])
+def test_each_kind_of_ply_is_answered_with_a_legal_one_and_what_follows(asked: Asked, effort: dict):
+    """Forced plies and recovery slides, which take several decisions, are among them."""
+    places = {}
+    for record in RECORDS:
+        for number, text in enumerate(plies_of(record)):
+            places[text.partition(" ")[0], len(record["plies"][number]["l"]) > 1] = record, number
+    assert {("NL", False), ("RS", True), ("T", True), ("SW", True)} <= places.keys()
+    for record, number in places.values():
+        game = Game.from_json(record, plies=number)
+        seat, answer = game.player, asked.move(record=game.to_json("a"), **effort)
+        game.play(answer["ply"]["text"])
+        game.advance()
+        assert (answer["seat"], answer["ply"]["ids"]) == (seat, list(game.record[number][1]))
+        assert (answer["forced"], answer["agents"]) == (game.plies[number + 1 :], game.agent_of_seat)
+        assert answer["to_move"] == (None if game.over else game.player)
+
+
+def test_chances_are_by_seat_after_a_swap(asked: Asked):
+    record = next(it for it in RECORDS if "SW" in plies_of(it))
+    answer = asked.move(record={**record, "plies": plies_of(record)[:-1], "end": None}, sims=32)
+    assert answer["agents"] == [2, 1]
+    assert answer["chances"][answer["end"]["winner"] - 1] > 0.9
+
+
+def test_a_position_shows_the_legal_plies_after_the_forced_ones(asked: Asked):
+    answer = asked.answer(asked.send("position", json.dumps({"game": GAME, "plies": OPENING[:2]}).encode()))
+    assert (answer["forced"], answer["to_move"], answer["state"]["s"]) == (["NL", "NT"], 2, {"2,0": "11"})
+    assert "SW" in [it["text"] for it in answer["legal"]]
+    assert asked.move(game=GAME, position=answer["state"], sims=0)["seat"] == 2
+
+
+def test_a_level_varies_its_plies_unless_it_gets_a_seed(asked: Asked):
+    def plies(seeds) -> set[str]:
+        return {asked.move(game=GAME, level="beginner", seed=seed)["ply"]["text"] for seed in seeds}
+
+    assert len(plies([7] * 10)) == 1 < len(plies([None] * 10))
+
+
+def test_more_time_buys_more_simulations_and_a_limit_cuts_a_search_short(asked: Asked):
+    short, long = (asked.move(game=GAME, plies=OPENING, ms=ms)["sims"] for ms in (5, 100))
+    assert 0 < short < 16 < long
+    assert 0 < asked.move(game=GAME, sims=2000, ms=20)["sims"] < 100
+
+
+def test_long_searches_hold_up_no_others(asked: Asked, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setitem(searches.SLOTS, 2000, 2)
+    long = [asked.order(game=GAME, sims=2000) for _ in range(3)]
+    assert asked.move(game=GAME, plies=OPENING, sims=8)["sims"] == 8
+    assert asked.move(game=GAME, plies=OPENING, sims=2000, ms=10)["sims"] == 0  # no slot was free in time
+    assert not asked.answers.keys() & long
+
+
+def test_a_search_ends_with_the_champion_that_began_it(asked: Asked, tmp_path: Path):
+    checkpoint = load_checkpoint(expert_net(KEY))
+    with torch.no_grad():
+        checkpoint.net.win.bias[0] += 50  # the mover always wins
+    save_checkpoint(tmp_path / "new.pth", checkpoint.net, checkpoint.head)
+    old = ServedPlayer(**asked.load(expert_net(KEY)))
+    begun = asked.order(champion=old, game=GAME, sims=40)
+    new = ServedPlayer(**asked.load(tmp_path / "new.pth"))
+    assert begun not in asked.answers
+    assert asked.move(champion=new, game=GAME, sims=0)["chances"] == [1, 0]
+    assert asked.answer(begun)["chances"] == pytest.approx(asked.move(game=GAME, sims=40)["chances"], abs=1e-3)
+    assert "cannot be loaded" in asked.move(503, champion=old, game=GAME)["message"]
+    assert "config_key" in asked.load(expert_net(ConfigKey.parse("hex8_3p")), 503)["message"]
+    assert asked.move(champion=new, game=GAME, sims=0)["player"]["sha256"] == new.sha256
+
+
+@pytest.mark.parametrize(
+    ("form", "status", "message"),
+    [
+        ({"game": GAME, "plies": ["P 0,0 2", "M 0,0>1,0"]}, 400, "ply 2: 'M 0,0>1,0' is not legal"),
+        ({"game": GAME, "plies": ["P 0,0 2", "C 0,0*1,0>2,0"]}, 400, "ply 2: "),
+        ({"game": GAME, "plies": ["x" * 4000]}, 400, "ply 1: "),
+        ({"game": "hex8_3p", "swap": True}, 400, "two players only"),
+        ({"game": GAME, "position": {"h": [1, 1], "e": [0, 0], "t": [0, 0]}}, 400, "are not 2 x 18"),
+        ({"game": GAME, "position": {"f": [], "h": [18, 18], "e": [0, 0], "t": [0, 0]}}, 400, "'f' must be"),
+        ({"record": {"bd": "hex8", "n": 2, "L": 5, "plies": []}}, 400, "lines have 4 markers"),
+        ({"record": {"bd": "hex8", "n": 2, "plies": ["NL"] * 5001}}, 400, "at most 5000"),
+        ({"game": GAME, "rules": "abc"}, 409, "plays by the rules"),
+        ({"record": RECORDS[0]}, 409, "the game is over: seat"),
+    ],
+)
+def test_bad_input_is_refused_with_its_reason_while_others_are_searched(asked: Asked, form, status, message):
+    other = asked.order(game=GAME, sims=4)
+    assert message in asked.move(status, **form)["message"]
+    assert other not in asked.answers
+    assert asked.answer(other)["sims"] == 4
