@@ -45,6 +45,7 @@ from p2p.serve.follower import Follower
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
 from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.serving.records import MS_MAX
 
 FILES_S = 1.0  # between two checks of the champions' files and the file of tokens
@@ -103,6 +104,8 @@ class MoveServer:
                 await asyncio.sleep(POLL_S)
             await self._follow()
             await self._read_files()
+            if self._options.follow and not any(self._champions.player(str(it)) for it in CONFIG_KEYS):
+                logger.warning("%s has no champion yet; the expert plays meanwhile", self._options.follow[0])
             async with Supervisor(self._refreshers(), np.random.default_rng()), self._listening() as url:
                 yield url
 

@@ -24,7 +24,7 @@ from config.environment import let_waiting_threads_sleep
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
-from ringrift_core.serving.answers import CONSIDERED, Answering, move_answer, position_answer
+from ringrift_core.serving.answers import Answering, move_answer, position_answer
 from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.orders import MoveOrder
 from ringrift_core.serving.records import PositionForm, UnplayableError
@@ -85,9 +85,9 @@ class Worker:
             key = ConfigKey.parse(game.decode())
             return self._judges.load_champion(key, Path(f"canonical_{key}.pth"), net)
         if task == "position":
-            return position_answer(PositionForm.model_validate_json(content))
-        order = MoveOrder.model_validate_json(content)
-        return self._continue(number, move_answer(order, self._judges.of(order), CONSIDERED[task], self._clock), None)
+            return position_answer(PositionForm.model_validate(json.loads(content)))
+        order = MoveOrder.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
+        return self._continue(number, move_answer(order, self._judges.of(order), task, self._clock), None)
 
     def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> BaseModel | None:
         try:

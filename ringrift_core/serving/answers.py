@@ -63,7 +63,7 @@ def position_answer(form: PositionForm) -> PositionAnswer:
     )
 
 
-def move_answer(order: MoveOrder, judge: NamedEvaluator, considered: int, clock: Clock) -> Answering:
+def move_answer(order: MoveOrder, judge: NamedEvaluator, task: str, clock: Clock) -> Answering:
     """Choose a ply; RulesError names what is wrong with the position, UnplayableError says that the game is over."""
     start = replayed(order.form)
     if start.outcome is not None:
@@ -73,18 +73,18 @@ def move_answer(order: MoveOrder, judge: NamedEvaluator, considered: int, clock:
     if game.outcome is not None:
         values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
         return _answer(order, start, game, values, [_forced(start, game, values)], 0)
-    if game.plies:  # the ply is forced; the net's chances at the next choice cost no search
-        values = (yield from _searched(game, judge, 0, inf, clock)).values
-        return _answer(order, start, game, values, [_forced(start, game, values)], 0)
+    if game.plies:  # the ply is forced, so the chances are those at the next choice; a move needs no search for them
+        found = yield from _searched(game, judge, order.sims if task == "analysis" else 0, order.until, clock)
+        return _answer(order, start, game, found.values, [_forced(start, game, found.values)], found.sims)
     found = yield from _searched(game, judge, order.sims, order.until, clock)
     chosen = _chosen(found, order)
-    others = [_considered(start, found, it) for it in _ranked(found, considered) if it != chosen]
+    others = [_considered(start, found, it) for it in _ranked(found, CONSIDERED[task]) if it != chosen]
     game.decide_legal(chosen)
     game.advance()
     while not game.plies:  # a recovery slide takes up to three decisions
         game.decide_legal(_chosen((yield from _searched(game, judge, order.sims, order.until, clock)), order))
         game.advance()
-    plies = [_considered(start, found, chosen, game), *others][:considered]
+    plies = [_considered(start, found, chosen, game), *others][: CONSIDERED[task]]
     return _answer(order, start, game, found.values, plies, found.sims)
 
 
