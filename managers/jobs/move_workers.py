@@ -133,6 +133,7 @@ class MoveWorkers:
             async with asyncio.timeout(HANG_S):
                 return await answer
         except TimeoutError:
+            self._retire(worker)
             worker.process.writer.transport.abort()
             raise StorageError("the worker for this request hung and is being restarted; try again") from None
 

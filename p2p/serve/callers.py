@@ -30,6 +30,8 @@ class Tokens:
             text = read_text(read_private(path, FILE_BYTES_MAX), str(path))
         except (StorageError, ValueError) as error:
             raise ConfigError(f"--tokens: {error}") from error
+        if not text.strip():  # as while it is being rewritten
+            raise ConfigError(f"{path} is empty; add a line with a name and a token, or a # comment to admit nobody")
         self._names: dict[bytes, str] = {}
         for number, line in enumerate(text.split("\n"), 1):
             if not (content := line.partition("#")[0].strip()):
@@ -42,9 +44,6 @@ class Tokens:
                 )
             if self._names.setdefault(_digest(token), found[1]) != found[1]:
                 raise ConfigError(f"{path}:{number}: another caller has the same token; give each caller its own")
-
-    def __len__(self) -> int:
-        return len(self._names)
 
     def name_of(self, token: str) -> str | None:
         """The caller that a token belongs to; None for an unknown token."""

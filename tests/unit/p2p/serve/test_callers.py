@@ -31,7 +31,12 @@ def test_tokens_are_read_as_editors_save_them(tmp_path: Path, encoding: str):
 
 @pytest.mark.parametrize(
     ("text", "message"),
-    [(A, "tokens:1: expected a name"), (f"a {A}\nb short", "tokens:2: "), (f"a {A}\nb {A}", "the same token")],
+    [
+        ("", "is empty"),
+        (A, "tokens:1: expected a name"),
+        (f"a {A}\nb short", "tokens:2: "),
+        (f"a {A}\nb {A}", "the same token"),
+    ],
 )
 def test_a_wrong_line_is_named_without_its_token(tmp_path: Path, text: str, message: str):
     with pytest.raises(ConfigError, match=message) as error:

@@ -1,0 +1,84 @@
+"""The pool of workers for moves, with a child process that only echoes."""
+
+import asyncio
+import sys
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from managers.jobs import move_workers
+from managers.jobs.move_workers import ChampionFile, MoveWorkers
+from managers.state.ports import BusyError
+from ringrift_core.errors import StorageError
+
+ECHO = r"""
+import sys
+read, write, nets = sys.stdin.buffer, sys.stdout.buffer, []
+write.write(b"0 200 0\n"), write.flush()
+for line in read:
+    number, task, size = line.split()
+    content = read.read(int(size))
+    if content == b"crash":
+        sys.exit(1)
+    if task == b"net":
+        nets.append(content.split()[1])
+    if content != b"hang":
+        told = b" ".join(nets)
+        write.write(b"%s 200 %d\n%s" % (number, len(told), told)), write.flush()
+"""
+OLD, NEW = (ChampionFile("hex8_2p", name, name.encode()) for name in ("old", "new"))
+
+
+def with_worker(use: Callable[[MoveWorkers], Awaitable[None]], *, on_demand: bool = False) -> None:
+    async def run() -> None:
+        workers = MoveWorkers(1, on_demand=on_demand, command=(sys.executable, "-S", "-c", ECHO))
+        running = asyncio.ensure_future(workers.service.run(lambda: None))
+        try:
+            await use(workers)
+        finally:
+            running.cancel()
+            await asyncio.gather(running, return_exceptions=True)
+
+    asyncio.run(run())
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(move_workers, "PAUSE_S", 0.0)
+
+
+def test_a_worker_is_sent_each_champion_once_and_again_after_it_has_failed():
+    async def use(workers: MoveWorkers) -> None:
+        told = [(await workers.ask("move", b"", it)).content for it in (OLD, OLD, NEW, NEW)]
+        assert told == [b"old", b"old", b"old new", b"old new"]
+        with pytest.raises(StorageError, match="has stopped"):
+            await workers.ask("move", b"crash")
+        assert ((await workers.ask("move", b"", NEW)).content, workers.failures) == (b"new", 1)
+
+    with_worker(use)
+
+
+def test_requests_beyond_the_limit_are_refused_and_a_worker_that_hangs_is_replaced(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(move_workers, "OPEN_MAX", 1)
+
+    async def use(workers: MoveWorkers) -> None:
+        with monkeypatch.context() as impatient:
+            impatient.setattr(move_workers, "HANG_S", 0.1)
+            hung, refused = await asyncio.gather(*(workers.ask("move", b"hang") for _ in "ab"), return_exceptions=True)
+        assert ("hung" in str(hung), type(refused)) == (True, BusyError)
+        assert ((await workers.ask("move", b"")).status, workers.failures) == (200, 1)
+
+    with_worker(use)
+
+
+def test_the_worker_of_a_node_runs_only_while_it_is_needed(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(move_workers, "IDLE_S", 0.05)
+
+    async def use(workers: MoveWorkers) -> None:
+        for champion in (OLD, NEW):
+            assert (await workers.ask("move", b"", champion)).content == champion.content
+            while workers.pids:  # noqa: ASYNC110 - the pool has no event for it
+                await asyncio.sleep(0.01)
+        assert workers.failures == 0
+
+    with_worker(use, on_demand=True)
