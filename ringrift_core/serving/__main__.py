@@ -28,6 +28,7 @@ from ringrift_core.serving.answers import Answering, move_answer, position_answe
 from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.orders import MoveOrder
 from ringrift_core.serving.records import PositionForm, UnplayableError
+from ringrift_core.serving.replays import Replays
 from ringrift_core.serving.searches import IDLE_S, Searches, SearchResult
 
 INTAKE_S = 0.02  # for new requests between two steps of the searches
@@ -45,6 +46,7 @@ class Worker:
         self._answers = answers
         self._clock = clock
         self._searches = Searches(clock)
+        self._replays = Replays()
         self._received = bytearray()
         self._new: deque[tuple[int, str, bytes]] = deque()
         self._searching: dict[int, Answering] = {}
@@ -85,9 +87,10 @@ class Worker:
             key = ConfigKey.parse(game.decode())
             return self._judges.load_champion(key, Path(f"canonical_{key}.pth"), net)
         if task == "position":
-            return position_answer(PositionForm.model_validate(json.loads(content)))
+            return position_answer(self._replays.game(PositionForm.model_validate(json.loads(content))))
         order = MoveOrder.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
-        return self._continue(number, move_answer(order, self._judges.of(order), task, self._clock), None)
+        answering = move_answer(self._replays.game(order.form), order, self._judges.of(order), task, self._clock)
+        return self._continue(number, answering, None)
 
     def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> BaseModel | None:
         try:

@@ -10,12 +10,9 @@ from typing import Any
 
 import numpy as np
 
-from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.batch import Ragged
-from ringrift_core.game.record import GameRecord
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import PHASE_CODES
 from ringrift_core.game.words import describe, ending, question
 from ringrift_core.play.tables import legal_ply
@@ -25,16 +22,15 @@ from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.limit import FIRST_SIMS
 from ringrift_core.serving.orders import MoveOrder
 from ringrift_core.serving.records import (
-    PLIES_MAX,
     SIMS_MAX,
     ConsideredPly,
     GameResult,
     MoveAnswer,
     Ply,
     PositionAnswer,
-    PositionForm,
     UnplayableError,
 )
+from ringrift_core.serving.replays import copy_of
 from ringrift_core.serving.searches import Question, SearchResult
 
 CONSIDERED = {"move": 3, "analysis": 16}  # plies in an answer, at most
@@ -46,13 +42,13 @@ Answering = Generator[Question, SearchResult | None, MoveAnswer]
 Searching = Generator[Question, SearchResult | None, SearchResult]
 
 
-def position_answer(form: PositionForm) -> PositionAnswer:
-    """Describe a position; RulesError names what is wrong with it."""
-    game = copy_of(replayed(form))
+def position_answer(start: Game) -> PositionAnswer:
+    """Describe the position of a game after its forced plies."""
+    game = copy_of(start)
     game.advance()
     legal, row = game.legal_plies(), game.row
     return PositionAnswer(
-        **continuation(game, game.plies),
+        **_continuation(game, game.plies),
         game=str(game.config_key),
         board=shape_of(game.board),
         state=game.state() | {"p": game.player, "f": PHASE_CODES[row[at.PHASE]]},
@@ -63,9 +59,8 @@ def position_answer(form: PositionForm) -> PositionAnswer:
     )
 
 
-def move_answer(order: MoveOrder, judge: NamedEvaluator, task: str, clock: Clock) -> Answering:
-    """Choose a ply; RulesError names what is wrong with the position, UnplayableError says that the game is over."""
-    start = replayed(order.form)
+def move_answer(start: Game, order: MoveOrder, judge: NamedEvaluator, task: str, clock: Clock) -> Answering:
+    """Choose a ply in the position of `start`; UnplayableError if that game is over."""
     if start.outcome is not None:
         raise UnplayableError("game_over", f"the game is over: seat {start.outcome.winner} has won {ending(start)}")
     game = copy_of(start)
@@ -88,24 +83,7 @@ def move_answer(order: MoveOrder, judge: NamedEvaluator, task: str, clock: Clock
     return _answer(order, start, game, found.values, plies, found.sims)
 
 
-def replayed(form: PositionForm) -> Game:
-    """The game of a request; RulesError names the wrong ply or field, UnplayableError is for other rules."""
-    if form.rules not in {None, RULES_DIGEST}:
-        raise UnplayableError(
-            "other_rules", f"this server plays by the rules {RULES_DIGEST}, not {form.rules}; use the same version"
-        )
-    record = _record_of(form) if form.record is None else form.record
-    if isinstance(plies := record.get("plies"), list) and len(plies) > PLIES_MAX:
-        raise RulesError(f"the record has {len(plies)} plies; at most {PLIES_MAX} are read")
-    return Game.from_json(record)
-
-
-def copy_of(game: Game) -> Game:
-    """A game that begins at the present position of another one."""
-    return Game(game.board, game.variant, game.row, None)
-
-
-def continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
+def _continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
     """The fields of `Continuation`."""
     outcome = game.outcome
     return {
@@ -114,13 +92,6 @@ def continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
         "agents": game.agent_of_seat,
         "end": outcome and GameResult(winner=outcome.winner, reason=outcome.reason, ranks=tuple(outcome.ranks)),
     }
-
-
-def _record_of(form: PositionForm) -> GameRecord:
-    key = form.key
-    swap = key.players == 2 and form.position is None if form.swap is None else form.swap
-    record = {"bd": key.board_type, "n": key.players, "sw": int(swap), "plies": form.plies}
-    return record if form.position is None else record | {"init": form.position}
 
 
 def _searched(game: Game, judge: NamedEvaluator, sims: int | None, until: float, clock: Clock) -> Searching:
@@ -189,7 +160,7 @@ def _answer(
 ) -> MoveAnswer:
     chosen = plies[0]
     return MoveAnswer(
-        **continuation(game, game.plies[1:]),
+        **_continuation(game, game.plies[1:]),
         game=str(start.config_key),
         seat=start.player,
         ply=Ply(text=chosen.text, ids=chosen.ids),

@@ -1,0 +1,75 @@
+"""Replays: finds the position of a request by playing its plies.
+
+The next request of a game repeats the plies of the previous one. So the latest positions are remembered by the digest
+of what has led to them, and only the new plies are played. That changes no answer.
+"""
+
+import hashlib
+import json
+from collections import OrderedDict
+from contextlib import suppress
+
+from ringrift_core.errors import RulesError
+from ringrift_core.game import Game
+from ringrift_core.game.record import GameRecord, plies_of
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.game.state import Row
+from ringrift_core.serving.records import PLIES_MAX, PositionForm, UnplayableError
+
+POSITIONS_MAX = 4096  # remembered; on the largest board they take 30 MB
+NEW_PLIES_MAX = 32  # since a remembered position; with more the game is played from its start
+
+
+class Replays:
+    """The positions of the latest requests."""
+
+    def __init__(self) -> None:
+        self._rows: OrderedDict[bytes, Row] = OrderedDict()  # the latest last
+
+    def game(self, form: PositionForm) -> Game:
+        """A game at the position of a request, without its earlier plies.
+
+        RulesError names the wrong ply or field; UnplayableError if the caller expects other rules.
+        """
+        if form.rules not in {None, RULES_DIGEST}:
+            raise UnplayableError(
+                "other_rules", f"this server plays by the rules {RULES_DIGEST}, not {form.rules}; use the same version"
+            )
+        record = _record_of(form) if form.record is None else form.record
+        start, plies = Game.from_json(record, plies=0), plies_of(record)
+        if len(plies) > PLIES_MAX:
+            raise RulesError(f"the record has {len(plies)} plies; at most {PLIES_MAX} are read")
+        continued = self._continued(start, plies) if record.get("end") is None else None
+        game = continued or Game.from_json(record)
+        self._rows[_digest(start, plies)] = game.row
+        if len(self._rows) > POSITIONS_MAX:
+            self._rows.popitem(last=False)
+        return copy_of(game)
+
+    def _continued(self, start: Game, plies: list[str]) -> Game | None:
+        """The game from a remembered position on; None without one, or if a later ply is wrong."""
+        for known in reversed(range(max(0, len(plies) - NEW_PLIES_MAX), len(plies) + 1)):
+            if (row := self._rows.get(_digest(start, plies[:known]))) is not None:
+                game = Game(start.board, start.variant, row, None)
+                with suppress(RulesError):  # a replay from the start reports it with the number of the ply
+                    for text in plies[known:]:
+                        game.play(text)
+                    return game
+                break
+        return None
+
+
+def copy_of(game: Game) -> Game:
+    """A game that begins at the present position of another one."""
+    return Game(game.board, game.variant, game.row, None)
+
+
+def _record_of(form: PositionForm) -> GameRecord:
+    key = form.key
+    swap = key.players == 2 and form.position is None if form.swap is None else form.swap
+    record = {"bd": key.board_type, "n": key.players, "sw": int(swap), "plies": form.plies}
+    return record if form.position is None else record | {"init": form.position}
+
+
+def _digest(start: Game, plies: list[str]) -> bytes:
+    return hashlib.sha256(json.dumps([start.board.board_type, plies]).encode() + start.row.tobytes()).digest()
