@@ -1,8 +1,9 @@
 """MoveWorkers: the child processes that answer requests for moves (ringrift_core/serving).
 
-A request goes to the worker with the fewest open ones, preceded by its champion's net unless the worker has that
-already. So a new champion needs no pause, and a worker that was started again needs no files. When a worker fails,
-only its open requests fail. Nothing here blocks the event loop.
+The requests of a game go to the same worker, whose cache has the previous search, unless another one has much less to
+do. A request is preceded by its champion's net unless the worker has that already. So a new champion needs no pause,
+and a worker that was started again needs no files. When a worker fails, only its open requests fail. Nothing here
+blocks the event loop.
 """
 
 import asyncio
@@ -25,6 +26,7 @@ from ringrift_core.serving.records import MS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by the device and the niceness
 OPEN_MAX = 512  # requests for each worker
+UNEVEN_MAX = 2  # a worker keeps its games while it has at most so many times the open requests of the idlest one
 WAIT_S = 30.0  # of a request for a worker that is starting
 START_S = 3600.0  # of a worker: the first one on a machine compiles the rules
 HANG_S = MS_MAX / 1000 + 60.0  # for one answer
@@ -91,20 +93,23 @@ class MoveWorkers:
             self._wanted.set()
             await self._any_ready.wait()
 
-    async def ask(self, task: Task, content: bytes, champion: ChampionFile | None = None) -> PlayAnswer:
-        """The answer of a worker; BusyError when too many requests are open, StorageError when no worker answers."""
-        async with self._free_worker() as worker:
+    async def ask(self, task: Task, content: bytes, champion: ChampionFile | None = None, game: int = 0) -> PlayAnswer:
+        """The answer of a worker; `game` is any number that the requests of one game have in common.
+
+        BusyError when too many requests are open, StorageError when no worker answers.
+        """
+        async with self._free_worker(game) as worker:
             if champion is not None and worker.champions.get(champion.game) != champion.sha256:
                 self._send_net(worker, champion)
             return await self._answer(worker, self._send(worker, task, content))
 
     async def load(self, champion: ChampionFile) -> PlayAnswer:
         """Have a worker load a net: the answer is a `ServedPlayer`, or why it is unusable. Errors as `ask`."""
-        async with self._free_worker() as worker:
+        async with self._free_worker(0) as worker:
             return await self._answer(worker, self._send_net(worker, champion))
 
     @asynccontextmanager
-    async def _free_worker(self) -> AsyncIterator[_Worker]:
+    async def _free_worker(self, game: int) -> AsyncIterator[_Worker]:
         if self.open_requests >= OPEN_MAX * self.count:
             raise BusyError(f"the server is working on {self.open_requests} requests, its maximum; try again")
         self.open_requests += 1
@@ -114,7 +119,8 @@ class MoveWorkers:
                     await self.started()
             except TimeoutError:
                 raise StorageError("the game engine is still starting; try again in a minute") from None
-            yield min(self._ready, key=lambda it: len(it.open))
+            usual, idlest = self._ready[game % len(self._ready)], min(self._ready, key=lambda it: len(it.open))
+            yield usual if len(usual.open) <= UNEVEN_MAX * len(idlest.open) else idlest
         finally:
             self.open_requests -= 1
 

@@ -23,6 +23,8 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.serving.orders import Task, may_be_for_champion, order_of, players_of
 from ringrift_core.serving.records import MoveForm, PositionForm, ServedPlayer, ServedPlayersAnswer, UnplayableError
 
+OPENING_PLIES = 8  # by which games are told apart
+
 
 class Champion(NamedTuple):
     """A champion as answers describe it, and its net."""
@@ -51,12 +53,12 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
             order = order_of(form, task, champion and champion.player, now)
         except UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
-        answer = await workers.ask(task, json_of(order), champion and champion.file)
+        answer = await workers.ask(task, json_of(order), champion and champion.file, game_number(form))
         return serialized_answer(content_of(answer))
 
     async def position(request: web.Request) -> web.Response:
         form = await body_of(request, PositionForm)
-        return serialized_answer(content_of(await workers.ask("position", json_of(form))))
+        return serialized_answer(content_of(await workers.ask("position", json_of(form), game=game_number(form))))
 
     async def players(_request: web.Request) -> web.Response:
         games = {str(key): players_of(key, champions.player(str(key))) for key in CONFIG_KEYS}
@@ -68,6 +70,12 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
         "POST /position": position,
         "GET /players": players,
     }
+
+
+def game_number(form: PositionForm) -> int:
+    """A number that stays the same after the opening of a game, and differs between most games."""
+    plies = form.plies if form.record is None else form.record.get("plies")
+    return hash(str(plies[:OPENING_PLIES])) if isinstance(plies, list) else 0
 
 
 def json_of(record: BaseModel) -> bytes:

@@ -80,7 +80,7 @@ class Follower:
             raise StorageError("it plays by other rules; use the same version of RingRift")
         players = {key: told.games[str(key)].champion for key in CONFIG_KEYS if str(key) in told.games}
         for key, player in players.items():
-            sha256 = player and player.sha256
+            sha256 = None if player is None else player.sha256
             if key not in self._stored:
                 self._stored[key] = await asyncio.to_thread(digest_of, self._files.canonical(key))
             if sha256 != self._stored[key]:

@@ -21,6 +21,7 @@ from ringrift_core.serving.records import SIMS_MAX
 SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # of a lane, by its longest search in simulations
 SMALL_CELLS = 100  # larger boards get a share of the slots: their trees are larger, and their batches take longer
 LARGE_SHARE = 4
+CACHED_PER_SLOT = 1024  # evaluations, 0.5 KB each; they have to outlast one search of every game
 IDLE_S = 60.0  # after which an unused lane frees its memory, and its net if that was replaced
 IDLE_LANES_MAX = 12
 
@@ -58,7 +59,8 @@ class Lane:
     """The searches of one evaluator up to a certain length."""
 
     def __init__(self, first: Question, slots: int) -> None:
-        self._search = GumbelSearch(first.game.board, first.game.variant.players, slots, SearchSettings())
+        settings = SearchSettings(cache_entries=CACHED_PER_SLOT * slots)
+        self._search = GumbelSearch(first.game.board, first.game.variant.players, slots, settings)
         self._evaluator = first.judge.evaluator
         self._running: dict[int, tuple[int, Question]] = {}  # by slot
         self.waiting: deque[tuple[int, Question]] = deque()

@@ -29,9 +29,9 @@ for line in read:
 OLD, NEW = (ChampionFile("hex8_2p", name, name.encode()) for name in ("old", "new"))
 
 
-def with_worker(use: Callable[[MoveWorkers], Awaitable[None]], *, on_demand: bool = False) -> None:
+def with_worker(use: Callable[[MoveWorkers], Awaitable[None]], count: int = 1, *, on_demand: bool = False) -> None:
     async def run() -> None:
-        workers = MoveWorkers(1, on_demand=on_demand, command=(sys.executable, "-S", "-c", ECHO))
+        workers = MoveWorkers(count, on_demand=on_demand, command=(sys.executable, "-S", "-c", ECHO))
         running = asyncio.ensure_future(workers.service.run(lambda: None))
         try:
             await use(workers)
@@ -69,6 +69,18 @@ def test_requests_beyond_the_limit_are_refused_and_a_worker_that_hangs_is_replac
         assert ((await workers.ask("move", b"")).status, workers.failures) == (200, 1)
 
     with_worker(use)
+
+
+def test_a_game_keeps_its_worker_unless_that_is_much_busier():
+    async def use(workers: MoveWorkers) -> None:
+        while len(workers.pids) < 2:  # noqa: ASYNC110 - the pool has no event for it
+            await asyncio.sleep(0.01)
+        await workers.ask("move", b"", OLD, game=1)
+        assert [(await workers.ask("move", b"", game=it)).content for it in (0, 1, 2, 3)] == [b"", b"old"] * 2
+        both = await asyncio.gather(*(workers.ask("move", b"", game=1) for _ in "ab"))
+        assert [it.content for it in both] == [b"old", b""]
+
+    with_worker(use, 2)
 
 
 def test_the_worker_of_a_node_runs_only_while_it_is_needed(monkeypatch: pytest.MonkeyPatch):
