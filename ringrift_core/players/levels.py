@@ -23,22 +23,22 @@ class Level:
     name: str
     temperature: float  # of the policy; 0 always takes its best decision
     sims: int  # of a search, which replaces the temperature; 0: none
-    elo: int
+    elo: int | None  # None: not measured
 
 
-def _ladder(*rungs: tuple[float, int, int]) -> tuple[Level, ...]:
+def _ladder(*rungs: tuple[float, int, int | None]) -> tuple[Level, ...]:
     return tuple(Level(name, *rung) for name, rung in zip(NAMES, rungs, strict=True))
 
 
 LEVELS = {  # temperature, simulations and Elo, the weakest first
-    "square8_2p": _ladder((1.8, 0, 0), (0.95, 0, 0), (0.3, 0, 0), (0.0, 18, 0)),
-    "square8_3p": _ladder((2.2, 0, 0), (1.1, 0, 0), (0.2, 0, 0), (0.0, 20, 0)),
-    "square19_2p": _ladder((1.2, 0, 0), (0.75, 0, 0), (0.3, 0, 0), (0.0, 12, 0)),
-    "square19_3p": _ladder((1.9, 0, 0), (1.0, 0, 0), (0.45, 0, 0), (0.0, 20, 0)),
-    "hex8_2p": _ladder((1.7, 0, 0), (0.9, 0, 0), (0.3, 0, 0), (0.0, 20, 0)),
-    "hex8_3p": _ladder((5.0, 0, 0), (1.15, 0, 0), (0.2, 0, 0), (0.0, 20, 0)),
-    "hexagonal_2p": _ladder((1.2, 0, 0), (0.75, 0, 0), (0.3, 0, 0), (0.0, 20, 0)),
-    "hexagonal_3p": _ladder((2.5, 0, 0), (1.1, 0, 0), (0.2, 0, 0), (0.0, 20, 0)),
+    "square8_2p": _ladder((1.8, 0, 1030), (0.95, 0, 1230), (0.3, 0, 1420), (0.0, 18, 1720)),
+    "square8_3p": _ladder((2.2, 0, 960), (1.1, 0, 1140), (0.2, 0, 1350), (0.0, 20, 1540)),
+    "square19_2p": _ladder((1.2, 0, 1350), (0.75, 0, 1590), (0.3, 0, 1800), (0.0, 12, 1990)),
+    "square19_3p": _ladder((1.9, 0, 840), (1.0, 0, 1100), (0.45, 0, None), (0.0, 20, None)),
+    "hex8_2p": _ladder((1.7, 0, 1020), (0.9, 0, 1240), (0.3, 0, 1450), (0.0, 20, 1740)),
+    "hex8_3p": _ladder((5.0, 0, 810), (1.15, 0, 1030), (0.2, 0, 1210), (0.0, 20, 1400)),
+    "hexagonal_2p": _ladder((1.2, 0, 900), (0.75, 0, 1140), (0.3, 0, 1410), (0.0, 20, None)),
+    "hexagonal_3p": _ladder((2.5, 0, None), (1.1, 0, None), (0.2, 0, None), (0.0, 20, None)),
 }
 
 

@@ -21,7 +21,7 @@ from ringrift_core.serving.records import SIMS_MAX
 SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # of a lane, by its longest search in simulations
 SMALL_CELLS = 100  # larger boards get a share of the slots: their trees are larger, and their batches take longer
 LARGE_SHARE = 4
-CACHED_PER_SLOT = 1024  # evaluations, 0.5 KB each; they have to outlast one search of every game
+CACHED_SEARCHES = 4  # of full length for each slot, 0.5 KB an evaluation: a game's next search reuses its previous one
 IDLE_S = 60.0  # after which an unused lane frees its memory, and its net if that was replaced
 IDLE_LANES_MAX = 12
 
@@ -58,8 +58,10 @@ Ended = list[tuple[int, SearchResult | None]]  # by the number of the request; N
 class Lane:
     """The searches of one evaluator up to a certain length."""
 
-    def __init__(self, first: Question, slots: int) -> None:
-        settings = SearchSettings(cache_entries=CACHED_PER_SLOT * slots)
+    def __init__(self, first: Question, longest: int) -> None:
+        """A lane for the game and the evaluator of a question; `longest` is a key of SLOTS."""
+        slots = SLOTS[longest] // (1 if first.game.board.cell_count <= SMALL_CELLS else LARGE_SHARE)
+        settings = SearchSettings(cache_entries=CACHED_SEARCHES * (longest + 1) * slots)
         self._search = GumbelSearch(first.game.board, first.game.variant.players, slots, settings)
         self._evaluator = first.judge.evaluator
         self._running: dict[int, tuple[int, Question]] = {}  # by slot
@@ -133,8 +135,7 @@ class Searches:
         name = str(question.game.config_key), question.judge.sha256, longest
         lane = self._lanes.get(name)
         if lane is None:
-            is_small = question.game.board.cell_count <= SMALL_CELLS
-            lane = self._lanes[name] = Lane(question, SLOTS[longest] // (1 if is_small else LARGE_SHARE))
+            lane = self._lanes[name] = Lane(question, longest)
         if not lane.is_busy:
             lane.used_s = min((it.used_s for it in self._lanes.values() if it.is_busy), default=0.0)
         lane.waiting.append((number, question))
