@@ -36,6 +36,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
     async def run() -> None:
         async with games_node(tmp_path / "node") as node:
             monkeypatch.setattr(LocalConsensus, "state", property(lambda _: cluster.state))
+            await node.server.moves.started()
             champions = ChampionFolder(tmp_path / "copies", node.server.moves)
             urls = [URL(f"http://127.0.0.1:{free_ports(1)[0]}"), URL(node.url)]
             follower = Follower(urls, None, tmp_path / "copies", champions)
