@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 
 from aiohttp import web
 
-from p2p.api.guard import BODY_S, CHALLENGE, NO_CREDENTIAL
+from p2p.api.guard import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
 from p2p.api.routes import Route
 from p2p.net.connection_limits import admitted
 from p2p.net.credentials import bearer_of
@@ -84,7 +84,7 @@ class Door:
             return site_of(request.remote or "")
         header = request.headers.get("Authorization")
         if header is None:
-            raise RequestError("authentication required: Authorization: Bearer TOKEN", 401, code=NO_CREDENTIAL)
+            raise RequestError(NEEDS_TOKEN, 401, code=NO_CREDENTIAL)
         name = self.tokens.name_of(bearer_of(header) or "")
         if name is None:
             raise RequestError("the token is not one of this server's", 401, code="wrong_token")

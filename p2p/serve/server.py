@@ -7,6 +7,7 @@ a restart. At the end it stops listening, answers the open requests, and exits.
 import asyncio
 import logging
 import resource
+import signal
 import socket
 import ssl
 import time
@@ -36,7 +37,6 @@ from p2p.net.json_answer import json_answer, serialized_answer
 from p2p.net.principals import EVERYBODY
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.tls import is_loopback, server_context
-from p2p.node.stop import SIGNALS
 from p2p.node.systemd import Systemd
 from p2p.serve.callers import CallerLimits, Tokens
 from p2p.serve.champion_folder import ChampionFolder, Stamp, stamp_of
@@ -54,6 +54,7 @@ REFRESH_TIMEOUT_S = 3600.0
 POLL_S = 0.1  # while the server starts or stops
 DRAIN_S = MS_MAX / 1000 + 5.0  # for open requests at the end
 BACKLOG = 1024
+SIGNALS = (signal.SIGINT, signal.SIGTERM)
 SPARE_FILES = 256  # file handles that connections leave to everything else
 
 logger = logging.getLogger(__name__)
