@@ -51,7 +51,7 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
     done = typed("restore", backup, "--data-dir", new)
     assert done.returncode == 0, done.stderr
     assert f"ringrift-p2p --data-dir {new}" in done.stdout
-    assert f"ringrift-p2p --data-dir {new} --game hex8_2p" in done.stdout
+    assert f"ringrift-p2p --data-dir {new} --game square8_2p" in done.stdout
     assert typed("restore", backup, "--data-dir", new).returncode != 0, "a node's folder is never overwritten"
 
     async def run() -> None:
