@@ -102,9 +102,15 @@ def observations_of(learner: Learner) -> Observations:
     )
 
 
-def get_rollback_history(learners: Iterable[Learner], limit: int | None = None) -> tuple[RollbackEvent, ...]:
-    """The rollbacks of some configurations, newest first."""
-    events = [_event(learner, rollback) for learner in learners for rollback in learner.rollbacks]
+def get_rollback_history(
+    learners: Iterable[Learner],
+    versions: object = None,  # noqa: ARG001 - programs for 0.1.0 pass it; the state has the version numbers now
+    model_id: str | None = None,
+    limit: int | None = None,
+) -> tuple[RollbackEvent, ...]:
+    """The rollbacks of some configurations, or of the one that `model_id` names, newest first."""
+    chosen = (learner for learner in learners if model_id in {None, learner.game})
+    events = [_event(learner, rollback) for learner in chosen for rollback in learner.rollbacks]
     events.sort(key=lambda event: event.timestamp, reverse=True)
     return tuple(events[:limit])
 

@@ -122,7 +122,7 @@ class ManualRollback:
     ) -> tuple[RollbackEvent, ...]:
         """The rollbacks of a configuration, or of all without a model id, newest first."""
         learners = tuple(self._consensus.state.learners.values()) if model_id is None else (self._learner(model_id),)
-        return get_rollback_history(learners, limit)
+        return get_rollback_history(learners, limit=limit)
 
     async def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
         """Store metrics of the production net with its version, as a baseline; RulesError if the net is unknown.

@@ -150,7 +150,8 @@ def test_the_history_is_newest_first_of_one_configuration_and_bounded():
     events = get_rollback_history([world.learner])
     assert [event.reason for event in events] == ["second", "first"]
     assert (events[0].from_version, events[0].to_version, events[0].trigger) == (3, 1, Trigger.AUTO_ERROR)
-    assert get_rollback_history([world.learner], 1)[0].reason == "second"
+    assert get_rollback_history([world.learner], limit=1)[0].reason == "second"
+    assert get_rollback_history([world.learner], {}, "square19_4p") == ()
 
 
 def test_the_history_says_what_both_nets_were_rated_when_they_were_promoted():
