@@ -135,7 +135,7 @@ VARIABLES = {
     "RINGRIFT_P2P_HOST": Variable("address on which this node listens", ADDRESS, "node.host"),
     "RINGRIFT_P2P_PEERS": Variable("nodes to contact first", ADDRESSES, "node.peers"),
     "RINGRIFT_IS_COORDINATOR": Variable(
-        "this node never computes and is preferred as a voter", BOOLEAN, "node.coordinator"
+        "this node runs no jobs and is preferred as a voter", BOOLEAN, "node.coordinator"
     ),
     "RINGRIFT_SWIM_ENABLED": Variable(
         "take part in gossip; otherwise only the leader hears from this node", BOOLEAN, "node.swim_enabled"

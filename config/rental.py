@@ -37,7 +37,9 @@ def check_provider_limits(machines: Iterable[MachineRequest]) -> None:
     """ValueError for an entry that its provider would refuse. Stored plans are not checked, so they stay readable."""
     for it in machines:
         if it.provider == "runpod" and it.disk_gb < RUNPOD_DISK_GB_MIN:
-            raise ValueError(f"Runpod has no disks of {it.disk_gb} GB; set disk_gb to {RUNPOD_DISK_GB_MIN} or more")
+            raise ValueError(
+                f"Runpod does not offer disks of {it.disk_gb} GB; set disk_gb to {RUNPOD_DISK_GB_MIN} or more"
+            )
 
 
 class RentalPlan(Section):

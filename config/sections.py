@@ -103,7 +103,7 @@ class NodeSettings(Section):
     )
     disk_floor_gb: float = Field(default=2, ge=0, le=1e6, description="minimum free disk space for starting jobs")
     disable_local_tasks: bool = Field(default=False, description="make decisions and monitor, but start no jobs here")
-    coordinator: bool = Field(default=False, description="never compute, and be preferred as a voter")
+    coordinator: bool = Field(default=False, description="this node runs no jobs and is preferred as a voter")
     metrics_port: int = Field(default=9090, ge=0, le=65_535, description="port of the metrics and `/health`; 0: none")
     health_port: int = Field(default=8780, ge=0, le=65_535, description="second port of `/health`; 0: none")
     admin_token_file: File | None = Field(

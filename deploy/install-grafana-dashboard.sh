@@ -30,24 +30,24 @@ while [ $# -gt 0 ]; do
     case $1 in
     -h | --help) usage && exit 0 ;;
     --url | --user | --token-file | --provisioning) [ -n "${2:-}" ] || fail "$1 needs a value; see --help" 2 ;;
-    *) fail "there is no option $1; see --help" 2 ;;
+    *) fail "unknown option $1; see --help" 2 ;;
     esac
     case $1 in
     --url) url=$2 ;;
     --user) user=$2 token= ;;
-    --token-file) token=$(cat "$2") && [ -n "$token" ] || fail "there is no token in $2" 2 ;;
+    --token-file) token=$(cat "$2") && [ -n "$token" ] || fail "$2 contains no token" 2 ;;
     --provisioning) provisioning=$2 ;;
     esac
     shift 2
 done
 url=${url%/}
 dashboard=$(cd "$(dirname "$0")" && pwd)/grafana/unified-ai-loop-dashboard.json
-[ -r "$dashboard" ] || fail "$dashboard is missing: run this script in a whole checkout of RingRift"
+[ -r "$dashboard" ] || fail "$dashboard is missing: run this script in a complete checkout of RingRift"
 
 # ---- as files ----
 
 if [ -n "$provisioning" ]; then
-    [ -d "$provisioning" ] || fail "there is no folder $provisioning: is Grafana installed on this machine?"
+    [ -d "$provisioning" ] || fail "the folder $provisioning does not exist: is Grafana installed on this machine?"
     [ -w "$provisioning" ] || fail "this user may not write into $provisioning: run the script with sudo"
     folder=$(cd "$provisioning" && pwd)
     mkdir -p "$folder/ringrift"
@@ -68,11 +68,11 @@ fi
 
 # ---- through the HTTP API ----
 
-command -v curl >/dev/null || fail "curl is missing: install it, or use --provisioning on the machine of Grafana"
+command -v curl >/dev/null || fail "curl is missing: install it, or use --provisioning on the machine that runs Grafana"
 case $url in
 http://*) proxy='*' ;; # a proxy would read the password
 https://*) proxy= ;;
-*) fail "$url is no address of a Grafana: it begins with http:// or https://" 2 ;;
+*) fail "$url is not a Grafana address: it must start with http:// or https://" 2 ;;
 esac
 work=$(mktemp -d)
 trap 'rm -rf "$work"; [ ! -t 0 ] || stty echo' EXIT # echo is off while a password is typed
@@ -101,8 +101,8 @@ ask() {
     } | curl -q --config - --request "$1" --silent --show-error --globoff --noproxy "$proxy" \
         --connect-timeout 10 --max-time 60 --header "Content-Type: application/json" ${3:+--data-binary "@$3"} \
         --output "$work/answer" --write-out '%{http_code}' 2>"$work/error") \
-        || fail "No Grafana answers at $url: $(cat "$work/error")
-Start it, or say where it is with --url."
+        || fail "Grafana is not responding at $url: $(cat "$work/error")
+Start it, or give its address with --url."
 }
 
 message() { # what Grafana says in its answer
@@ -116,18 +116,18 @@ Create one under Administration, Service accounts, with the role Editor."
         fail "Grafana does not accept the password of $user: $(message)" ;;
     403) fail "Grafana does not let this account write dashboards: $(message)
 Give it the role Editor." ;;
-    *) fail "Grafana refuses the dashboard with status $status: $(message)" ;;
+    *) fail "Grafana refused the dashboard with status $status: $(message)" ;;
     esac
 }
 
 ask GET /api/health
 case $status in
-3??) fail "$url leads to another address: give that one with --url" ;;
+3??) fail "$url redirects to another address: give that one with --url" ;;
 esac
-grep -q '"database"' "$work/answer" || fail "What answers at $url is no Grafana: say where it is with --url."
+grep -q '"database"' "$work/answer" || fail "The server at $url is not Grafana: give the right address with --url."
 
 if [ -z "$token$password" ]; then
-    [ -t 0 ] || fail "Grafana wants a token or a password: set GRAFANA_TOKEN, or GRAFANA_USER and GRAFANA_PASSWORD." 2
+    [ -t 0 ] || fail "Grafana needs a token or a password: set GRAFANA_TOKEN, or GRAFANA_USER and GRAFANA_PASSWORD." 2
     stty -echo
     printf 'Password of %s at %s: ' "$user" "$url"
     IFS= read -r password

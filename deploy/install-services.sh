@@ -38,17 +38,17 @@ while [ $# -gt 0 ]; do
         --remove) work=remove ;;
         --purge) work=purge; names=all ;;
         --programs) [ $# -gt 1 ] || fail "--programs needs a folder"; programs=${2%/}; shift ;;
-        -*) fail "there is no option $1; --help shows all" ;;
+        -*) fail "unknown option $1; see --help" ;;
         all) names=all ;;
         *)
             name=${1%.service}
-            [ -f "$units/$name.service" ] || fail "there is no service $name; --help shows all"
+            [ -f "$units/$name.service" ] || fail "unknown service $name; --help lists the services"
             names="$names $name" ;;
     esac
     shift
 done
 [ -n "$names" ] || { usage >&2; exit 2; }
-[ "$(id -u)" = 0 ] || fail "run this as root, such as: sudo $0 ..."
+[ "$(id -u)" = 0 ] || fail "run this as root, for example: sudo $0 ..."
 command -v systemctl > /dev/null || fail "this machine has no systemd; ringrift-p2p guard runs a node without it"
 case $names in *all*) names=$(for unit in "$units"/*.service; do basename "$unit" .service; done) ;; esac
 
@@ -58,7 +58,7 @@ reload() {
 
 install_programs() {
     if [ "$programs" = "$own" ]; then
-        [ -x "$own/bin/python" ] || python3 -m venv "$own" || fail "python3 cannot make $own; on Debian: apt-get install python3-venv"
+        [ -x "$own/bin/python" ] || python3 -m venv "$own" || fail "python3 cannot create $own; on Debian: apt-get install python3-venv"
         "$checkout/deploy/install_programs.sh" "$own" --quiet --no-cache-dir "$checkout"
     fi
     [ -x "$programs/bin/ringrift-p2p" ] || fail "$programs/bin/ringrift-p2p is missing; install RingRift there first"
@@ -106,7 +106,7 @@ case $work in
     remove)
         remove_services
         echo "removed:" $names
-        echo "$settings and /var/lib/ringrift stay; --purge removes them too" ;;
+        echo "$settings and /var/lib/ringrift were kept; --purge removes them too" ;;
     purge)
         remove_services
         rm -rf "$settings" /var/lib/ringrift

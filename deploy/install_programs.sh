@@ -28,10 +28,10 @@ case ${TORCH_BUILD:-} in
     cpu) wants_cpu=yes ;;
     cuda) wants_cpu= ;;
     '') if has_gpu; then wants_cpu=; else wants_cpu=yes; fi ;;
-    *) echo "error: TORCH_BUILD is '$TORCH_BUILD'; write cpu or cuda" >&2; exit 2 ;;
+    *) echo "error: TORCH_BUILD is '$TORCH_BUILD'; use cpu or cuda" >&2; exit 2 ;;
 esac
 if [ "$wants_cpu" ] && brings_cuda; then
-    echo "there is no NVIDIA GPU here: taking PyTorch without CUDA"
+    echo "no NVIDIA GPU found: installing PyTorch without CUDA"
     # without this index pip takes the other build
     pip install --retries 0 --timeout 10 --extra-index-url https://download.pytorch.org/whl/cpu torch || :
 fi

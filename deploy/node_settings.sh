@@ -7,13 +7,13 @@ fail() {
 
 check_node_id() {
     case $1 in
-        '' | [!A-Za-z0-9]* | *[!A-Za-z0-9._-]*) fail "'$1' is no node id; write letters, digits, dots, dashes and underscores, such as gpu-1" ;;
+        '' | [!A-Za-z0-9]* | *[!A-Za-z0-9._-]*) fail "'$1' is not a valid node id; use letters, digits, dots, dashes and underscores, such as gpu-1" ;;
     esac
 }
 
 check_coordinator() {
     case $1 in
-        '' | *[!A-Za-z0-9.:/_,\[\]-]*) fail "'$1' is no URL of a node; write one such as http://198.51.100.11:8770" ;;
+        '' | *[!A-Za-z0-9.:/_,\[\]-]*) fail "'$1' is not a node URL; use one such as http://198.51.100.11:8770" ;;
     esac
 }
 
@@ -40,7 +40,7 @@ set_token() {
         trap - HUP INT TERM
         echo >&2
     fi
-    [ ${#value} -ge 16 ] || fail "$2 has ${#value} characters; a token has at least 16"
+    [ ${#value} -ge 16 ] || fail "$2 has ${#value} characters; a token needs at least 16"
     set_variable "$1" "$2" "$value"
 }
 

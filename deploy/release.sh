@@ -36,7 +36,7 @@ except Exception as error:
 case ${1:-} in
     install)
         if [ ! -x "$programs/bin/ringrift-p2p" ]; then
-            python3 -m venv "$programs" || fail "python3 cannot make $programs; on Debian: apt-get install python3-venv"
+            python3 -m venv "$programs" || fail "python3 cannot create $programs; on Debian: apt-get install python3-venv"
             "$here/install_programs.sh" "$programs" --quiet "$here/.." ||
                 fail "$programs cannot be installed"
         fi
@@ -60,7 +60,7 @@ case ${1:-} in
         systemctl restart "$service"
         until=$(($(date +%s) + well_s))
         until said=$(ask /health); do
-            [ "$(date +%s)" -lt "$until" ] || fail "its node is not well after $well_s seconds: $said"
+            [ "$(date +%s)" -lt "$until" ] || fail "its node is not healthy after $well_s seconds: $said"
             sleep 2
         done
         for each in "$releases"/*/; do # this one and the one before stay

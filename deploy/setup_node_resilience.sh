@@ -31,7 +31,7 @@ describe_node /etc/ringrift/node.conf "$node" "$coordinator"
 systemctl enable "$service"
 if [ -d /run/systemd/system ]; then
     systemctl restart "$service"
-    echo "$node runs; to see what it does: journalctl -u $service -f"
+    echo "$node is running; to follow its log: journalctl -u $service -f"
 else
-    echo "$node runs from the next boot on"
+    echo "$node will start at the next boot"
 fi

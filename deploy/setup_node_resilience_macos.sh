@@ -38,7 +38,7 @@ case ${1:-} in
     -h | --help) usage; exit 0 ;;
 esac
 [ "$(id -u)" = 0 ] || fail "run this with sudo"
-command -v launchctl > /dev/null || fail "this is no Mac; on Linux use setup_node_resilience.sh"
+command -v launchctl > /dev/null || fail "this is not a Mac; on Linux use setup_node_resilience.sh"
 if [ "${1:-}" = --remove ]; then
     stop_node
     rm -f "$plist"
@@ -63,4 +63,4 @@ sed -e "s|@USER@|$user|" "$here/launchd/$label.plist" > "$plist"
 chmod 0644 "$plist"
 stop_node
 launchctl bootstrap system "$plist"
-echo "$1 runs; to see what it does: tail -f $data/launchd.log"
+echo "$1 is running; to follow its log: tail -f $data/launchd.log"

@@ -39,7 +39,7 @@ unset RUNPOD_API_KEY CONTAINER_API_KEY
 
 mkdir -p "$home"
 exec 9> "$home/lock"
-flock --nonblock 9 || { echo "a node runs here already"; exit 0; }
+flock --nonblock 9 || { echo "a node is already running here"; exit 0; }
 
 uptime_s() {
     read -r up _ < /proc/uptime
@@ -91,7 +91,7 @@ well_s=$(uptime_s)
 while [ -z "$stops" ]; do
     install && join && run
     if [ $(($(uptime_s) - well_s)) -ge $((60 * ${RENTAL_LOST_MINUTES:-30})) ]; then
-        echo "no node stays up here: this machine is ended"
+        echo "the node keeps failing: shutting down this machine"
         env | python3 "$source/p2p/rental/own_machine.py"
     fi
     [ "$stops" ] || { sleep 15 & wait $!; }

@@ -10,27 +10,27 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Nothing has got stronger in {{ $labels.job }} for {{ $value | humanizeDuration }}"
-          description: "No net became champion of any board for more than 6 hours."
-          action: "Run `ringrift-p2p status`: its first lines name the likeliest cause."
+          summary: "No net has improved in {{ $labels.job }} for {{ $value | humanizeDuration }}"
+          description: "No board has had a new champion for more than 6 hours."
+          action: "Run `ringrift-p2p status`: its first lines name the most likely cause."
       - alert: RingRiftNoMajority
         expr: max by (job) (ringrift_majority) == 0
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "Too few voters of {{ $labels.job }} answer"
-          description: "Selfplay goes on, but no net is trained or promoted without a majority of the voters."
-          action: "Run `ringrift-p2p voters` on a node that answers, and start the missing voters again."
+          summary: "Too few voters of {{ $labels.job }} are responding"
+          description: "Selfplay continues, but no net is trained or promoted without a majority of the voters."
+          action: "Run `ringrift-p2p voters` on a node that is responding, and restart the missing voters."
       - alert: RingRiftDown
         expr: max by (job) (up and on (job, instance) last_over_time(ringrift_uptime_seconds[1d])) == 0
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "No node of {{ $labels.job }} answers Prometheus"
-          description: "All nodes that answered in the last day are down, or Prometheus cannot reach them."
-          action: "Run `ringrift-p2p status` on one of the machines, and start its node again if it does not run."
+          summary: "No node of {{ $labels.job }} is responding to Prometheus"
+          description: "All nodes that responded in the last day are down, or Prometheus cannot reach them."
+          action: "Run `ringrift-p2p status` on one of the machines, and restart its node if it is not running."
       - alert: RingRiftNodeSilent
         # two nodes that have lost each other call each other silent: at least half of those that answer must agree
         expr: avg by (job, host) (ringrift_node_silent) >= 0.5
@@ -39,8 +39,8 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.host }} is silent"
-          description: "The cluster does not hear the node, and has given its jobs to others."
-          action: "Start it again, or check its network. If it is gone for good: `ringrift-p2p nodes remove {{ $labels.host }}`."
+          description: "The cluster has lost contact with the node, and has given its jobs to others."
+          action: "Restart it, or check its network. If it is gone for good: `ringrift-p2p nodes remove {{ $labels.host }}`."
       - alert: RingRiftServiceDown
         expr: min by (job, host, service) (ringrift_service_up) == 0
         for: 10m

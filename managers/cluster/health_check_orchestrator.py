@@ -36,7 +36,7 @@ class NodeProbe(Protocol):
     """Requests the health of other nodes."""
 
     async def health(self, node: str, timeout_s: float) -> Health:
-        """The health of a node; ProbeError when it cannot be reached or does not answer in time."""
+        """The health of a node; ProbeError when it cannot be reached or does not respond in time."""
 
 
 class HealthCheck(StateRecord):
@@ -91,11 +91,11 @@ class HealthCheckOrchestrator:
         self._turns = asyncio.Semaphore(PROBES_MAX)
 
     async def check_node_health(self, node_id: str) -> NodeHealth:
-        """How a node is now. RulesError for one that is no member."""
+        """The current health of a node. RulesError if it is not a member."""
         if node_id == self._node:
             return self._combine(node_id, own_checks(self._own()))
         if node_id not in self._members():
-            raise RulesError(f"there is no node {node_id[:100]!r}; `/status` lists the members")
+            raise RulesError(f"unknown node {node_id[:100]!r}; `/status` lists the members")
         async with self._turns:
             return self._combine(node_id, (await self._probe_node(node_id),))
 
@@ -106,7 +106,7 @@ class HealthCheckOrchestrator:
     async def ask_silent(self, silent: Collection[str]) -> dict[str, str]:
         """What nodes do that send no heartbeats, when they are asked: it tells a dead node from a cut connection."""
         found = await self._check(sorted(silent)[:SILENT_MAX])
-        return {it.node: "; ".join(check.reason for check in it.checks) or "it answers" for it in found}
+        return {it.node: "; ".join(check.reason for check in it.checks) or "it is responding" for it in found}
 
     async def _check(self, names: Sequence[str]) -> tuple[NodeHealth, ...]:
         async with asyncio.TaskGroup() as group:
@@ -136,8 +136,8 @@ class HealthCheckOrchestrator:
     def _why_not(self, node: str) -> str:
         found = next((it for it in self._breaker.status() if it.target == node), None)
         if found is None:
-            return "not asked"
-        return f"not asked for {found.retry_in_s:.0f} s: failed {found.failures} times, last: {found.reason}"
+            return "not checked"
+        return f"not checked for another {found.retry_in_s:.0f} s: failed {found.failures} times, last: {found.reason}"
 
     def _since(self, began: float) -> float:
         return 1000 * (self._monotonic() - began)
@@ -153,7 +153,7 @@ def own_checks(own: OwnCondition) -> tuple[HealthCheck, ...]:
     """What this node finds when it looks at itself."""
     services, found = check_of("services", own.health), own.resources
     if found is None:
-        return services, HealthCheck(name="machine", status="unknown", reason="not looked at yet")
+        return services, HealthCheck(name="machine", status="unknown", reason="not checked yet")
     troubles = {"machine": found.unfit, "gpus": gpu_trouble(found)}
     words: Mapping[bool, HealthWord] = {True: "degraded", False: "healthy"}
     return services, *(HealthCheck(name=it, status=words[bool(why)], reason=why) for it, why in troubles.items())

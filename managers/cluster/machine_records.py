@@ -15,7 +15,7 @@ UNREACHED_MAX = 64  # nodes that a node names because it cannot call them
 
 
 class Versions(StateRecord):
-    """What a node runs."""
+    """The versions that a node runs."""
 
     ringrift: str
     protocol: int  # of what nodes say to each other; 0: nothing

@@ -15,12 +15,12 @@ class AwaitedNet(StateRecord):
 
     model_config = ConfigDict(extra="ignore")  # later versions may say more
 
-    share: Annotated[float, Field(ge=0, le=1)] = 0.0  # of the file that is there
+    share: Annotated[float, Field(ge=0, le=1)] = 0.0  # share of the file that has arrived
     problem: Line = ""  # why it does not come
 
     def __str__(self) -> str:
-        """The problem, or how much is there."""
-        return self.problem or f"{self.share:.0%} is there"
+        """The problem, or how much has been downloaded."""
+        return self.problem or f"{self.share:.0%} downloaded"
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +29,7 @@ class NetReports:
 
     installed: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # verified digests, by node and game
     awaited: Mapping[str, Mapping[str, AwaitedNet]] = field(default_factory=dict)  # by node and digest
-    silent: Mapping[str, str] = field(default_factory=dict)  # nodes that were not heard lately, and for how long
+    silent: Mapping[str, str] = field(default_factory=dict)  # nodes without recent contact, and for how long
 
 
 NO_REPORTS = NetReports()

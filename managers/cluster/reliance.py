@@ -1,7 +1,7 @@
 """Reliance: members that the leader cannot rely on now, by what it has found out itself.
 
-They do not start jobs (unstarted.py), hand in what does not hold up (managers/promotion/evidence.py), have trained nets
-that no node can fetch, or do not play as they say.
+Such nodes do not start jobs (unstarted.py), submit results that fail verification (managers/promotion/evidence.py),
+have trained nets that no node can fetch, or send games that do not match their net.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -24,7 +24,7 @@ class Reliance:
         self._unstarted = UnstartedJobs(lease_s)
         self._clock = clock
         self._lost: Mapping[str, str] = {}
-        self._stopped = set[str]()  # accused members, each stopped once, because a person may let it go on
+        self._stopped = set[str]()  # accused members, each stopped once, because a person may let it continue
 
     @property
     def doubted(self) -> Mapping[str, str]:
@@ -36,8 +36,8 @@ class Reliance:
         """The same for people."""
         for node, why in self.doubted.items():
             removing = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
-            advice = f"{why}. It gets no such work for now; {removing}"
-            yield Finding("member", f"what {node} handed in does not hold up", advice=advice, node=node)
+            advice = f"{why}. It gets no training or gauntlet jobs for now; {removing}"
+            yield Finding("member", f"results from {node} failed verification", advice=advice, node=node)
 
     def unfit(self, at: float) -> Mapping[str, str]:
         """Members that get no jobs at all for now, and why."""
@@ -52,7 +52,7 @@ class Reliance:
         found = [node for node in accused if node in state.members and node not in self._stopped]
         self._stopped = set(accused)
         for node in found:
-            self.doubts.note(node, f"its games are false: {accused[node]}", self._clock())
+            self.doubts.note(node, f"its games failed verification: {accused[node]}", self._clock())
         return Decision(tuple(Drain(node=node) for node in found if not state.members[node].draining))
 
     def note_lost(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:
@@ -60,5 +60,5 @@ class Reliance:
         for game, sha256 in lost.items() - self._lost.items():
             maker = maker_of(state, game, sha256)
             if maker in state.members and maker not in silent:
-                self.doubts.note(maker, f"no node has the net {sha256[:16]} that it has trained", self._clock())
+                self.doubts.note(maker, f"no node has the net {sha256[:16]} that it trained", self._clock())
         self._lost = lost

@@ -51,8 +51,8 @@ class Silence:
     def update(self, state: ClusterState, gossip: GossipReports, at: float) -> None:
         """Take in what gossip knows; call it once a second.
 
-        A new member counts as heard. Time in which this node stood still, or may be the one that is cut off, is no
-        silence of the others.
+        A new member counts as heard. Time in which this node was stalled, or may itself have been cut off, does not
+        count as silence of the others.
         """
         passed_s = 0.0 if self._looked_at is None else at - self._looked_at
         self._looked_at = at

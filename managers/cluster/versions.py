@@ -1,4 +1,4 @@
-"""What this node runs, as it says it to others."""
+"""The versions that this node runs, as it reports them to others."""
 
 import platform
 from importlib.metadata import PackageNotFoundError, version

@@ -26,7 +26,7 @@ class Wait:
     game: str
     what: str  # selfplay, training, gauntlet, promotion, canary, rollback, data, jobs
     why: Line
-    is_trouble: bool = False  # it keeps failing, or goes on only when a person does something
+    is_trouble: bool = False  # it keeps failing, or continues only after someone acts
     lacks_memory: bool = False  # a machine with more memory could do it
 
 

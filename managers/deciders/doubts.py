@@ -1,4 +1,4 @@
-"""Doubts: members that handed in what does not hold up. The leader remembers them for a while.
+"""Doubts: members whose results failed verification. The leader remembers them for a while.
 
 They train and judge nothing meanwhile (trust.py), and people read their names in the advice. A new leader knows nothing
 of them, and finds out by the same checks.
@@ -34,7 +34,7 @@ class Doubts:
         known = self.present(now).get(node)
         count = 1 if known is None else known.count + 1
         self._known = {**self._known, node: Doubt(why, count, now + DOUBTED_S * 2 ** min(count - 1, DOUBLINGS_MAX))}
-        logger.error("%s is not trusted with training and judging for now: %s", node, why)
+        logger.error("%s is not trusted with training and gauntlets for now: %s", node, why)
 
     def present(self, now: float) -> Mapping[str, Doubt]:
         """The members that are doubted now."""

@@ -24,7 +24,7 @@ class FeedbackLoopController:
     def __init__(
         self, settings: Settings, is_refuted: Callable[[Learner, NetRecord], bool] = lambda _learner, _net: False
     ) -> None:
-        """`is_refuted`: whether the verdict on a net does not hold up (managers/promotion/evidence.py)."""
+        """`is_refuted`: whether the verdict on a net failed verification (managers/promotion/evidence.py)."""
         self._settings = settings
         self._is_refuted = is_refuted
 
@@ -59,8 +59,8 @@ class FeedbackLoopController:
             return Decision(waits=(Wait(learner.game, "gauntlet", why),))
         seed = seed_of(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
         body = Judge(game=learner.game, candidate=net.sha256, seed=seed, form=gate_form(self._settings))
-        why = "the champion has changed" if stale else "its gauntlet does not hold up" if refuted else net.reason
-        return Decision((body,), (Wait(learner.game, "gauntlet", f"judged again: {why}"),) if why else ())
+        why = "the champion has changed" if stale else "its gauntlet failed verification" if refuted else net.reason
+        return Decision((body,), (Wait(learner.game, "gauntlet", f"tested again: {why}"),) if why else ())
 
     def _overtaken(self, state: ClusterState, learner: Learner) -> Iterator[Body]:
         """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""

@@ -41,7 +41,7 @@ def parts_of(state: ClusterState, gauntlet: Job) -> tuple[Job, ...]:
     found = []
     for job in reversed(state.jobs.finished.values()):
         if (job.ended_at or 0.0) < gauntlet.queued_at:
-            break  # the state keeps thousands; what ended before the gauntlet was queued is no part of it
+            break  # the state keeps thousands; what ended before the gauntlet was queued is not part of it
         if isinstance(job.task, PartTask) and job.task.gauntlet == gauntlet.id:
             found.append(job)
     found.reverse()

@@ -35,6 +35,6 @@ def lost_findings(state: ClusterState, lost: Mapping[str, str]) -> Iterator[Find
     """The same for people; `lost` has the current nets that are lost, by configuration."""
     for game, sha256 in lost.items():
         then = last_net(state.learner(game), lost.values())
-        text = f"the newest net of {game}, {sha256[:16]}, is on no machine that answers"
+        text = f"the newest net of {game}, {sha256[:16]}, is only on machines that are not responding"
         advice = f"selfplay and training continue with {then[:16] if then else 'heuristic-v1'}"
         yield Finding("net", text, game, advice=advice)

@@ -59,7 +59,7 @@ class SilenceCount:
         self.silent_s = dict(silent_s)
 
     def update(self, silent_s: Mapping[str, float], epoch: int, at: float) -> None:
-        """Count on for the members that are silent now, as the leader of this `epoch` knows them; others begin anew."""
+        """Keep counting for members that are silent now, as the leader of this `epoch` sees them; others start over."""
         passed_s, self._at = at - self._at, at
         if epoch != self._epoch:
             self._epoch, self._epoch_at = epoch, at

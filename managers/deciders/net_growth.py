@@ -1,7 +1,7 @@
 """Decides when nets grow; pure.
 
-Now and then a run trains the next larger net as well, and the one that plays better in the same time goes on
-(ringrift_core/jobs/contest.py). So nets grow when it pays, whatever the machines are.
+Now and then a run trains the next larger net as well, and the one that plays better in the same time continues
+(ringrift_core/jobs/contest.py). So nets grow when it pays, on any machines.
 """
 
 from config.schema import Settings

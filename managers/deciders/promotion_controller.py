@@ -1,9 +1,10 @@
 """PromotionController: promotes a candidate that has passed its gauntlet against the present champion.
 
 The verdict in the state names a stored gauntlet result. Before a promotion is proposed, that file is read and
-`PromotionPolicy` decides again; what machines of others have made or played must also hold up (`FindObjection`). The
-state applies the promotion as a compare-and-set. Nothing else promotes by itself. A net that a person has submitted is
-promoted also where settings hold others back; the state tells it by its gauntlet, so that every leader knows.
+`PromotionPolicy` decides again; what guest machines have trained or played must also pass verification
+(`FindObjection`). The state applies the promotion as a compare-and-set. Nothing else promotes automatically. A net that
+a person has submitted is promoted even if settings hold others back; the state recognizes it by its gauntlet, so that
+every leader knows.
 """
 
 from collections.abc import Callable
@@ -134,12 +135,12 @@ class PromotionController:
         promotion = self.settings.promotion
         if not promotion.auto_promote:
             return (
-                "a net has passed; promotion.auto_promote (RINGRIFT_AUTO_PROMOTE) is false: "
+                "a net has passed, but promotion.auto_promote (RINGRIFT_AUTO_PROMOTE) is false; promote it with "
                 f"`ringrift promote --game {learner.game} --model models/versions/{net.sha256}.pth`"
             )
         recent = sum(reign.kind == "gate" and now - reign.at < DAY_S for reign in learner.reigns)
         if promotion.max_promotions_per_day is not None and recent >= promotion.max_promotions_per_day:
-            return f"{recent} promotions in 24 hours are as many as promotion.max_promotions_per_day allows"
+            return f"the limit of {recent} promotions in 24 hours is reached (promotion.max_promotions_per_day)"
         return None
 
 

@@ -47,7 +47,7 @@ class Trust:
             return ""
         least: Origin = getattr(self, setting)
         if ORIGINS.index(origin_of(node)) > ORIGINS.index(least):
-            return f"{kind} jobs are not for {origin_of(node)} machines (jobs.{setting} is {least})"
+            return f"{kind} jobs do not run on {origin_of(node)} machines (jobs.{setting} is {least})"
         return ""
 
 

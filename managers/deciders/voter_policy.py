@@ -31,7 +31,7 @@ class VoterPolicy:
 
     def decide(self, state: ClusterState, now: float, silent_s: Mapping[str, float]) -> Decision:
         """A change of voters, if one is due; `silent_s` are the nodes without heartbeats, and for how long."""
-        known = self._heard_since if state.epoch == self._epoch else {}  # a new leader begins to count anew
+        known = self._heard_since if state.epoch == self._epoch else {}  # a new leader starts counting again
         heard = [(it.node, it.session) for it in state.members.values() if it.node not in silent_s]
         self._epoch, self._heard_since = state.epoch, {it: known.get(it, now) for it in heard}
         self.stable = {node for (node, _), since in self._heard_since.items() if now - since >= STABLE_S}
@@ -72,7 +72,7 @@ def waits_for(state: ClusterState, silent_s: Mapping[str, float]) -> str:
     members, voters = state.members, state.voters
     heard = [it.node for it in members.values() if is_able(it) and it.node not in silent_s]
     if max(len(heard), len(voters)) < GROUP:
-        parts.append(f"for {GROUP} nodes that can vote; heard: {', '.join(heard) or 'nobody'}")
+        parts.append(f"for {GROUP} nodes that can vote; in contact with: {', '.join(heard) or 'nobody'}")
     elif len(voters) < GROUP and _steady([members[it] for it in heard]) == 1:
         parts.append("for a second node that can vote and is not a spot instance")
     spare = sorted(set(heard) - set(voters))
@@ -80,7 +80,7 @@ def waits_for(state: ClusterState, silent_s: Mapping[str, float]) -> str:
         for_s = silent_s.get(node)
         if for_s is None:
             continue
-        then = f"after {PATIENCE_S:.0f} s {spare[0]} takes its place" if spare else "nobody can take its place"
+        then = f"{spare[0]} takes its place after {PATIENCE_S:.0f} s" if spare else "no node can take its place"
         parts.append(f"for {node}, silent for {for_s:.0f} s: {then}")
     return "; ".join(parts)
 

@@ -300,11 +300,13 @@ class EventRouter(BaseRouter):
         if threading.get_ident() != self._thread:
             raise RulesError("subscribe on the thread that runs the router")
         if len(self._subscribers) >= SUBSCRIBERS_MAX:
-            raise RulesError(f"a router has at most {SUBSCRIBERS_MAX} subscribers")
+            raise RulesError(f"a router can have at most {SUBSCRIBERS_MAX} subscribers")
         module, function = getattr(handler, "__module__", ""), getattr(handler, "__qualname__", type(handler).__name__)
         subscriber = Subscriber(name or f"{module}.{function}", handler, self._handled, trace=self._trace)
         if subscriber.in_thread and sum(it.in_thread for it in self._subscribers.values()) >= THREADS_MAX:
-            raise RulesError(f"a router has at most {THREADS_MAX} plain functions; make {subscriber.name} a coroutine")
+            raise RulesError(
+                f"a router can have at most {THREADS_MAX} plain functions; make {subscriber.name} a coroutine"
+            )
         self._subscribers[handler] = subscriber
         if self._loop is not None and not self._closed:
             self._start(subscriber)

@@ -18,6 +18,7 @@ from managers.events.events import (
     WorkLost,
 )
 from managers.events.outcomes import Weight, short
+from managers.state.reason_text import reason_text
 
 OUTCOMES = frozenset({Type.MODEL_PROMOTED, Type.MODEL_PROMOTION_FAILED, Type.LOOP_HALTED, Type.LOOP_RESUMED})
 TROUBLES = frozenset(
@@ -107,7 +108,7 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.WORK_STARTED: lambda it: f"{it.work_id} started on {it.node_id}.",
         Type.WORK_COMPLETED: lambda it: f"{it.work_id} finished.",
         Type.WORK_FAILED: lambda it: f"{it.work_id} failed: {it.reason}. {_again(it)}",
-        Type.WORK_LOST: lambda it: f"{it.work_id} was interrupted: {it.reason}. {_again(it)}",
+        Type.WORK_LOST: lambda it: f"{it.work_id} was interrupted: {reason_text(it.reason)}. {_again(it)}",
         Type.WORK_CANCELLED: lambda it: f"{it.work_id} was cancelled: {it.reason}.",
         Type.SELFPLAY_COMPLETE: lambda it: f"{it.config_key}: {it.games_completed:,} new games.",
         Type.TRAINING_THRESHOLD_REACHED: lambda it: f"{it.config_key} has enough games for the next training.",

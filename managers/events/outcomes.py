@@ -10,6 +10,7 @@ from managers.state.cluster_state import ClusterState, Result, StateTransition, 
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner
 from managers.state.line import Line
+from managers.state.reason_text import reason_text
 from managers.state.record import StateRecord, Time
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 
@@ -73,7 +74,7 @@ def _of_job(what: TransitionKind, job: Job, node: str | None) -> WeightedText:
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
-        return "trouble", f"{job.id} {what.removeprefix('job_')}{where}: {job.reason}{again}"
+        return "trouble", f"{job.id} {what.removeprefix('job_')}{where}: {reason_text(job.reason)}{again}"
     match job.task, job.outcome:
         case _, GauntletOutcome() as outcome:
             assert isinstance(job.task, GauntletTask)
@@ -87,7 +88,7 @@ def _of_job(what: TransitionKind, job: Job, node: str | None) -> WeightedText:
             parent = short(task.parent) if task.parent else "random weights"
             return "outcome", f"training started: {task.steps:,} steps from {parent}"
         case _:
-            reason = f": {job.reason}" if job.reason else ""
+            reason = f": {reason_text(job.reason)}" if job.reason else ""
             return "step", f"{job.id} {what.removeprefix('job_')}{reason}"
 
 

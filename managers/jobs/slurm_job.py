@@ -1,7 +1,7 @@
 """`python -m managers.jobs.slurm_job OPTION... SPEC`: runs a job on a machine that Slurm chooses.
 
 It stands in for `python -m ringrift_core.jobs SPEC` on the node's own machine: it submits the job with these options of
-sbatch, passes on its output and its exit code, and cancels it when it is told to end or when the node ends. When the
+sbatch, passes on its output and its exit code, and cancels it when it is told to stop or when the node stops. When the
 machine of the node is lost, the job ends by itself. The folder of the spec must be on a filesystem that the machines of
 Slurm share (slurm_files.py). Slurm repeats nothing: a job that was preempted, timed out or lost its machine has failed,
 and the leader assigns it again. Only options that Slurm 20.11 has are used.
@@ -95,7 +95,7 @@ class SlurmJob:
 
     @property
     def state(self) -> str:
-        """Its state in words of Slurm; "" if the controller does not know it any more."""
+        """Its state as Slurm names it; "" if the controller no longer knows it."""
         try:
             state, _, reason = called("squeue", "-h", "-j", self.id, "-t", "all", "-o", "%T %r").partition(" ")
         except SlurmError as error:
@@ -177,17 +177,17 @@ def end_of(job: SlurmJob) -> str:
 def why_ended(state: str) -> str:
     """The reason for a job that has ended without a result."""
     if state == OUT_OF_MEMORY:
-        return out_of_memory("Slurm has ended it; ask for more in slurm.options (--mem)")
+        return out_of_memory("Slurm stopped the job; ask for more in slurm.options (--mem)")
     if state in RAN_TO_END:
         return (
-            f"Slurm has ended it ({state or 'it no longer knows the job'}), but no result has appeared; check that all "
-            "machines have the data folder at the same path"
+            f"Slurm ended the job ({state or 'it no longer knows the job'}), but no result has appeared; check "
+            "that all machines have the data folder at the same path"
         )
-    return f"Slurm has ended it: {state}"
+    return f"Slurm ended the job: {state}"
 
 
 def failed(reason: str) -> int:
-    """Say why there is no result; returns the exit code."""
+    """Report why no result exists; returns the exit code."""
     print(f"error: {reason}", file=sys.stderr)  # noqa: T201
     return 2
 

@@ -76,10 +76,13 @@ def encode_frame(salt: bytes, at: int, first: int, bodies: Sequence[bytes]) -> b
     """Encode records as one frame for offset `at`; RulesError when one of them, or all together, are too large."""
     assert bodies
     if (longest := max(map(len, bodies))) > RECORD_BYTES_MAX:
-        raise RulesError(f"a record of {longest} bytes; the log takes at most {RECORD_BYTES_MAX}")
+        raise RulesError(f"a record of {longest} bytes is too large; the log accepts at most {RECORD_BYTES_MAX}")
     payload = b"".join(part for body in bodies for part in (LENGTH.pack(len(body)), body))
     if len(payload) > FRAME_BYTES_MAX:
-        raise RulesError(f"{len(bodies)} records of {len(payload)} bytes; {FRAME_BYTES_MAX} may be appended at once")
+        raise RulesError(
+            f"{len(bodies)} records of {len(payload)} bytes are too large; at most {FRAME_BYTES_MAX} can be "
+            "appended at once"
+        )
     fields = FRAME.pack(FRAME_MAGIC, len(bodies), len(payload), first, _check(salt, payload))
     return fields + _head_check(salt, fields, at) + payload
 
@@ -87,7 +90,9 @@ def encode_frame(salt: bytes, at: int, first: int, bodies: Sequence[bytes]) -> b
 def encode_snapshot(salt: bytes, number: int, state: bytes) -> bytes:
     """Encode a snapshot of the state after record `number`; RulesError when it is too large."""
     if len(state) > SNAPSHOT_BYTES_MAX:
-        raise RulesError(f"a state of {len(state)} bytes; a snapshot takes at most {SNAPSHOT_BYTES_MAX}")
+        raise RulesError(
+            f"a state of {len(state)} bytes is too large; a snapshot can hold at most {SNAPSHOT_BYTES_MAX}"
+        )
     return head(SNAPSHOT_MAGIC, salt, number) + SIZE.pack(len(state), _check(salt, state)) + state
 
 

@@ -70,7 +70,7 @@ def read_back(files: LogFiles) -> LogFolderContent | None:
     number, snapshot, damaged = _newest_snapshot(files, snapshots)
     start = max((first for first in firsts if first <= number + 1), default=None)
     if start is None:
-        missing = "; ".join([f"{files.where}: no log has record {number + 1}", *damaged, MEND])
+        missing = "; ".join([f"{files.where}: no log file contains record {number + 1}", *damaged, MEND])
         raise StorageError(missing)
     records: list[bytes] = []
     chain = [first for first in firsts if first >= start]

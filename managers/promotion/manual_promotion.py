@@ -74,7 +74,7 @@ class ManualPromotion:
         A net that has passed against the present champion plays no other gauntlet, unless `gauntlet_games` is given.
         """
         if gauntlet_games is not None and gauntlet_games < 1:
-            raise RulesError("a gauntlet plays at least one game against each opponent")
+            raise RulesError("a gauntlet must play at least one game against each opponent")
         key = ConfigKey(board_type, num_players)
         return await self.promote(Request.of(key, model_path, gauntlet_games=gauntlet_games))
 

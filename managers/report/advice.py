@@ -82,7 +82,7 @@ def _halt(status: Status) -> Costly:
 def _majority(status: Status) -> Costly:
     if not has_majority(status):
         missing = listed(sorted(set(status.missing_voters) & set(status.voters)))
-        text = f"No majority: {answering_voters(status)} of {len(status.voters)} voters are responding."
+        text = f"No majority: {answering_voters(status)} of {len(status.voters)} voters responding."
         why = f"Selfplay continues, but no net can be promoted. Restart {missing}, or fix the connection to this node."
         cost = "all training and promotions"
         yield 1.0, AdviceLine(id="majority", level="bad", text=text, why=why, cost=cost, remedy=MACHINES)

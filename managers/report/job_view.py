@@ -15,6 +15,7 @@ from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.line import Line
+from managers.state.reason_text import reason_text
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
     GauntletOutcome,
@@ -105,7 +106,7 @@ def why_of(job: Job, around: Surroundings) -> str:
                 return f"{found.verdict}: {found.reason}{_helped(job, around.state)}"
             return "finished successfully"
         case _:
-            return f"{job.status}: {job.reason or 'no reason given'}"
+            return f"{job.status}: {reason_text(job.reason) or 'no reason given'}"
 
 
 def place_of(job: Job, entries: Iterable[Entry]) -> str | None:
@@ -137,7 +138,7 @@ def _why_queued(job: Job, around: Surroundings) -> str:
     if later := retry_text(job, now):
         return later
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: around.doubted)
-    back = f"; returned to the queue: {job.reason}" if job.reason else ""
+    back = f"; returned to the queue: {reason_text(job.reason)}" if job.reason else ""
     return f"{waits_for_node(dispatcher.obstacles(job, state, now, around.unfit, around.machines))}{back}"
 
 

@@ -233,7 +233,7 @@ def put_facts(facts: Mapping[str, Json]) -> StoreAction:
             )
         (count,) = connection.execute("SELECT count(*) FROM node_meta").fetchone()
         if count > FACTS_MAX:
-            raise RulesError(f"a node keeps at most {FACTS_MAX} facts; forget some")
+            raise RulesError(f"a node can keep at most {FACTS_MAX} facts; delete some")
 
     return act
 
@@ -241,7 +241,7 @@ def put_facts(facts: Mapping[str, Json]) -> StoreAction:
 def put_sample(sample: ResourceSample) -> StoreAction:
     """Return a database action that stores the machine's load and free memory; the last sample of a minute is kept."""
     if not 0 <= sample.at < TIME_MAX:
-        raise RulesError(f"a sample is of a time in unix seconds, not {sample.at}")
+        raise RulesError(f"a sample's time must be in unix seconds, not {sample.at}")
     minute = int(sample.at // MINUTE_S)
 
     def act(connection: sqlite3.Connection) -> None:
@@ -259,7 +259,7 @@ def add_refusals(code: str, count: int, at: float) -> StoreAction:
     """Return a database action that adds `count` to the requests refused with this error code in the hour of `at`."""
     hour, name = int(at // HOUR_S), code[:NAME_LETTERS_MAX]
     if not 0 < count <= COUNT_MAX:
-        raise RulesError(f"refusals are counted from 1 to {COUNT_MAX}, not {count}")
+        raise RulesError(f"the count of refusals must be from 1 to {COUNT_MAX}, not {count}")
 
     def act(connection: sqlite3.Connection) -> None:
         others = {row[0] for row in connection.execute("SELECT code FROM refusals WHERE hour = ?", (hour,))} - {OTHER}
@@ -288,9 +288,9 @@ def put_breakers(rows: Iterable[BreakerRow]) -> StoreAction:
 
 def _json(name: str, value: Json) -> str | None:
     if not 0 < len(name) <= NAME_LETTERS_MAX:
-        raise RulesError(f"a fact has a name of 1 to {NAME_LETTERS_MAX} letters, not {name[:60]!r}")
+        raise RulesError(f"a fact's name must have 1 to {NAME_LETTERS_MAX} letters, not {name[:60]!r}")
     if name == EPOCH and (isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 1 << 62):
-        raise RulesError(f"{EPOCH} is a whole number from 0, not {value!r}"[:200])
+        raise RulesError(f"{EPOCH} must be a whole number of at least 0, not {value!r}"[:200])
     if value is None:
         return None
     try:

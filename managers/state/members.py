@@ -79,7 +79,7 @@ def is_guest(node: str) -> bool:
 
 
 def is_invited(node: str) -> bool:
-    """Whether a guest came with a token of a person; else it is on a machine that the cluster rents.
+    """Whether a guest joined with a token that a person created; otherwise it is on a machine that the cluster rents.
 
     Versions before this rule gave both any names: their guests count as rented.
     """

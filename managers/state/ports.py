@@ -116,7 +116,7 @@ class Order:
 
     def __post_init__(self) -> None:
         if not JOB_NAME.fullmatch(self.name):
-            raise RulesError(f"{self.name[:120]!r} is no name of a job: write letters, digits, '-', '_' and '.'")
+            raise RulesError(f"{self.name[:120]!r} is not a valid job name: use letters, digits, '-', '_' and '.'")
         if self.cores < 1 or self.fence < 0 or (self.memory_bytes_max or 1) < 1:
             raise RulesError(f"job {self.name}: cores, fence or memory are out of range")
         for gpu in () if self.gpu is None else self.gpu.split(","):

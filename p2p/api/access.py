@@ -64,12 +64,12 @@ def access_of(node: NodeSettings, environment: Mapping[str, str]) -> Access:
     if credentials.admin is None and not is_loopback(node.host):
         raise ConfigError(
             f"node.host is {node.host}, where other machines can reach it, but no admin token is set: set "
-            f"{ADMIN_VARIABLE} (or node.admin_token_file), or listen at 127.0.0.1"
+            f"{ADMIN_VARIABLE} (or node.admin_token_file), or listen on 127.0.0.1"
         )
     if credentials.admin is None and node.public_url is not None:
         raise ConfigError(
-            f"node.public_url is set, so everybody needs a token, but no admin token is set: set {ADMIN_VARIABLE} (or "
-            "node.admin_token_file)"
+            f"node.public_url is set, so everyone needs a token, but no admin token is set: set {ADMIN_VARIABLE} "
+            "(or node.admin_token_file)"
         )
     tls = trust = None
     if node.tls_cert is not None and node.tls_key is not None:

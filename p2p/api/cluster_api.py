@@ -87,7 +87,7 @@ async def in_thread(make: Callable[[], T]) -> T:
 
 
 def game_of(request: web.Request) -> str | None:
-    """The query parameter `game`, None if it is absent; RulesError if it is no configuration."""
+    """The query parameter `game`, None if it is absent; RulesError if it is not a configuration."""
     text = request.query.get("game")
     return None if text is None else str(ConfigKey.parse(text))
 
@@ -96,5 +96,5 @@ def one_of(request: web.Request, name: str, words: tuple[str, ...]) -> str | Non
     """A query parameter, None if it is absent; RequestError if it is not one of `words`."""
     text = request.query.get(name)
     if text is not None and text not in words:
-        raise RequestError(f"{name} is {text[:40]!r}; write one of {', '.join(words)}")
+        raise RequestError(f"{name} is {text[:40]!r}; use one of {', '.join(words)}")
     return text

@@ -59,7 +59,7 @@ def cluster_watch_handlers(context: VoterContext) -> Handlers:
         command, consensus = await body_of(request, Command), context.consensus
         made_at = number_of(request, "version")
         if await consensus.changed(made_at - 1, BEHIND_S) < made_at:
-            raise RequestError(f"this voter is behind version {made_at}", 503, code="behind")
+            raise RequestError(f"this voter has not reached version {made_at} yet", 503, code="behind")
         refusal = refusal_of(command, request[SENDER], consensus.state, clock=context.clock(), wall=context.wall())
         if refusal is not None:
             raise RequestRefused(refusal)
@@ -75,10 +75,10 @@ def number_of(request: web.Request, name: str, usual: int = 0) -> int:
     if text is None:
         return usual
     if not (text.isascii() and text.isdecimal() and len(text) <= 19 and int(text) <= NUMBER_MAX):
-        raise RequestError(f"{name} is {text[:20]!r}; write a number")
+        raise RequestError(f"{name} is {text[:20]!r}; use a number")
     return int(text)
 
 
 def _must_vote(context: VoterContext) -> None:
     if not context.serves():
-        raise RequestError("this node does not vote: ask one that does", 409, code="not_voter")
+        raise RequestError("this node is not a voter: ask a voter", 409, code="not_voter")

@@ -55,7 +55,7 @@ def distribution_handlers(pipeline: Pipeline) -> Handlers:
 
 
 async def file_of(pipeline: Pipeline, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
-    """The path of the file and its digest, as NetIntake finds it; RequestError if there is no such file."""
+    """The path of the file and its digest, as NetIntake finds it; RequestError if it is missing."""
     try:
         return await pipeline.intake.find(model_path, key)
     except StorageError as error:

@@ -37,10 +37,10 @@ class Elsewhere:
             return await self._calls.ask(node, "GET", path, timeout_s=timeout_s, bytes_max=ANSWER_BYTES_MAX)
         except CallRefused as error:
             if error.message == NO_PATH:
-                raise RequestError(f"{node} knows this, but runs an older version: update it", 503) from None
+                raise RequestError(f"{node} has this information, but runs an older version: update it", 503) from None
             raise RequestError(error.message, error.status, code=error.code) from None
         except CallError as error:
-            raise RequestError(f"{node} knows this and cannot be asked now: {error}", 503) from None
+            raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None
 
     async def read(self, node: str, path: str, form: type[Answer]) -> Answer:
         """The same as a record; fields that only newer nodes send are ignored."""
@@ -48,4 +48,4 @@ class Elsewhere:
         try:
             return form.model_validate_json(content, extra="ignore")
         except ValidationError:
-            raise RequestError(f"{node} gives another answer than this version expects", 503) from None
+            raise RequestError(f"{node} sent a response that this version does not understand", 503) from None

@@ -51,11 +51,13 @@ class EventStreams:
     ) -> web.StreamResponse:
         """Let `write_all` write server-sent events until it returns, the client disconnects, its credential ends or
         the node stops; RequestError above the limit of streams.
-        People who may only look get half of the streams.
+        Viewers get half of the streams.
         """
         is_outside = request[PRINCIPAL] in OUTSIDERS
         if len(self._tasks) >= self._most or (is_outside and len(self._outside) >= self._most // 2):
-            raise RequestError(f"{self._most} streams are open; ask page by page, or close one", 503)
+            raise RequestError(
+                f"{self._most} streams are already open; close one, or request the events page by page", 503
+            )
         response = web.StreamResponse(headers=HEADERS)
         if request.method == "HEAD":
             return response
@@ -95,7 +97,7 @@ class EventStreams:
                     await write_part(response, f": heartbeat\nid: {cursor_text(page.next)}\n\n")
             page = self._journal.after(page.next, PAGE, wanted)
             if page.gap:
-                await write_part(response, ": cut off: this client is too slow; come back for the rest\n\n")
+                await write_part(response, ": cut off: this client is too slow; reconnect for the rest\n\n")
                 return
 
 

@@ -67,7 +67,7 @@ def weights_of(request: web.Request) -> frozenset[Weight]:
     """The weights in a query; an empty set means all. RequestError for an unknown one."""
     words = words_of(request, "weight")
     if unknown := sorted(set(words) - set(get_args(Weight))):
-        raise RequestError(f"weight is {unknown[0][:20]!r}; write some of {', '.join(get_args(Weight))}")
+        raise RequestError(f"weight is {unknown[0][:20]!r}; use one or more of {', '.join(get_args(Weight))}")
     return frozenset(weight for weight in get_args(Weight) if weight in words)
 
 
@@ -80,5 +80,5 @@ def types_of(request: web.Request) -> frozenset[DataEventType]:
     """The event types in the query; an empty set means all. RulesError for an unknown type, with similar names."""
     names = words_of(request, "types")
     if len(names) > TYPES_MAX:
-        raise RequestError(f"{TYPES_MAX} types are the most")
+        raise RequestError(f"at most {TYPES_MAX} types are allowed")
     return frozenset(DataEventType.of(name) for name in names)

@@ -12,8 +12,8 @@ The leader obeys only with the admin token of the cluster, if one is set. It may
 its own users have to show that of the cluster too.
 
 Names that only this node knows (files, versions) are translated before a request is sent. A request is forwarded only
-once. This node stops waiting for the response when it learns that another node leads, or that no node can write to the
-replicated state. After DOUBT_S it asks other voters for news about that.
+once. This node stops waiting for the response when it learns that another node is the leader, or that no node can write
+to the replicated state. After DOUBT_S it asks other voters for news about that.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ CONNECT_S = 4.0
 DOUBT_S = 0.5  # without an answer, until the leader may have vanished
 ANSWER_BYTES_MAX = 4 << 20
 TOGETHER_MAX = 64  # requests that are forwarded at the same time
-ADVICE = "say the admin token of the cluster in RINGRIFT_ADMIN_TOKEN (over HTTP: Authorization: Bearer TOKEN)"
+ADVICE = "set RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
 NO_TOKENS = Credentials()
 Translate = Callable[[bytes], Awaitable[bytes]]
 
@@ -127,13 +127,17 @@ class Forwarder:
         """RequestError if the cluster takes no orders from the sender of a request that this node has admitted."""
         shown = self._credential(request).get("Authorization", "")
         if not await self._cluster.takes_orders(bearer_of(shown)):
-            text = f"the cluster takes orders only with its admin token, and {self._node} has another one or none"
+            text = (
+                f"the cluster accepts changes only with its admin token, and {self._node} has a different token or none"
+            )
             raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
 
     async def _forward(self, request: web.Request, translation: Translation) -> web.Response:
         leader, trouble = self._leadership.leader(), self._leadership.why_cannot_write()
         if leader is None or leader.node == self._node or not leader.addresses:
-            raise RequestError(f"no leader is known now{_also(trouble)}; try again", 503, code="no_leader")
+            raise RequestError(
+                f"the cluster has no known leader right now{_also(trouble)}; try again", 503, code="no_leader"
+            )
         if FORWARDED_BY in request.headers:
             raise _not_leader(
                 leader, f"{self._node} is no longer the leader, and this request was already forwarded once"
@@ -141,16 +145,20 @@ class Forwarder:
         shown = self._credential(request)
         address = leader.addresses[0] if shown else _address_here(request, leader)
         if address is None and trouble:
-            raise RequestError(f"the leader cannot be asked now{_also(trouble)}; try again", 503, code="no_leader")
+            raise RequestError(
+                f"the leader cannot be reached right now{_also(trouble)}; try again", 503, code="no_leader"
+            )
         if address is None:
             raise _not_leader(leader, _no_token(self._node))
         if self._slots.locked():
-            raise RequestError(f"{TOGETHER_MAX} requests wait for the leader; try again", 503, code="busy")
+            raise RequestError(f"{TOGETHER_MAX} requests are waiting for the leader; try again", 503, code="busy")
         async with self._slots:
             content = await translation.order(await request.read())
             status, kind, body = await self._ask_address(_Order(request, content, shown), leader, address)
         if status == 401 and "Authorization" not in request.headers:  # the user has shown no token that could be wrong
-            raise _not_leader(leader, f"it takes no token of {self._node}" if shown else _no_token(self._node))
+            raise _not_leader(
+                leader, f"it does not accept the token of {self._node}" if shown else _no_token(self._node)
+            )
         translate = translation.answer if status < 400 else translation.refusal
         return web.Response(body=await translate(body), status=status, content_type=kind)
 
@@ -172,7 +180,7 @@ class Forwarder:
             raise RequestError(text, 503, code="leader_unreachable") from error
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
             why = one_line(str(error)) or f"no answer in {ANSWER_S:g} s"
-            text = f"the leader {leader.node} has not answered ({why}); what was asked may have been done or not"
+            text = f"the leader {leader.node} did not respond ({why}); the request may or may not have been carried out"
             raise RequestError(text, 503, code="leader_unreachable") from error
         finally:
             doubting.cancel()
@@ -181,7 +189,7 @@ class Forwarder:
         """Why it is useless to wait longer for this leader's response; "" if it may still come."""
         present = self._leadership.leader()
         if present is not None and present.node != leader.node:
-            return f"{present.node} leads now"
+            return f"{present.node} is now the leader"
         return self._leadership.why_nobody_can_write()
 
     async def _answer(self, order: "_Order", address: str) -> HttpAnswer:
@@ -231,10 +239,10 @@ def _also(trouble: str) -> str:
 
 
 def _no_token(node: str) -> str:
-    return f"{node} has no token to show it"
+    return f"{node} has no token to present to it"
 
 
 def _not_leader(leader: LeaderInfo, why: str) -> RequestError:
     where = leader.addresses[0] if leader.addresses else ""
-    text = f"{leader.node} leads, at {where}; {why}: {ADVICE}"
+    text = f"{leader.node} is the leader, at {where}; {why}: {ADVICE}"
     return RequestError(text, 409, {"leader": leader.node, "address": where}, code="not_leader")

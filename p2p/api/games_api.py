@@ -36,7 +36,7 @@ ASK_S = 5.0
 LIST_BYTES_MAX = 4 << 20
 GAME_BYTES_MAX = 64 << 20
 PLIES_MAX = 1 << 20
-LIVE_FRESH_S = 1.0  # pages ask as often how a game goes on
+LIVE_FRESH_S = 1.0  # pages poll a live game this often
 
 Listed = TypeVar("Listed", GamesAnswer, LiveAnswer)
 
@@ -67,7 +67,7 @@ class Games:
         try:
             after = None if cursor is None else after_cursor(cursor)
         except ValueError:
-            raise RequestError(f"cursor is {str(cursor)[:20]!r}; write `next` of an answer") from None
+            raise RequestError(f"cursor is {str(cursor)[:20]!r}; use `next` from an earlier response") from None
         wanted = {"game": game_of(request), "kind": one_of(request, "kind", KINDS)}
         own = found_in(
             await self._play.ask(
@@ -178,7 +178,7 @@ def first_of(request: web.Request) -> int:
     """The query parameter `from`: the number of the first ply that is asked for."""
     text = request.query.get("from", "0")
     if not (text.isascii() and text.isdecimal() and len(text) < 7):
-        raise RequestError(f"from is {text[:20]!r}; write the number of a ply, from 0")
+        raise RequestError(f"from is {text[:20]!r}; use a ply number, starting at 0")
     return int(text)
 
 
@@ -190,5 +190,5 @@ def digits_of(text: str) -> str:
 
 
 def unique(rows: Iterable[GameRow]) -> Iterable[GameRow]:
-    """The rows without those whose game is there already."""
+    """The rows without those whose game is already listed."""
     return {row.id: row for row in rows}.values()

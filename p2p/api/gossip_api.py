@@ -22,7 +22,7 @@ def gossip_handlers(gossip: GossipService, spread: EventSpread) -> Handlers:
     async def accept(request: web.Request) -> web.StreamResponse:
         socket = web.WebSocketResponse(timeout=CLOSE_S, max_msg_size=MESSAGE_BYTES_MAX, compress=False)
         if not socket.can_prepare(request).ok:
-            raise RequestError("this takes WebSockets only", 426, code="no_websocket")
+            raise RequestError("this path accepts only WebSockets", 426, code="no_websocket")
         key = _key(request.query.get("key", ""))
         await socket.prepare(request)
         await gossip.accept(request[SENDER], socket, key)

@@ -27,7 +27,7 @@ class HttpNodeProbe:
         """The health that a node reports; ProbeError if it cannot be reached or gives no valid response in time."""
         address = self._address_of(node)
         if address is None:
-            raise ProbeError(f"no address of {node} is known")
+            raise ProbeError(f"the address of {node} is not known")
         url = f"{'http' if self._tls is None else 'https'}://{address}/health"
         limits = aiohttp.ClientTimeout(total=timeout_s)
         try:
@@ -36,8 +36,8 @@ class HttpNodeProbe:
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise ProbeError(f"{url} {what_happened(error, timeout_s)}") from error
         if answer.status not in {200, FAILING}:
-            raise ProbeError(f"{url} answers with status {answer.status}")
+            raise ProbeError(f"{url} responded with status {answer.status}")
         try:
             return Health.model_validate_json(answer.content, extra="ignore")  # newer versions may send more fields
         except ValidationError:
-            raise ProbeError(f"{url} answers something else than this version expects") from None
+            raise ProbeError(f"{url} sent a response that this version does not understand") from None

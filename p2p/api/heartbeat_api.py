@@ -37,13 +37,13 @@ def heartbeat_handlers(context: LeaderContext) -> Handlers:
     async def heartbeat(request: web.Request) -> web.Response:
         report, node = await body_of(request, NodeReport), request[SENDER]
         if excess := excess_of(report):
-            raise RequestError(f"the heartbeat of {node}: {excess}, which no real node has", code=OUT_OF_BOUNDS)
+            raise RequestError(f"the heartbeat of {node} is implausible: {excess}", code=OUT_OF_BOUNDS)
         if not context.leads():
-            raise RequestError("this node does not lead", 409, code="not_leader")
+            raise RequestError("this node is not the leader", 409, code="not_leader")
         state, at = context.state(), context.monotonic()
         member, known = state.members.get(node), is_session(state, node, report.session)
         if member is not None and context.is_twin(member, report.session, at):
-            raise RequestError(f"another process runs as {node}, with a copy of its data folder", 409, code=TWIN)
+            raise RequestError(f"another process is running as {node}, with a copy of its data folder", 409, code=TWIN)
         if known:
             context.hear(node, report, at)
         word = context.summary(state, at)

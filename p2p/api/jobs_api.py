@@ -1,4 +1,4 @@
-"""Handlers of jobs: lists, details, logs, curves of training runs, and the order to end one.
+"""Handlers of jobs: lists, details, logs, curves of training runs, and cancellation.
 
 A log and a curve are on the node that has run the job; this node asks it (elsewhere.py).
 """
@@ -109,14 +109,14 @@ def job_handlers(source: JobsSource, elsewhere: Elsewhere, streams: EventStreams
             return json_answer(await logs.page(request, name, first))
         if (last := request.headers.get(LAST_ID, "")).isdecimal():
             first = int(last)
-        # The first page is read here, because a stream that has begun cannot say why there is no log
+        # The first page is read here, because a stream that has started cannot report a missing log
         page = await logs.page(request, name, first)
         return await streams.serve(request, partial(logs.follow, request, name, page))
 
     async def curve(request: web.Request) -> web.Response:
         found = known_job(source, request)
         if not isinstance(found.task, TrainingTask):
-            raise RequestError(f"{found.id} trains nothing, so it has no curve", 404)
+            raise RequestError(f"{found.id} is not a training job, so it has no curve", 404)
         node = place(source, found)
         if elsewhere.must_ask(request, node):
             return json_answer(await elsewhere.read(node, f"/jobs/{found.id}/curve", CurveAnswer))
@@ -148,11 +148,11 @@ class JobLogs:
         self._elsewhere = elsewhere
 
     async def page(self, request: web.Request, name: str, first: int) -> JobLogAnswer:
-        """The lines of a job from a byte on; RequestError if there is no log, or its node does not answer."""
+        """The lines of a job from a byte offset; RequestError if it has no log, or its node does not respond."""
         source = self._source
         job = source.state.jobs.get(name)
         if job is None:
-            raise RequestError(f"the state has forgotten {name}", 404)
+            raise RequestError(f"{name} is no longer kept in the cluster's state", 404)
         node = place(source, job)
         if self._elsewhere.must_ask(request, node):
             return await self._elsewhere.read(node, f"/jobs/{name}/log?from={first}", JobLogAnswer)
@@ -167,7 +167,7 @@ class JobLogs:
         return JobLogAnswer(lines=found.lines, next=found.next, ended=is_over and found.is_end, node=own)
 
     async def follow(self, request: web.Request, name: str, page: JobLogAnswer, response: web.StreamResponse) -> None:
-        """Write the lines as they come, beginning with a first page; a job that moves goes on with its new log."""
+        """Write lines as they arrive, starting with a first page; a job that moves continues with its new log."""
         quiet = 0
         while True:
             if page.lines:
@@ -195,7 +195,7 @@ def known_job(source: JobsSource, request: web.Request) -> Job:
     name = request.match_info["id"]
     found = source.state.jobs.get(name)
     if found is None:
-        raise RequestError(f"unknown job {name}; only the most recent ended jobs are kept", 404)
+        raise RequestError(f"unknown job {name}; only the most recently finished jobs are kept", 404)
     return found
 
 
@@ -203,7 +203,7 @@ def place(source: JobsSource, job: Job) -> str:
     """The node that has a job, or had it last; RequestError if none had."""
     node = place_of(job, source.journal.latest(KEPT_MAX))
     if node is None:
-        raise RequestError(f"no node has begun {job.id} yet; GET /jobs/{job.id} says what it waits for", 404)
+        raise RequestError(f"{job.id} has not started yet; GET /jobs/{job.id} shows what it is waiting for", 404)
     return node
 
 
@@ -215,7 +215,7 @@ def _detail(source: JobsSource, job: Job) -> Callable[[], JobAnswer]:
 
 
 def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> CurveAnswer:
-    """The curve of a training run on this node; RequestError if its files are gone, or there is no point yet."""
+    """The curve of a training run on this node; RequestError if its files are gone, or it has no points yet."""
     try:
         points = read_curve(folder.run(job.id), POINTS_MAX)
     except StorageError:

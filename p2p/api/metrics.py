@@ -65,7 +65,7 @@ class NodeCollector:
         for host, games in hosts.items():
             synced.add_metric([host], games)
         yield synced
-        runs = counter("training_runs", "Training runs that ended, by how.", ("config", "status"))
+        runs = counter("training_runs", "Finished training runs, by outcome.", ("config", "status"))
         for game, end in product(GAMES, ENDS):
             runs.add_metric([game, end], self._tally(game, f"training.{end}"))
         yield runs
@@ -88,7 +88,7 @@ class NodeCollector:
         yield gauge("data_freshness_hours", "Age of the newest games.", "config", of(games, "freshness_h"))
         yield gauge("selfplay_games_per_hour", "Recent games per hour.", "config", of(games, "games_per_h"))
         losses = ((it.game, it.losses.get("total")) for it in games)
-        yield gauge("training_loss", "Total loss of the latest candidate on games kept for that.", "config", losses)
+        yield gauge("training_loss", "Total validation loss of the latest candidate.", "config", losses)
 
     def _of_models(self) -> Iterator[Metric]:
         ratings = GaugeMetricFamily(
@@ -127,10 +127,10 @@ class NodeCollector:
             by_stage.add_metric([kind, stage], found[kind, status])
         yield by_stage
         running = [job.kind for job in jobs if job.status is JobStatus.RUNNING]
-        yield plain("selfplay_jobs_running", "Selfplay jobs that run.", running.count("selfplay"))
-        yield plain("training_jobs_running", "Training jobs that run.", running.count("training"))
+        yield plain("selfplay_jobs_running", "Selfplay jobs that are running.", running.count("selfplay"))
+        yield plain("training_jobs_running", "Training jobs that are running.", running.count("training"))
         waiting = sum(job.status is JobStatus.QUEUED for job in jobs)
-        yield plain("work_queue_pending", "Jobs that wait for a node.", waiting)
+        yield plain("work_queue_pending", "Jobs that are waiting for a node.", waiting)
 
     def _of_machines(self) -> Iterator[Metric]:
         """What this node knows of all members."""
@@ -138,16 +138,16 @@ class NodeCollector:
         members = [it for it in self._state.members.values() if not is_invitation(it)]
         alive = {status.node_id, *status.alive_peers}
         silent = ((it.node, it.node not in alive and not it.draining) for it in members)
-        yield gauge("node_silent", "Whether a node is silent that should not be.", "host", silent)
+        yield gauge("node_silent", "Whether a node is unexpectedly silent.", "host", silent)
         yield gauge(
             "node_idle",
-            "Whether a node gets no jobs though it should.",
+            "Whether a node gets no jobs although it should.",
             "host",
             ((it.node, it.node in idle) for it in members),
         )
         troubles = [it.id for it in troubles_of(status)]
         counts = ((kind, sum(it.startswith(kind) for it in troubles)) for kind in TROUBLES)
-        yield gauge("troubles", "What is wrong, as `/advice` says it.", "kind", counts)
+        yield gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
         if not status.voters or status.node_id in status.voters:
             yield plain("majority", "Whether this voter reaches a majority of the voters.", has_majority(status))
 
@@ -157,7 +157,7 @@ class NodeCollector:
         info.add_metric([host, status.versions.ringrift], 1)
         yield info
         services = GaugeMetricFamily(
-            "ringrift_service_up", "Whether a service of this node works.", labels=("host", "service")
+            "ringrift_service_up", "Whether a service of this node is working.", labels=("host", "service")
         )
         for name, row in status.daemons.items():
             services.add_metric([host, name], row.state in WELL and not row.stalled)
@@ -180,11 +180,11 @@ class NodeCollector:
         for labels, count in self._counts.requests.items():
             requests.add_metric(labels, count)
         yield requests
-        refusals = counter("http_refusals", "Requests and connections that were not let through.", ("code",))
+        refusals = counter("http_refusals", "Requests and connections that were refused.", ("code",))
         for code, count in self._counts.refusals.items():
             refusals.add_metric([code], count)
         yield refusals
-        relayed = counter("relayed_bytes", "Bytes between other nodes that passed through this one.", ())
+        relayed = counter("relayed_bytes", "Bytes that this node relayed between other nodes.", ())
         relayed.add_metric([], self._counts.relayed_bytes)
         yield relayed
         yield plain("event_loop_lag_seconds", "Longest delay of the event loop in the last minute.", self._counts.lag_s)

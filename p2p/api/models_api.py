@@ -123,7 +123,9 @@ class ModelHistory:
         for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
             with suppress(RequestError):
                 return await self._elsewhere.read(node, f"/models/{row.sha256}/gate", GateAnswer)
-        raise RequestError(f"the result {stem} is on no node that answers; it said: {row.reason or 'nothing'}", 404)
+        raise RequestError(
+            f"the result {stem} is only on nodes that are not responding; its summary: {row.reason or 'nothing'}", 404
+        )
 
     async def lineage(self, row: ModelRow, *, may_ask: bool) -> tuple[Ancestor, ...]:
         """A net and its ancestors; nodes that hold a checkpoint are asked for what is not known here."""
@@ -146,10 +148,10 @@ class ModelHistory:
 
 
 def why_no_gate(row: ModelRow) -> str:
-    """Why there is no result of a gauntlet for a net."""
+    """Why a net has no gauntlet result."""
     if row.status == NetStatus.CANDIDATE:
-        return "its gauntlet is not over yet: GET /jobs?kind=gauntlet says how it goes"
-    return f"no gauntlet of it has ended with a verdict{f': {row.reason}' if row.reason else ''}"
+        return "its gauntlet has not finished yet: GET /jobs?kind=gauntlet shows the progress"
+    return f"none of its gauntlets has ended with a verdict{f': {row.reason}' if row.reason else ''}"
 
 
 def one_model(rows: Sequence[ModelRow], prefix: str) -> ModelRow:
@@ -160,5 +162,5 @@ def one_model(rows: Sequence[ModelRow], prefix: str) -> ModelRow:
     if not found:
         raise RequestError(f"no net has a digest that begins with {prefix}", 404)
     if len({row.sha256 for row in found}) > 1:
-        raise RequestError(f"several nets have a digest that begins with {prefix}; write more digits", 409)
+        raise RequestError(f"several nets have a digest that begins with {prefix}; give more digits", 409)
     return found[0]

@@ -84,7 +84,7 @@ def _responses(route: Route) -> dict[str, object]:
     found: dict[int, list[dict[str, Any]]] = {route.status: [_content(route.answer)]}
     for status, model in route.others:
         found.setdefault(status, []).append(_content(model))
-    return {str(status): {"description": "as asked", "content": _either(them)} for status, them in found.items()}
+    return {str(status): {"description": "success", "content": _either(them)} for status, them in found.items()}
 
 
 def _either(contents: list[dict[str, Any]]) -> dict[str, Any]:

@@ -97,7 +97,7 @@ class PlayApi:
             return {"who": EXPERT, "row": SeatRow(name=EXPERT, sims=sims, seconds=seat.seconds).model_dump()}
         sha256 = self._pipeline.consensus.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
         if sha256 is None:
-            raise RequestError(f"{key} has no champion yet; play against {_strongest(key)} meanwhile", 409)
+            raise RequestError(f"{key} has no champion yet; play against {_strongest(key)} for now", 409)
         net = one_model(await self._nets(key), sha256)
         path = self._pipeline.folder.net(net.sha256)
         if not await asyncio.to_thread(path.exists):
@@ -115,7 +115,7 @@ class PlayApi:
     async def _players(self, request: web.Request) -> web.Response:
         game = game_of(request)
         if game is None:
-            raise RequestError("write a configuration: ?game=hex8_2p")
+            raise RequestError("choose a game, for example ?game=hex8_2p")
         elos = {it.sha256: it.elo for it in elo_rows(self._pipeline.consensus.state, game) if it.sims is None}
         nets = sorted(await self._nets(ConfigKey.parse(game)), key=lambda net: net.role != CHAMPION)
         rows = [

@@ -103,12 +103,12 @@ def post(
     return Route("POST", pattern, ADMINS, summary, answer, body, status, others=others, forwarded=forwarded)
 
 
-FULL = (Query("peers", "`full`: all other nodes; without it at most 50"),)
+FULL = (Query("peers", "`full`: all other nodes; default: at most 50"),)
 EVENTS = (
-    Query("since", "a seq, or `next` of an answer; without it from the earliest that is kept"),
-    Query("limit", "at most so many, 1 to 1000 (100)", number=True),
+    Query("since", "a seq, or `next` from an earlier response; default: from the earliest event kept"),
+    Query("limit", "maximum number, 1 to 1000 (100)", number=True),
     Query("types", "names of events, separated by commas"),
-    Query("weight", "`outcome`, `trouble`, `step`: some of them, separated by commas"),
+    Query("weight", "one or more of `outcome`, `trouble` and `step`, separated by commas"),
     Query("game", "only events of this configuration"),
     Query("node", "only events about this node, or from it"),
 )
@@ -116,28 +116,28 @@ JOBS = (
     Query("status", "`active`, `ended`, or one such as `queued`"),
     Query("game", "a configuration"),
     Query("kind", "selfplay, training, gauntlet, part or canary"),
-    Query("limit", "at most so many, 1 to 1000 (100)", number=True),
+    Query("limit", "maximum number, 1 to 1000 (100)", number=True),
 )
 MACHINES = (
-    Query("limit", "at most so many, 1 to 1000, in the order of their names; without it all", number=True),
-    Query("cursor", "`next` of an answer"),
-    Query("cause", "only machines with this cause, such as `heat`; `any`: with one"),
-    Query("fields", "names of fields, separated by commas; `node_id` always comes"),
+    Query("limit", "maximum number, 1 to 1000, ordered by name; default: all", number=True),
+    Query("cursor", "`next` from an earlier response"),
+    Query("cause", "only machines with this cause, such as `heat`; `any`: with any cause"),
+    Query("fields", "names of fields, separated by commas; `node_id` is always included"),
 )
-BYTE = (Query("from", "the first byte, `next` of an answer; without it the earliest that is kept", number=True),)
+BYTE = (Query("from", "the first byte, `next` from an earlier response; default: the earliest kept", number=True),)
 GAME = (Query("game", "a configuration"),)
 HELD = (
     Query("kind", "net, shard, match or gauntlet"),
     Query("game", "a configuration"),
-    Query("cursor", "`next` of an answer"),
-    Query("unless", "`root` of an earlier answer; if nothing has changed since, no references come"),
+    Query("cursor", "`next` from an earlier response"),
+    Query("unless", "`root` from an earlier response; if nothing has changed since, no references are returned"),
     Query(
         "since",
-        "`root` of an earlier answer; if the node knows what has changed since, only that comes, with `since` "
-        "and `gone`",
+        "`root` from an earlier response; if the node knows what has changed since, only that is returned, with "
+        "`since` and `gone`",
     ),
 )
-CHUNKS = (Query("bytes", "size of a chunk: a power of two from 65536 to 1048576, which it is without it", number=True),)
+CHUNKS = (Query("bytes", "chunk size: a power of two from 65536 to 1048576 (the default)", number=True),)
 WATCH = (
     Query("since", "the latest version that the caller has; 0: none", number=True),
     Query("wait", "seconds to wait for a change, at most 30", number=True),
@@ -145,14 +145,14 @@ WATCH = (
     Query("offset", "bytes of that snapshot that the caller has", number=True),
     Query("copied", "version of the copy of the state on the caller's disk; 0: none", number=True),
 )
-FROM = (Query("from", "the address at which the lists of peers name the node that asks"),)
+FROM = (Query("from", "the address under which the peer lists name the calling node"),)
 GOSSIP = (Query("key", "a new X25519 key of the caller, in base64url"),)
 GAMES = (
     Query("game", "a configuration"),
     Query("kind", "selfplay, gauntlet or person"),
     Query("model", "8 or more digits of a net's digest: only games in which it played"),
-    Query("cursor", "`next` of an answer"),
-    Query("limit", "at most so many, 1 to 1000 (100)", number=True),
+    Query("cursor", "`next` from an earlier response"),
+    Query("limit", "maximum number, 1 to 1000 (100)", number=True),
 )
 PLIES = (Query("from", "number of the first ply in the answer, from 0", number=True),)
 BEHIND = (Query("version", "state version on which the command is based; the voter waits for it", number=True),)
@@ -160,7 +160,7 @@ BEHIND = (Query("version", "state version on which the command is based; the vot
 GAME_ROUTES = (
     get("/games", "recorded games of the cluster, newest first", play.GamesAnswer, queries=GAMES),
     get("/games/live", "what one game of each running selfplay and gauntlet job is doing now", play.LiveAnswer),
-    get("/games/live/{id}", "one of them; after its end the recorded game", play.Recording, queries=PLIES),
+    get("/games/live/{id}", "one live game; after it has ended, the recorded game", play.Recording, queries=PLIES),
     get("/games/{id}", "a game with what each ply changed and what the search saw; from any node that has it",
         play.Recording, queries=PLIES),
     get("/models/{sha256}/against/{other}", "positions that decided the gauntlet of a net against another one",
@@ -169,13 +169,14 @@ GAME_ROUTES = (
     Route("POST", "/play", READERS, "begin a game on this node, also from a position of a recorded one; `who` is "
           "`person`, `champion`, `expert`, a digest, a built-in player or a level such as `level:beginner`",
           play.PlayState, PlayForm),
-    get("/play/{id}", "a game in play; ask again while `thinking` is true", play.PlayState, READERS, PLIES),
+    get("/play/{id}", "a game in progress; repeat the request while `thinking` is true", play.PlayState, READERS,
+        PLIES),
     Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyForm),
-    Route("POST", "/play/{id}/undo", READERS, "take back the last choice, until the turn ends", play.PlayState,
+    Route("POST", "/play/{id}/undo", READERS, "undo the last choice, until the turn ends", play.PlayState,
           forms.EmptyForm),
-    Route("POST", "/play/{id}/hint", READERS, "what a search finds in the present position", play.HintAnswer,
+    Route("POST", "/play/{id}/hint", READERS, "what a search finds in the current position", play.HintAnswer,
           forms.EmptyForm),
-    Route("POST", "/play/{id}/save", READERS, "keep a finished game among the recorded ones", play.GameRow,
+    Route("POST", "/play/{id}/save", READERS, "save a finished game to the recorded games", play.GameRow,
           forms.EmptyForm),
     Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndAnswer),
 )  # fmt: skip
@@ -191,92 +192,97 @@ MOVE_ROUTES = (  # `ringrift serve` has them too
 )  # fmt: skip
 
 ROUTES = (
-    get("/health", "whether the node is well; 503 when not", answers.HealthAnswer, EVERYBODY, aliased=True),
+    get("/health", "whether the node is healthy; 503 if not", answers.HealthAnswer, EVERYBODY, aliased=True),
     get("/health/", "the same, for monitors that add a slash", answers.HealthAnswer, EVERYBODY, aliased=True),
     get("/status", "the status of the node, updated once a second", Status, queries=FULL, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
     get("/events", "what happened; a stream for `Accept: text/event-stream`", answers.EventsAnswer, queries=EVENTS),
     # machines, jobs and models
-    get("/nodes", "the members of the cluster, what each should play, and why it plays less", answers.NodesAnswer,
+    get("/nodes", "the members of the cluster, the expected speed of each, and why it is slower", answers.NodesAnswer,
         queries=MACHINES),
-    get("/jobs", "jobs, those that run first, then those that wait, then the latest ended", answers.JobsAnswer,
+    get("/jobs", "jobs: running ones first, then waiting ones, then the most recently finished", answers.JobsAnswer,
         queries=JOBS),
     get("/jobs/{id}", "one job in detail, with the reasons for its state", answers.JobAnswer),
-    get("/jobs/{id}/log", "what a job has printed, on whatever node, 64 KiB at a time; a stream that follows for "
-        "`Accept: text/event-stream`", answers.JobLogAnswer, queries=BYTE),
+    get("/jobs/{id}/log", "a job's output, from any node, 64 KiB at a time; a live stream for `Accept: "
+        "text/event-stream`", answers.JobLogAnswer, queries=BYTE),
     get("/jobs/{id}/curve", "losses and speed of a training run, at most 500 points", answers.CurveAnswer),
-    post("/admin/jobs/{id}/cancel", "end a job for good; `why` says what is kept and what the cluster does next",
+    post("/admin/jobs/{id}/cancel", "cancel a job; `why` says what is kept and what the cluster does next",
          forms.CancelForm, answers.JobAnswer),
     get("/models", "nets of all configurations", answers.ModelsAnswer, queries=GAME),
     get("/models/{sha256}", "one net, by 8 or more digits of its digest", ModelRow),
-    get("/models/{sha256}/gate", "the latest gauntlet of a net; 404 with the reason if there is no result",
+    get("/models/{sha256}/gate", "the latest gauntlet of a net; 404 with the reason if it has no result",
         answers.GateAnswer),
     get("/models/{sha256}/lineage", "a net and its ancestors, and what each was trained on", answers.LineageAnswer),
     # ratings and the node itself
     get("/elo", "ratings", answers.EloAnswer, queries=GAME),
     get("/config", "settings, and where each of them was set", answers.ConfigAnswer, READERS),
     get("/openapi.json", "this table, as OpenAPI 3.1", answers.OpenApiAnswer),
-    get("/", "leads browsers to the dashboard", None, EVERYBODY),
+    get("/", "redirects browsers to the dashboard", None, EVERYBODY),
     get("/dashboard", "the dashboard, a page for browsers", None, EVERYBODY),
     get("/dashboard/{file}", "a script or a style of the dashboard", None, EVERYBODY),
     get("/dashboard/vendor/{file}", "a library of the dashboard", None, EVERYBODY),
-    get("/dashboard/{version}/{file}", "the same, for browsers to keep", None, EVERYBODY),
-    get("/dashboard/{version}/vendor/{file}", "the same, for browsers to keep", None, EVERYBODY),
-    get("/manifest", "what this node holds for others, the newest first, 500 at a time; the champions installed here",
+    get("/dashboard/{version}/{file}", "the same, for browsers to cache", None, EVERYBODY),
+    get("/dashboard/{version}/vendor/{file}", "the same, for browsers to cache", None, EVERYBODY),
+    get("/manifest", "the files that this node holds for others, newest first, 500 at a time; the champions installed "
+        "here",
         ManifestPage, FETCHERS, HELD),
-    get("/blobs/{sha256}", "a file that is held; takes a Range of bytes (206, 416). With `Prefer: wait=5` also one "
-        "that is being fetched here: each chunk is sent when it has come, if that takes 5 s at most", None, FETCHERS),
+    get("/blobs/{sha256}", "a file that this node holds; accepts a byte Range (206, 416). With `Prefer: wait=5`, also "
+        "one that is "
+        "still being fetched: each chunk is sent as soon as it arrives, if that takes at most 5 s", None, FETCHERS),
     get("/blobs/{sha256}/chunks", "the digests of its chunks", ChunkList, FETCHERS, CHUNKS),
     Route("POST", "/blobs/{sha256}/parent", NODES, "the node from which the caller should fetch a file that many nodes "
-          "fetch now", ParentAnswer, ParentForm),
+          "are fetching", ParentAnswer, ParentForm),
     Route("POST", "/session", EVERYBODY, "exchange a token for a session cookie", answers.SessionAnswer,
           forms.SessionForm),
     Route("DELETE", "/session", EVERYBODY, "end the session", answers.SessionEndAnswer),
     get("/session", "who the caller is and what it may do", answers.CallerAnswer, EVERYBODY),
-    get("/advice", "how the cluster is doing in a sentence; what is wrong, what it costs and what to do, the most "
-        "costly first", Advice),
-    post("/events", "publish an event in all nodes", forms.EventForm, answers.PublishedAnswer, status=202,
+    get("/advice", "a one-sentence summary of the cluster; its problems, what they cost and what to do, most costly "
+        "first", Advice),
+    post("/events", "publish an event on all nodes", forms.EventForm, answers.PublishedAnswer, status=202,
          forwarded=False),
-    get("/admin/promote", "requests to promote, the latest evaluation", answers.PromotionsAnswer, WATCHERS,
+    get("/admin/promote", "promotion requests, and the latest evaluation", answers.PromotionsAnswer, WATCHERS,
         forwarded=True),
     get("/admin/promote/{number}", "one request and its result", Ticket, WATCHERS, forwarded=True),
-    post("/admin/promote", "judge a net and promote it if it passes; with `dry_run` only say what it would play",
+    post("/admin/promote", "test a net and promote it if it passes; with `dry_run`, only report what it would play",
          PromoteForm, Ticket, status=202, others=((200, answers.PlanAnswer),)),
-    post("/admin/distribute-model", "which nodes have the champion's net; with `force` another net is made the "
-         "champion: a former one by a rollback, else by a promotion", forms.DistributeForm, answers.DistributionAnswer,
+    post("/admin/distribute-model", "which nodes have the champion's net; with `force`, make another net the champion: "
+        "a former champion by "
+        "a rollback, any other by a promotion", forms.DistributeForm, answers.DistributionAnswer,
          others=((200, RollbackResult), (202, Ticket))),
     get("/admin/rollback", "rollbacks, newest first", answers.RollbacksAnswer, WATCHERS),
     get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldAnswer, WATCHERS),
-    post("/admin/rollback", "make a former champion champion again", RollbackSection, RollbackResult),
+    post("/admin/rollback", "restore a former champion", RollbackSection, RollbackResult),
     post("/admin/rollback/{game}/baseline", "record metrics of the production net as its baseline", forms.BaselineForm,
          answers.BaselineAnswer, forwarded=False),
-    post("/admin/train", "train a net of a configuration now, or let it grow to a larger `size`", forms.TrainForm,
+    post("/admin/train", "train a net of a configuration now, or grow it to a larger `size`", forms.TrainForm,
          answers.QueuedAnswer, status=202),
     get("/admin/sync", "what this node will fetch from other nodes", answers.SyncPlanAnswer, WATCHERS),
-    post("/admin/sync", "fetch now what this node should have from other nodes: `games`, `models` or `all`",
+    post("/admin/sync", "fetch this node's missing files from other nodes now: `games`, `models` or `all`",
          forms.SyncForm, answers.SyncAnswer, forwarded=False),
     get("/admin/state", "the replicated state as it is stored, for backups; not for other programs", None, WATCHERS),
     post("/admin/halt", "stop all jobs and start none", forms.HaltForm, answers.OrderAnswer),
     post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.OrderAnswer),
-    post("/admin/nodes/{node}/drain", "give a node no new jobs, let its jobs finish, have others copy what only it "
-         "has; repeat it until `done`: then the machine may be switched off", forms.EmptyForm, MemberAnswer),
-    post("/admin/nodes/{node}/pause", "free the GPUs and cores of a node for its owner; a node itself needs no leader "
-         "for this", PauseForm, MemberAnswer),
+    post("/admin/nodes/{node}/drain", "give a node no new jobs, let its jobs finish, and copy the files that only it "
+        "has to other nodes; "
+        "repeat until `done`, then the machine can be switched off", forms.EmptyForm, MemberAnswer),
+    post("/admin/nodes/{node}/pause", "free the GPUs and cores of a node for its owner; a node can pause itself "
+        "without a leader", PauseForm, MemberAnswer),
     post("/admin/nodes/{node}/resume", "end a drain and a pause", forms.EmptyForm, MemberAnswer),
-    post("/admin/nodes/{node}/remove", "forget a node, with its key; a voter gives its place to another node first; "
-         "repeat it until `done`", forms.EmptyForm, MemberAnswer),
-    get("/admin/tokens", "tokens of nodes that have not joined yet, and tokens to look", TokensAnswer, WATCHERS,
+    post("/admin/nodes/{node}/remove", "remove a node and its key; a voter first hands its vote to another node; "
+        "repeat until `done`", forms.EmptyForm, MemberAnswer),
+    get("/admin/tokens", "tokens of nodes that have not joined yet, and view-only tokens", TokensAnswer, WATCHERS,
         forwarded=True),
-    post("/admin/tokens", "make tokens with which single nodes of others can join, or with `look` tokens that only "
-         "open the dashboard; to revoke one, remove its node", TokenForm, TokensAnswer),
+    post("/admin/tokens", "create tokens that each let one guest machine join, or with `look` tokens that only open "
+        "the dashboard; "
+        "to revoke one, remove its node", TokenForm, TokensAnswer),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
-    get("/costs", "what the cluster rents, what it costs, and what came of the money", Costs),
+    get("/costs", "what the cluster rents, what it costs, and the results per dollar", Costs),
     post("/admin/budget", "how much may be spent on rented machines, and on which; `end_all` destroys them all",
          BudgetForm, Costs, forwarded=False),
     get("/admin/daemons", "the services of the node", answers.DaemonsAnswer, WATCHERS),
     post("/admin/daemons/{name}/{action}", "start, stop or restart one", forms.EmptyForm, answers.DaemonAnswer,
          forwarded=False),
-    get("/cluster/who", "who the node is and which cluster it is in, or waits for", Card, READERS),
+    get("/cluster/who", "who the node is and which cluster it is in, or is waiting for", Card, READERS),
     Route("POST", "/cluster/adopt", WATCHERS, "accept the id of a new cluster, if this node has accepted none yet",
           Card, Adoption, queries=FROM),
     Route("POST", "/cluster/join", WATCHERS, "join the cluster, with a record that is signed by the new node's key",
@@ -284,31 +290,33 @@ ROUTES = (
     Route("POST", "/cluster/reach", READERS, "the addresses at which this node can reach the caller, tested now",
           Reached, ReachForm),
     Route("POST", "/cluster/proof", EVERYBODY, "a nonce, signed by the key of the node", Proof, ProofForm),
-    Route("POST", "/cluster/heartbeat", NODES, "send a node's status to the leader; the answer sums up the cluster",
+    Route("POST", "/cluster/heartbeat", NODES, "send a node's status to the leader; the response summarizes the "
+          "cluster",
           HeartbeatAnswer, NodeReport),
     get("/cluster/gossip", "a WebSocket for gossip with a member (docs/design/gossip.md)", None, NODES, GOSSIP),
-    Route("POST", "/cluster/event", NODES, "pass on an event that a program has published in some node", None,
+    Route("POST", "/cluster/event", NODES, "pass on an event that a program has published on some node", None,
           SharedEvent, body_bytes_max=EVENT_BYTES_MAX),
     Route("POST", "/cluster/games/{sha256}", NODES, "fetch the unfinished selfplay games of the caller, whose machine "
-          "is taken away, and go on with them", None),
+          "is being reclaimed, and continue them", None),
     Route("POST", "/cluster/shards", NODES, "copy a shard that the caller, a spot machine, has just written", None,
           Ref),
-    Route("POST", "/cluster/runs/{job}", NODES, "copy the saved state of a training that the caller has, or had last",
+    Route("POST", "/cluster/runs/{job}", NODES, "copy the saved state of the caller's current or latest training run",
           None, RunRef),
-    get("/cluster/runs/{job}", "the newest copy of a training that this node has, with which another one continues it",
+    get("/cluster/runs/{job}", "this node's newest copy of a training run, from which another node continues it",
         RunRef, NODES),
     Route("POST", "/cluster/pause", frozenset({Principal.VOTER}), "the leader's order to pause this node, or to end "
           "its pause", MemberAnswer, MachineOrder),
-    get("/cluster/voters", "the voters and their leader, who is missing, and what a change of voters waits for; calls "
-        "the other voters", VotersAnswer, READERS),
+    get("/cluster/voters", "the voters and their leader, who is missing, and what a change of voters is waiting for; "
+        "calls the "
+        "other voters", VotersAnswer, READERS),
     get("/cluster/standing", "whether this node votes, and what it knows of the voters", VoterReport, NODES),
-    get("/cluster/digests", "digests of the replicated state here at some versions, by which nodes find out whether "
-        "they have the same", StateDigests, NODES),
+    get("/cluster/digests", "digests of this node's replicated state at some versions, which nodes compare to detect "
+        "differences", StateDigests, NODES),
     get("/cluster/rental", "the ledger of rented machines, for other nodes with keys", Ledger, NODES),
     get("/cluster/watch", "changes of the replicated state, for nodes that do not vote; msgpack", None, NODES, WATCH),
-    Route("GET", "/cluster/relay", NODES, "take over this connection (`Upgrade: tcp`), for others that call the node "
-          "that has opened it", None, status=101),
-    Route("GET", "/cluster/relay/{node}", NODES, "make this connection one to a node that nobody can dial "
+    Route("GET", "/cluster/relay", NODES, "take over this connection (`Upgrade: tcp`) to relay calls to the node that "
+          "opened it", None, status=101),
+    Route("GET", "/cluster/relay/{node}", NODES, "connect this connection to a node that cannot be reached directly "
           "(`Upgrade: tcp`)", None, status=101),
     Route("POST", "/cluster/propose", NODES, "append a command of a node that does not vote to the log", Proposed,
           Command, queries=BEHIND, body_bytes_max=COMMAND_BYTES_MAX),

@@ -19,13 +19,13 @@ def run_copies_handlers(runs: RunCopies) -> Handlers:
         try:
             await runs.take(request[SENDER], request.match_info["job"], ref)
         except (FetchError, StorageError) as error:
-            raise RequestError(f"the training is not copied: {error}", 409, code="not_copied") from error
+            raise RequestError(f"the training run was not copied: {error}", 409, code="not_copied") from error
         return web.Response(status=204)
 
     async def newest(request: web.Request) -> web.Response:
         ref = await runs.newest(request.match_info["job"])
         if ref is None:
-            raise RequestError("this node has no copy of that training", 404)
+            raise RequestError("this node has no copy of that training run", 404)
         return serialized_answer(ref.model_dump_json())
 
     return {"POST /cluster/runs/{job}": take, "GET /cluster/runs/{job}": newest}

@@ -39,12 +39,12 @@ def token_handlers(leader: Inviter) -> Handlers:
         form, rows = await body_of(request, TokenForm), []
         contacts, until = tuple(leader.contacts())[:CONTACTS_MAX], leader.clock() + form.for_s
         if not (contacts or form.look):
-            raise RequestError("no other machine reaches this cluster: start its nodes with --host", 409)
+            raise RequestError("no other machine can reach this cluster: start its nodes with --host", 409)
         for _ in range(form.uses):
             record, token = make_view_token(until) if form.look else invite(leader.state(), contacts, until)
             result = await leader.write(record)
             if not result.accepted:
-                raise RequestError(f"no token is made: {result.reason}", 409)
+                raise RequestError(f"no token was created: {result.reason}", 409)
             rows.append(TokenRow(node=record.node, until=float(record.session), token=token, look=form.look))
         return json_answer(TokensAnswer(tokens=tuple(rows)))
 

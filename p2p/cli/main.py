@@ -221,7 +221,7 @@ def train(
     size: Annotated[str | None, typer.Option(help=f"{SIZES}: of a new net, or to enlarge --parent first.")] = None,
     steps: Annotated[
         int,
-        typer.Option(min=0, help="Steps (0: two passes over the window, fewer if --passes says so)."),
+        typer.Option(min=0, help="Steps (0: two passes over the window, limited by --passes)."),
     ] = 0,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step, of all processes together.")] = 256,
     learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,
@@ -278,7 +278,7 @@ def match(
     games: Annotated[
         int, typer.Option(min=1, max=100_000, help="Games, rounded up to whole rotations of the seats.")
     ] = 100,
-    seed: Annotated[int, typer.Option(min=0, help="Seed of openings and players.")] = 1,
+    seed: Annotated[int, typer.Option(min=0, help="Seed for the openings and players.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
     """Play a match in which every player takes every seat; prints the shares of first places with 95 % bounds."""
@@ -316,7 +316,7 @@ def gauntlet(
     sims: Annotated[
         int, typer.Option(min=0, max=100_000, help="Simulations of nets that are given without a number.")
     ] = 64,
-    seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed of openings and players.")] = 1,
+    seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the openings and players.")] = 1,
     out: Annotated[Path, typer.Option(help="Folder of the matches and results.")] = Path("results"),
     deterministic: Annotated[
         bool, typer.Option(help="Compute nets in fp32, so that the same command plays the same games.")
@@ -357,7 +357,7 @@ def gate(
     model: Annotated[
         Path | None, typer.Option(help="Check this net against random and heuristic, not the frozen players.")
     ] = None,
-    seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed of openings and players.")] = 1,
+    seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the openings and players.")] = 1,
     output_json: Annotated[Path | None, typer.Option(help="Write the report to this file.")] = None,
 ) -> None:
     """Strength regression gate: matches of fixed length, the same for the same seed."""

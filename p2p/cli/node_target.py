@@ -132,7 +132,9 @@ def _through_socket(data_dir: Path, path: str, method: str, body: Mapping[str, o
         content = fetch(data_dir, method, path, body)
     except NotRunning:
         folder = data_dir.absolute()
-        raise NodeUnreachable(f"no node is running in {folder}; start it: ringrift-p2p --data-dir {folder}") from None
+        raise NodeUnreachable(
+            f"no node is running in {folder}; check --data-dir, or start one: ringrift-p2p --data-dir {folder}"
+        ) from None
     as_object(content)
     return content
 

@@ -24,7 +24,7 @@ def tournament(
     games: Annotated[
         int, typer.Option(min=1, max=100_000, help="Games per pairing, rounded up to whole rotations of the seats.")
     ] = 20,
-    seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed of openings and players.")] = 1,
+    seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the openings and players.")] = 1,
     out: Annotated[Path, typer.Option(help="Folder of the matches.")] = RESULTS,
     data_dir: Annotated[
         Path | None,

@@ -28,7 +28,9 @@ class Attached:
         RulesError on the node's own thread, which must not wait for itself; else errors as those of `NodeHttp.ask`.
         """
         if threading.get_ident() == self.thread:
-            raise RulesError("this waits, and would stop the node whose thread it is; call it by asyncio.to_thread")
+            raise RulesError(
+                "this call blocks, and would stall the node that runs on this thread; call it with asyncio.to_thread"
+            )
         from p2p.net.errors import RequestError  # noqa: PLC0415 - only a process with a node needs them
         from p2p.net.node_client import NotRunning, fetch  # noqa: PLC0415
 

@@ -41,7 +41,7 @@ class Availability:
 def check_model_availability(model: str) -> dict[str, bool]:
     """Which nodes have the champion's net as `canonical_<config>.pth`, verified, by node id.
 
-    RulesError for another name and where there is no champion.
+    RulesError for another name or if the game has no champion.
     """
     return _availability(model).nodes
 
@@ -60,7 +60,7 @@ async def wait_for_model_distribution(
             return
         if monotonic() >= deadline:
             missing = ", ".join(with_reports(found.awaited, found.reports))
-            raise TimeoutError(f"{model} is not everywhere after {timeout:g} s: missing on {missing}")
+            raise TimeoutError(f"{model} is not on all nodes after {timeout:g} s: missing on {missing}")
         await asyncio.sleep(CHECK_S)
 
 
@@ -81,7 +81,7 @@ def _availability(model: str) -> Availability:
         raise RulesError(f"{key} has no champion")
     where = found.model_distribution.get(champion.sha256)
     if where is None:
-        raise RingriftError(f"the node says nothing of {champion.sha256[:16]}, which it has just promoted; ask again")
+        raise RingriftError(f"the node does not list {champion.sha256[:16]}, which it has just promoted; try again")
     nodes = {**dict.fromkeys(where.nodes, True), **dict.fromkeys(where.missing, False)}
     return Availability(nodes, frozenset((found.node_id, *found.alive_peers)), where.awaited)
 

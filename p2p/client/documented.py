@@ -386,7 +386,7 @@ CLASSES = (  # which the documents describe, but do not import; loops, services 
     Documented("BROADCAST", "sync strategy; not needed: MODEL_SYNC brings every champion to all nodes"),
     Documented(
         "unretire",
-        "not needed: a machine that comes back joins again by itself; `ringrift-p2p nodes resume` ends a drain",
+        "not needed: a machine that comes back rejoins automatically; `ringrift-p2p nodes resume` ends a drain",
     ),
     Documented("AutoScalingLoop", "the daemon AUTO_SCALING of a node that rents machines"),
     Documented("UnifiedIdleShutdownDaemon", IDLE_SHUTDOWN),

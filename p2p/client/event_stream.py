@@ -26,7 +26,7 @@ STREAM = "/events"
 READY_S = 10.0  # for the router's thread to start, and to answer a call
 FIRST_WAIT_S = 0.5  # before reconnecting; doubles with each failure, up to WAIT_MAX_S
 WAIT_MAX_S = 30.0
-DATA_CHARS_MAX = 1 << 20  # of one message; longer ones are no events of a node
+DATA_CHARS_MAX = 1 << 20  # of one message; longer ones cannot be events of a node
 PAGE = 1000  # events in one request
 PAGES_MAX = 50
 AHEAD = 10**17  # a seq beyond all others: the answer has no events, only the cursor of the latest
@@ -51,7 +51,7 @@ class EventPage(NodeAnswer):
     """The answer of GET /events."""
 
     events: tuple[EventRow, ...]
-    next: str | int  # the cursor to go on from
+    next: str | int  # the cursor to continue from
     gap: bool = False  # some events before these are missing
 
 
@@ -96,7 +96,7 @@ def event_of(row: EventRow) -> Event | None:
     try:
         event = make_event(row.type, row.payload, row.source, row.timestamp)
     except RulesError as error:
-        logger.warning("an event is left out that this version does not know: %s", error)
+        logger.warning("skipped an event that this version does not know: %s", error)
         return None
     stem, _, index = row.event_id.partition(".")
     if row.seq is None or stem != str(row.seq) or not index.isdecimal():
@@ -158,19 +158,19 @@ class EventFollower:
                             return
             except RingriftError as error:
                 if not is_logged:
-                    logger.warning("the stream of events has broken off, it is taken up again: %s", error)
+                    logger.warning("the event stream was interrupted; reconnecting: %s", error)
                 is_logged = True
             self._pause(wait_s)
             wait_s = min(2 * wait_s, WAIT_MAX_S)
 
     def _take(self, message: Message) -> None:
         if message.kind == "gap":
-            logger.warning("events are missing: the node has forgotten those that came meanwhile")
+            logger.warning("events are missing: the node no longer has those that happened in the meantime")
         elif message.data:
             try:
                 event = event_of(EventRow.model_validate_json(message.data))
             except ValidationError as error:
-                logger.warning("an invalid event is left out: %s", error.errors(include_url=False)[0]["msg"])
+                logger.warning("skipped an invalid event: %s", error.errors(include_url=False)[0]["msg"])
                 event = None
             if event is not None:
                 self._ready.result(READY_S)[0].publish(event)

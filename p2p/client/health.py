@@ -30,8 +30,8 @@ class HealthCheckOrchestrator:
     async def check_node_health(self, node_id: str) -> NodeHealth:
         """The health of a node; RulesError if it is unknown.
 
-        The node that is asked is the one of this process, else the one at `p2p_url()`. It knows the other members by
-        gossip, also while there is no leader.
+        The node that is asked is the one of this process, else the one at `p2p_url()`. It knows the other members
+        through gossip, even without a leader.
         """
         return await asyncio.to_thread(_checked, node_id)
 
@@ -59,7 +59,7 @@ def _seen(row: NodeRow) -> NodeHealth:
             node=row.node_id, status="unhealthy", reasons=("not alive", *([row.unfit] if row.unfit else []))
         )
     if row.health is None:
-        return NodeHealth(node=row.node_id, status="unknown", reasons=("alive; ask it itself how it is",))
+        return NodeHealth(node=row.node_id, status="unknown", reasons=("alive; ask that node directly for its health",))
     word, _, cause = row.health.partition(": ")
     status = WORDS.get(word, "degraded")
     return NodeHealth(node=row.node_id, status=status, reasons=(cause or word,) if status != "healthy" else ())
@@ -69,6 +69,6 @@ def _in_process(node: str, health: Health) -> NodeHealth:
     """The result of a health check, from what a node reports about itself."""
     if health.status == "failing":
         return NodeHealth(node=node, status="unhealthy", reasons=(*health.reasons, *health.degraded))
-    halted = ("halted: no job is started",) if health.status == "halted" else ()
+    halted = ("halted: no jobs are started",) if health.status == "halted" else ()
     reasons = (*halted, *health.degraded)
     return NodeHealth(node=node, status="degraded" if reasons else "healthy", reasons=reasons)

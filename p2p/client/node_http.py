@@ -48,7 +48,7 @@ class NodeHttp:
     token: str | None = field(default=None, repr=False)
     timeout_s: float = TIMEOUT_S
     monotonic: Callable[[], float] = field(default=time.monotonic, repr=False)
-    url_advice: str = "say in RINGRIFT_P2P_URL where it is"  # advice in errors if no node is at the URL
+    url_advice: str = "set RINGRIFT_P2P_URL to its address"  # advice in errors if no node is at the URL
 
     def __post_init__(self) -> None:
         """ConfigError for a token that cannot be sent in a header."""
@@ -62,7 +62,10 @@ class NodeHttp:
         parts = urlsplit(self.url)
         if self.token is None or parts.scheme == "https" or is_loopback(parts.hostname or ""):
             return ""
-        return f"{TOKEN} goes to {self.url} unencrypted: whoever is on the way can read it; use https, or a tunnel"
+        return (
+            f"{TOKEN} is sent to {self.url} unencrypted, so anyone on the network path can read it; use https, or "
+            "a tunnel"
+        )
 
     def get(
         self,
@@ -124,9 +127,9 @@ class NodeHttp:
         except (OSError, HTTPException, ValueError) as error:
             words = why_no_connection(error)
             if isinstance(error, RemoteDisconnected) and parts.scheme == "http":
-                words = "it ends the connection; perhaps it speaks https"
+                words = "it closed the connection; it may expect https"
             raise NodeUnreachable(
-                f"no node answers at {self.url} ({words}); start one with `ringrift-p2p`, or {self.url_advice}"
+                f"no node is responding at {self.url} ({words}); start one with `ringrift-p2p`, or {self.url_advice}"
             ) from error
 
     def _read(self, content: bytes, form: type[Form]) -> Form:
@@ -136,7 +139,7 @@ class NodeHttp:
             first = error.errors(include_url=False, include_input=False)[0]
             where = f"{'.'.join(map(str, first['loc'])) or 'answer'}: {first['msg']}"
             raise RingriftError(
-                f"{self.url} answers something else than this version expects ({where[:200]})"
+                f"{self.url} sent a response that this version does not understand ({where[:200]})"
             ) from error
 
     def _refusal(self, status: int, content: bytes) -> RingriftError:
@@ -150,7 +153,7 @@ class NodeHttp:
         if status == 401:
             words += f"; {f'set {TOKEN} to' if self.token is None else f'{TOKEN} is not'} the node's token"
         elif status == 403:
-            words += f"; {TOKEN} is the token of a person who may"
+            words += f"; {TOKEN} must be a token that allows this"
         return NodeRefusal(words, status, fault.code)
 
     def _not_a_node(self, status: int) -> NodeUnreachable:
@@ -172,7 +175,7 @@ class OwnNode(NodeHttp):
         """Send a request, as `NodeHttp.ask` does."""
         here = attached()
         if here is None:
-            raise NodeUnreachable("the node of this process has ended")
+            raise NodeUnreachable("the node in this process has stopped")
         return here.ask(method, path, body)
 
 

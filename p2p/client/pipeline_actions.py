@@ -46,7 +46,7 @@ async def trigger_data_sync(
     del iteration
     began = monotonic()
     found = await SyncFacade().sync_games(str(ConfigKey(board_type, num_players)))
-    error = None if found.success else "; ".join(found.problems) or "the node still fetches files"
+    error = None if found.success else "; ".join(found.problems) or "the node is still fetching files"
     return ActionResult(found.success, monotonic() - began, error, found)
 
 
@@ -76,7 +76,7 @@ async def trigger_evaluation(
 ) -> ActionResult[PromotionResult]:
     """Play the gauntlet that a net would have to pass now, in a process of its own, and promote nothing.
 
-    It is `ringrift promote --dry-run` for the node in this folder, or in this process. RingriftError if it cannot play.
+    Runs `ringrift promote --dry-run` for the node in this folder, or in this process. RingriftError if it cannot play.
     """
     began, node = monotonic(), attached()
     words = ["--model", model_path, "--board-type", board_type, "--num-players", str(num_players)]

@@ -34,7 +34,8 @@ class PromotionController:
     ) -> PromotionResult:
         """Evaluate a net of the node's `models/` in a gauntlet, wait for the result, and promote the net if it passes.
 
-        RulesError for invalid arguments, StorageError if there is no such file, BusyError if too many requests wait.
+        RulesError for invalid arguments, StorageError if the file is missing, BusyError if too many requests are
+        waiting.
         """
         key = ConfigKey(board_type, num_players)
         return await _promoted(Request.of(key, model_path, gauntlet_games=gauntlet_games))

@@ -90,7 +90,7 @@ class PromotionClient:
                 ticket, silences = await self._found(ticket) or await self._submit(request), 0
             except NotRunning:
                 raise RingriftError(
-                    "the loop has ended; run the command again: a gauntlet in progress continues"
+                    "the loop has stopped; run the command again: a gauntlet in progress continues"
                 ) from None
             except (NodeUnreachable, NodeRefusal, RequestError) as error:
                 silences += 1
@@ -139,7 +139,7 @@ class PromotionClient:
         return None if found is None else _read(found, PromotionResult)
 
     async def spread(self, game: ConfigKey, sha256: str, timeout_s: float) -> str:
-        """Wait until all living nodes have installed a champion, or time is over; returns a line on which nodes have.
+        """Wait until all online nodes have installed a champion, or time is up; returns a line that lists them.
 
         RingriftError, with the node's message, if the net is not champion.
         """
@@ -153,10 +153,10 @@ class PromotionClient:
             late = tuple(node for node in found.missing if node in alive)
             if not late or asyncio.get_running_loop().time() >= deadline:
                 parts = (
-                    ("installed at", found.nodes),
-                    (f"not installed in {timeout_s:g} s at", tuple(with_reports(late, found.awaited))),
+                    ("installed on", found.nodes),
+                    (f"not installed within {timeout_s:g} s on", tuple(with_reports(late, found.awaited))),
                     (
-                        "not installed at nodes that are not responding:",
+                        "not installed on nodes that are not responding:",
                         [it for it in found.missing if it not in alive],
                     ),
                 )
@@ -168,4 +168,4 @@ def _read(answer: object, form: type[Form]) -> Form:
     try:
         return form.model_validate(answer, extra="ignore")
     except ValidationError as error:
-        raise RingriftError("the running loop is of another version; restart it") from error
+        raise RingriftError("the running loop uses another version of RingRift; restart it") from error

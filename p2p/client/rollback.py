@@ -73,5 +73,5 @@ class RollbackManager:
             mine, node = getattr(self._thresholds, field.name), getattr(theirs, field.name)
             if node != mine:
                 raise RulesError(
-                    f"{field.name} is {mine:g}, and the node decides with {node:g}; set rollback.{field.name} there"
+                    f"{field.name} is {mine:g}, but the node uses {node:g}; set rollback.{field.name} there"
                 )

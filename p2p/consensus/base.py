@@ -43,10 +43,10 @@ def base_of(values: object) -> Base:
     """Build a base from plain values; ValueError when they are invalid."""
     form, version, dump, before, last, voters = listed(values, 6)
     if form != FORMAT:
-        raise ValueError("a base of another format")
+        raise ValueError("the base has an unknown format")
     first, second = entry(before), entry(last)
     if second[1] != first[1] + 1 or second[2] < first[2]:
-        raise ValueError("the entries of a base do not follow each other")
+        raise ValueError("the entries of the base are not consecutive")
     return Base(integer(version), octets(dump, DUMP_BYTES_MAX), first, second, node_ids(voters))
 
 
@@ -54,5 +54,5 @@ def decode_base(content: bytes) -> Base:
     """Decode the result of `encode`; ValueError when any bit of it is wrong."""
     digest, rest = content[:DIGEST_BYTES], content[DIGEST_BYTES:]
     if blake2b(rest, digest_size=DIGEST_BYTES).digest() != digest:
-        raise ValueError("a damaged dump")
+        raise ValueError("the dump is damaged")
     return base_of(unpack(rest))

@@ -49,7 +49,7 @@ def bodies_of(command: bytes) -> tuple[bytes, ...]:
         return ()
     bodies = listed(unpack(command[1:]))
     if not bodies:
-        raise ValueError("a command without bodies")
+        raise ValueError("the command has no bodies")
     return tuple(octets(body, BODY_BYTES_MAX) for body in bodies)
 
 
@@ -59,7 +59,7 @@ def change_of(command: bytes) -> MembershipChange | None:
         return None
     kind, node = listed(unpack(command[1:]), 2)
     if kind not in {"add", "rem"}:
-        raise ValueError("neither adds nor removes")
+        raise ValueError("the membership change neither adds nor removes a voter")
     return MembershipChange(kind == "add", node_id(node))
 
 
@@ -82,7 +82,7 @@ def entry(value: object) -> LogEntry:
     command, index, term = listed(value, 3)
     checked = octets(command, ENTRY_BYTES_MAX)
     if not (bodies_of(checked) or change_of(checked) or checked == NO_OP):
-        raise ValueError("an entry of an unknown kind")
+        raise ValueError("an entry has an unknown kind")
     return checked, integer(index), integer(term)
 
 
@@ -91,7 +91,7 @@ def entries(values: object, after: int, term_before: int) -> tuple[LogEntry, ...
     found = tuple(entry(value) for value in listed(values))
     for place, (_, index, term) in enumerate(found):
         if index != after + 1 + place or term < term_before:
-            raise ValueError("entries out of order")
+            raise ValueError("the entries are out of order")
         term_before = term
     return found
 
@@ -99,35 +99,35 @@ def entries(values: object, after: int, term_before: int) -> tuple[LogEntry, ...
 def listed(value: object, length: int | None = None) -> list[object]:
     """Check for a list, of a certain length if one is given."""
     if not isinstance(value, list) or (length is not None and len(value) != length):
-        raise ValueError("no list of the right length")
+        raise ValueError("expected a list of the right length")
     return value
 
 
 def integer(value: object) -> int:
     """Check for a number from 0 to 2^63 - 1."""
     if type(value) is not int or not 0 <= value <= INTEGER_MAX:
-        raise ValueError("no number")
+        raise ValueError("expected a number")
     return value
 
 
 def flag(value: object) -> bool:
     """Check for True or False."""
     if not isinstance(value, bool):
-        raise ValueError("neither true nor false")  # noqa: TRY004 - one exception for all that is malformed
+        raise ValueError("expected true or false")  # noqa: TRY004 - one exception for all that is malformed
     return value
 
 
 def octets(value: object, size_max: int) -> bytes:
     """Check for bytes, at most `size_max`."""
     if not isinstance(value, bytes) or len(value) > size_max:
-        raise ValueError("no bytes, or too many")
+        raise ValueError("expected bytes within the size limit")
     return value
 
 
 def node_id(value: object) -> str:
     """Check for the name of a node."""
     if not isinstance(value, str) or not NODE.fullmatch(value):
-        raise ValueError("no name of a node")
+        raise ValueError("expected the name of a node")
     return value
 
 
@@ -135,7 +135,7 @@ def node_ids(values: object) -> tuple[str, ...]:
     """Check for names of nodes, each once, sorted."""
     found = [node_id(value) for value in listed(values)]
     if found != sorted(set(found)):
-        raise ValueError("names out of order or twice")
+        raise ValueError("the names are out of order or repeated")
     return tuple(found)
 
 

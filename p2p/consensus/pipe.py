@@ -210,7 +210,7 @@ class Frames(Generic[M]):
         while len(self._buffer) >= LENGTH.size:
             (size,) = LENGTH.unpack_from(self._buffer)
             if size > FRAME_BYTES_MAX:
-                raise PipeError(f"a frame of {size} bytes on the pipe")
+                raise PipeError(f"a frame of {size} bytes on the pipe is too large")
             end = LENGTH.size + size
             if len(self._buffer) < end:
                 return
@@ -257,10 +257,10 @@ def decode(content: bytes, table: Sequence[type[M]]) -> M:
     try:
         found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
         if not isinstance(found, tuple) or type(found[0]) is not int:
-            raise PipeError("no record on the pipe")
+            raise PipeError("the pipe sent an invalid record")
         return _record(table[_natural(found[0])], found[1:])
     except (ValueError, TypeError, IndexError, RecursionError, msgpack.UnpackException) as error:
-        raise PipeError(f"no record on the pipe: {error}"[:200]) from None
+        raise PipeError(f"the pipe sent an invalid record: {error}"[:200]) from None
 
 
 def parts(make: Callable[[int, bytes, bool], P], version: int, dump: bytes) -> Iterator[P]:
@@ -305,13 +305,13 @@ def _value(hint: object, value: object) -> object:
     if type(value) is not hint:
         raise ValueError(f"{type(value).__name__} in the place of {hint}")
     if isinstance(value, str) and len(value) > TEXT_CHARS_MAX:
-        raise ValueError("a text is too long")
+        raise ValueError("a text in the message is too long")
     return _natural(value) if type(value) is int else value
 
 
 def _natural(value: int) -> int:
     if not 0 <= value <= INT_MAX:
-        raise ValueError("a number is out of range")
+        raise ValueError("a number in the message is out of range")
     return value
 
 

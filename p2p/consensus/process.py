@@ -177,7 +177,7 @@ class VoterRunner:
             case RenewState():
                 self._raft.renew()
             case Begin() | BasePart() | StopRaft():
-                raise PipeError(f"{type(message).__name__} at the wrong time")
+                raise PipeError(f"received {type(message).__name__} at the wrong time")
             case _:
                 assert_never(message)
         self._due.set()

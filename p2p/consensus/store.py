@@ -337,7 +337,7 @@ def _joined(records: Collection[bytes]) -> Iterator[bytes]:
     parts: list[bytes] = []
     for record in records:
         if not record or not (parts or record[0] & FIRST):
-            raise ValueError("a record of another program")
+            raise ValueError("the record was written by another program")
         if record[0] & FIRST:
             parts = []
         parts.append(record[1:])

@@ -47,26 +47,26 @@ def encode(answer: Records | DumpPiece) -> bytes:
 def decode(content: bytes) -> Records | DumpPiece:
     """Decode an answer."""
     if len(content) > WHOLE_BYTES_MAX:
-        raise ValueError("an answer that is too long")
+        raise ValueError("the response is too long")
     match msgpack.unpackb(content, strict_map_key=True):
         case [1, first, list() as bodies] if len(bodies) <= RECORDS_MAX:
             return Records(_number(first), tuple(_octets(body, RECORD_BYTES_MAX) for body in bodies))
         case [2, version, total, offset, piece]:
             found = DumpPiece(_number(version), _number(total), _number(offset), _octets(piece, ANSWER_BYTES_MAX))
             if found.total > DUMP_BYTES_MAX or found.offset + len(found.content) > found.total:
-                raise ValueError("a dump that is too long, or a part outside of it")
+                raise ValueError("the dump is too long, or a part lies outside it")
             return found
         case _:
-            raise ValueError("neither records nor a dump")
+            raise ValueError("the response has neither records nor a dump")
 
 
 def _number(value: object) -> int:
     if type(value) is not int or not 0 <= value <= VERSION_MAX:
-        raise ValueError("no number")
+        raise ValueError("expected a number")
     return value
 
 
 def _octets(value: object, size_max: int) -> bytes:
     if not isinstance(value, bytes) or len(value) > size_max:
-        raise ValueError("no bytes, or too many")
+        raise ValueError("expected bytes within the size limit")
     return value

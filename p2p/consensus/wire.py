@@ -170,7 +170,7 @@ def _append_entries(fields: list[object]) -> AppendEntries:
     term, commit, index, before, items = listed(fields, 5)
     found = entries(items, integer(index), integer(before))
     if max((it[2] for it in found), default=integer(before)) > integer(term):
-        raise ValueError("an entry of a later term than its leader")
+        raise ValueError("an entry has a later term than its leader")
     return AppendEntries(integer(term), integer(commit), integer(index), integer(before), found)
 
 
@@ -189,7 +189,7 @@ def _command(fields: list[object]) -> ForwardedCommand:
     number, content = listed(fields, 2)
     command = octets(content, ENTRY_BYTES_MAX)
     if not bodies_of(command):
-        raise ValueError("a command that brings no bodies")
+        raise ValueError("a command has no bodies")
     return ForwardedCommand(integer(number), command)
 
 

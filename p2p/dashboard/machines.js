@@ -56,7 +56,7 @@ function Losses({ losses, expected }) {
   const label = losses.map(([kind, lost]) => `${name(kind)} ${num(lost)} per hour`).join(', ');
   const width = (lost) => `${Math.max(lost, expected * 0.001)}`;
   return html`
-    <div class="loss" role="img" aria-label="Lost games by cause: ${label}">
+    <div class="loss" role="img" aria-label="Missing games per hour by cause: ${label}">
       ${losses.map(([kind, lost], index) => html`<i key=${kind} style=${{ flex: width(lost), ...shade(index) }}></i>`)}
     </div>
     <p class="causes">
@@ -241,7 +241,7 @@ export function Machines({ place, status }) {
       ${fleet}`}
     ${total > nodes.length && html`<p class="t f">Showing the first ${num(nodes.length)}.</p>`}
     <div class="head"><h2>${reasons.length ? 'Needs attention' : 'Machines'}</h2>
-      <input type="search" aria-label="Find a machine" placeholder="Name, hardware, cause" value=${text}
+      <input type="search" aria-label="Find a machine" placeholder="Find a machine" value=${text}
         onInput=${(event) => setText(event.target.value)} /></div>
     <section class="panel rows" ...${calm}><table>
       <thead><tr><th>Machine</th><th class="r">Games per hour</th><th>Why</th><th><span

@@ -182,7 +182,7 @@ export function Overview({ status, advice }) {
       : html`<div class="head">
             <h2>Strength</h2>
             <span class="t f legend"><span><b
-              class="accent">◆</b> champion</span> <span>○ did not pass</span> <span>bands and bars: 95% interval</span> <span>the heuristic has 1200</span></span>
+              class="accent">◆</b> champion</span> <span>○ did not pass</span> <span>bands and bars: 95% interval</span> <span>heuristic = 1200</span></span>
             <select class="b" aria-label="Time shown" value=${range}
               onChange=${(event) => setRange(Number(event.target.value))}>
               ${RANGES.map(([hours, name]) => html`<option value=${hours}>${name}</option>`)}

@@ -94,8 +94,8 @@ function Chances({ game, number, onChange, names }) {
   </div>`;
 }
 
-/** What the search looked at before a ply: first glance against searched. */
-export function Searched({ game, ply, title = 'What the search looked at' }) {
+/** Moves considered before a ply: first glance against searched. */
+export function Searched({ game, ply, title = 'Moves considered' }) {
   if (!ply) return null;
   const searched = ply.searched ?? [];
   if (searched.length === 0) {

@@ -97,7 +97,7 @@ def folder(root: Path, *, held: bool) -> FolderFacts:
         advice = "repair or move away the file that is named; a node rebuilds its index from the nets"
         return facts.model_copy(update={"faults": (fail("models", str(error), advice),)})
     not_installed = [
-        f"{game}: the champion is {sha256[:10]}, installed is {installed.get(game, 'none')[:10]}"
+        f"{game}: the champion is {sha256[:10]}, but {installed.get(game, 'none')[:10]} is installed"
         for game, sha256 in champions.items()
         if installed.get(game) != sha256
     ]

@@ -30,7 +30,7 @@ def collect_facts(
 ) -> DoctorFacts:
     """Collect the facts about this machine, a node with these settings, and other nodes.
 
-    `peers` are the addresses of other nodes; None: those in the settings. If a node runs in the folder, its own
+    `peers` are the addresses of other nodes; None: those in the settings. If a node is running in the folder, its own
     settings are used.
     """
     folder = settings.node.data_dir.absolute()

@@ -106,7 +106,7 @@ class TokenFacts(Fact):
     """Where a token comes from, how long it is and who can read its file; never its value."""
 
     name: Literal["admin", "cluster"]
-    source: str = ""  # the variable or file that it comes from; "": there is no token
+    source: str = ""  # the variable or file that it comes from; "": no token is set
     chars: int = 0
     readable_by_others: bool = False
     trouble: str = ""  # why it cannot be read
@@ -132,7 +132,7 @@ class RunningFacts(Fact):
     waits: str = ""  # what it waits for while it is in no cluster yet
     gpus: dict[str, tuple[str, ...]] = {}  # a line per GPU, by node; other nodes only if this one leads
     gpu_findings: tuple[str, ...] = ()
-    trouble: str = ""  # why it does not answer
+    trouble: str = ""  # why it is not responding
 
 
 class FolderFacts(Fact):

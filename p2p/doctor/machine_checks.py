@@ -32,7 +32,7 @@ def check_clock(facts: ClockFacts) -> CheckResult:
     ahead = facts.ahead_of_node_s
     if ahead is not None and abs(ahead) >= CLOCK_WARN_S:
         text = f"this machine's clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} that of the node"
-        advice = "it was changed by hand: synchronize it with a time server (chrony, systemd-timesyncd)"
+        advice = "it was changed manually: synchronize it with a time server (chrony, systemd-timesyncd)"
         return (fail if abs(ahead) >= CLOCK_FAIL_S else warn)("clock", text, advice)
     if facts.synchronised is None:
         return ok("clock", "whether it is synchronized cannot be checked here")
@@ -49,17 +49,19 @@ def check_disk(facts: DiskFacts) -> CheckResult:
     free, floor = facts.free_bytes, facts.floor_bytes
     text = f"{facts.folder}: {free / GB:.1f} GB free"
     if free < floor:
-        return fail("disk", f"{text}, jobs need at least {floor / GB:g}", "free some space")
+        return fail("disk", f"{text}, but jobs need at least {floor / GB:g}", "free some space")
     share = facts.inodes_free / facts.inodes if facts.inodes else 1.0
     if share < INODES_FAIL:
-        return fail("disk", f"{text}, but {facts.inodes_free} inodes", "remove small files: no more can be made")
+        return fail(
+            "disk", f"{text}, but only {facts.inodes_free} inodes", "remove small files: no new files can be created"
+        )
     if facts.sync_ms is not None and facts.sync_ms > SYNC_WARN_MS:
         text = f"{text}; a disk sync takes {facts.sync_ms:.0f} ms"
-        return warn("disk", text, "choose a local disk: every decision waits for that")
+        return warn("disk", text, "choose a local disk: every decision waits for a sync")
     if free < 2 * floor:
-        return warn("disk", f"{text}, jobs need at least {floor / GB:g}", "free some space soon")
+        return warn("disk", f"{text}, but jobs need at least {floor / GB:g}", "free some space soon")
     if share < INODES_WARN:
-        return warn("disk", f"{text}, but {facts.inodes_free} inodes", "remove small files soon")
+        return warn("disk", f"{text}, but only {facts.inodes_free} inodes", "remove small files soon")
     if not facts.exists:
         return ok("disk", f"{text}; the folder will be created")
     return ok("disk", text if facts.sync_ms is None else f"{text}, a disk sync takes {facts.sync_ms:.0f} ms")
@@ -90,7 +92,7 @@ def check_memory(facts: MemoryFacts) -> CheckResult:
 
 def check_files(facts: FileLimitFacts) -> CheckResult:
     """Whether a node may have enough files and connections open."""
-    text = f"a process may have {facts.soft} files open"
+    text = f"a process may open only {facts.soft} files"
     advice = "raise it: ulimit -n 4096, or LimitNOFILE=4096 in the unit"
     if facts.soft < FILES_FAIL:
         return fail("open files", text, advice)
@@ -106,7 +108,7 @@ def check_python(facts: LearnerFacts) -> CheckResult:
     if facts.python[:2] < PYTHON_MIN:
         return fail("python", text, f"install Python {PYTHON_MIN[0]}.{PYTHON_MIN[1]} or newer")
     if facts.trouble:
-        return fail("python", f"{text}; a process of it {facts.trouble}", "reinstall RingRift in its own environment")
+        return fail("python", f"{text}; a test process {facts.trouble}", "reinstall RingRift in its own environment")
     return ok("python", f"{text}, rules {facts.rules_digest[:16]}")
 
 
@@ -127,7 +129,7 @@ def check_kernels(facts: LearnerFacts) -> CheckResult:
         return fail("kernels", text, "reinstall RingRift: without numba no games can be played")
     if not facts.kernels_kept:
         text = f"compiled kernels cannot be kept in {facts.kernels_folder}"
-        return warn("kernels", text, "choose another RINGRIFT_CACHE_DIR: each job compiles for minutes otherwise")
+        return warn("kernels", text, "choose another RINGRIFT_CACHE_DIR; otherwise every job compiles for minutes")
     if not facts.kernels_compiled:
         text = f"numba {facts.numba}; the rules are not compiled for this machine and version"
         return warn("kernels", text, "the first job compiles them (1 to 4 minutes); run `ringrift warmup` to do it now")
@@ -140,12 +142,12 @@ def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> CheckResult:
         return warn("gpu", gpus.cause)
     if gpus.trouble:
         return warn(
-            "gpu", f"the NVIDIA driver fails: {gpus.trouble}", "run nvidia-smi; restart the machine if it hangs"
+            "gpu", f"the NVIDIA driver is failing: {gpus.trouble}", "run nvidia-smi; restart the machine if it hangs"
         )
     if not gpus.driver:
-        return ok("gpu", "no NVIDIA driver: jobs work on CPU cores")
+        return ok("gpu", "no NVIDIA driver: jobs run on CPU cores")
     if not gpus.devices:
-        return warn("gpu", "the NVIDIA driver reports no GPU", "look at nvidia-smi and at CUDA_VISIBLE_DEVICES")
+        return warn("gpu", "the NVIDIA driver reports no GPU", "check nvidia-smi and CUDA_VISIBLE_DEVICES")
     text = ", ".join(gpus.devices)
     if learner.torch is not None and not learner.cuda:
         return warn("gpu", f"{text}; torch cannot use it", "install a torch that is built for CUDA and for this driver")

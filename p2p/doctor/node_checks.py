@@ -36,13 +36,15 @@ def check_port(facts: PortFacts) -> CheckResult:
     critical = facts.setting == OWN_PORT
     flag = "--port" if critical else f"--set {facts.setting}=PORT"
     if facts.state == "ours":
-        return ok(name, "this node listens there")
+        return ok(name, "in use by this node")
     if facts.state == "taken":
         who = f" ({facts.by})" if facts.by else ""
-        advice = f"find out who with: ss -ltnp sport = :{facts.port}; or use {flag}"
-        return (fail if critical else warn)(name, f"another process listens there{who}", advice)
+        advice = f"find the process with: ss -ltnp sport = :{facts.port}; or choose another {flag}"
+        return (fail if critical else warn)(name, f"in use by another process{who}", advice)
     if facts.state == "forbidden":
-        return (fail if critical else warn)(name, "this user may not listen there", f"use {flag} of 1024 or more")
+        return (fail if critical else warn)(
+            name, "this user is not allowed to listen on it", f"use a {flag} of 1024 or higher"
+        )
     if facts.state == "elsewhere":
         text = f"{facts.host} is not an address of this machine"
         return fail(name, text, "use --host 0.0.0.0, or an address listed by `ip address`")
@@ -54,7 +56,7 @@ def check_token(facts: TokenFacts, listening: ListeningFacts) -> CheckResult:
     name = f"{facts.name} token"
     open_wide = listening.host not in LOOPBACK
     if facts.trouble:
-        return fail(name, f"{facts.source}: {facts.trouble}", f"make one with: {MAKE_TOKEN}")
+        return fail(name, f"{facts.source}: {facts.trouble}", f"create one with: {MAKE_TOKEN}")
     if not facts.source:
         return (
             _no_token(facts.name, listening)
@@ -63,7 +65,7 @@ def check_token(facts: TokenFacts, listening: ListeningFacts) -> CheckResult:
         )
     if facts.chars < TOKEN_CHARS_MIN:
         text = f"{facts.source}: {facts.chars} characters"
-        return fail(name, text, f"a token has at least {TOKEN_CHARS_MIN}; make one with: {MAKE_TOKEN}")
+        return fail(name, text, f"a token needs at least {TOKEN_CHARS_MIN}; create one with: {MAKE_TOKEN}")
     if facts.readable_by_others:
         return fail(
             name,
@@ -71,8 +73,8 @@ def check_token(facts: TokenFacts, listening: ListeningFacts) -> CheckResult:
             "create a new one, or run chmod 600 on it if nobody has read it",
         )
     if open_wide and not listening.tls:
-        text = f"{facts.source}: set, but it goes over plain HTTP to {listening.host}"
-        return warn(name, text, "use --tls-cert and --tls-key, or listen at 127.0.0.1 behind a tunnel")
+        text = f"{facts.source}: set, but sent over plain HTTP to {listening.host}"
+        return warn(name, text, "use --tls-cert and --tls-key, or listen on 127.0.0.1 behind a tunnel")
     return ok(name, f"{facts.source}: set")
 
 
@@ -82,9 +84,9 @@ def _no_token(kind: str, listening: ListeningFacts) -> CheckResult:
     if kind == "cluster":
         return ok(name, "not set: no other node can join")
     if listening.now:
-        return ok(name, "none is set for the doctor; the node that works has one")
-    text = f"none is set, and the node would listen at {listening.host}"
-    return fail(name, text, f"set RINGRIFT_ADMIN_TOKEN, or use --admin-token-file; make one with: {MAKE_TOKEN}")
+        return ok(name, "not set in the doctor's environment, but the running node has one")
+    text = f"not set, but the node would listen on {listening.host}"
+    return fail(name, text, f"set RINGRIFT_ADMIN_TOKEN, or use --admin-token-file; create one with: {MAKE_TOKEN}")
 
 
 def check_tls(facts: ListeningFacts) -> CheckResult:
@@ -107,13 +109,16 @@ def check_running(facts: RunningFacts | None) -> CheckResult:
         return fail("node", f"{name} is failing: {'; '.join(facts.reasons)}", "see logs/coordination.log")
     if facts.waits:
         advice = (
-            "start the others, or fix the problem that is named; if it can never join that cluster: voters forget-id"
+            "start the other nodes, or fix the problem above; if it can never join that cluster, run: "
+            "ringrift-p2p voters forget-id"
         )
-        return warn("node", f"{name} is in no cluster yet: it waits {facts.waits}", advice)
+        return warn("node", f"{name} is not in a cluster yet: it is waiting {facts.waits}", advice)
     if facts.health == "halted":
-        return warn("node", f"{name} is halted", "resume with: ringrift loop --resume --data-dir DIR, with its folder")
+        return warn(
+            "node", f"{name} is halted", "resume with: ringrift loop --resume --data-dir DIR (the node's folder)"
+        )
     if facts.reasons:
-        return warn("node", f"{name} works without {'; '.join(facts.reasons)}", "see logs/coordination.log")
+        return warn("node", f"{name} is running without {'; '.join(facts.reasons)}", "see logs/coordination.log")
     return ok("node", f"{name} is healthy")
 
 
@@ -126,7 +131,7 @@ def check_log(facts: FolderFacts) -> CheckResult:
     if facts.damaged:
         return warn("log", "; ".join(facts.damaged), "an older snapshot is used instead: check the disk")
     if facts.untrue:
-        text = "; ".join(f"{node} has written what is not true, {why}" for node, why in facts.untrue.items())
+        text = "; ".join(f"{node} has reported implausible data, {why}" for node, why in facts.untrue.items())
         return warn("log", text, f"start the node and {remedy_for(next(iter(facts.untrue)))}")
     if facts.held:
         return ok("log", "in use by a running node")
@@ -144,7 +149,7 @@ def check_models(facts: FolderFacts) -> CheckResult:
         more = f", and {len(facts.faults) - 1} more like it" if len(facts.faults) > 1 else ""
         return worst.model_copy(update={"text": f"{worst.text}{more}"})
     if facts.not_installed:
-        return warn("models", "; ".join(facts.not_installed), "a node installs the champion by itself: start it")
+        return warn("models", "; ".join(facts.not_installed), "start the node: it installs the champion automatically")
     return ok("models", "all checksums match" if facts.used else "none yet")
 
 
@@ -157,7 +162,9 @@ def check_peer(facts: PeerFacts) -> CheckResult:
         return fail(name, f"cannot be reached: {facts.trouble}", "start it, open its port, or correct the address")
     if facts.trouble:
         return fail(
-            name, f"did not answer like a node: {facts.trouble}", "correct the address, or see who listens there"
+            name,
+            f"did not respond like a RingRift node: {facts.trouble}",
+            "correct the address, or check what is listening there",
         )
     ahead = facts.ahead_s
     if ahead is not None and abs(ahead) >= CLOCK_WARN_S:
@@ -179,8 +186,8 @@ def check_peers(facts: Sequence[PeerFacts], own: str = "") -> list[CheckResult]:
     if len(clusters) > 1:
         text = "; ".join(f"{', '.join(addresses)} in {cluster}" for cluster, addresses in clusters.items())
         advice = (
-            "two clusters are never merged: take the nodes of one out of the peers; one that has only adopted an id: "
-            "ringrift-p2p voters forget-id"
+            "two clusters are never merged: remove the nodes of one from the peers; on a node that has only "
+            "adopted an id, run: ringrift-p2p voters forget-id"
         )
         found.append(fail("clusters", text, advice))
     return found

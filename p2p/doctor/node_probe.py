@@ -52,14 +52,14 @@ def running_found(folder: Path) -> tuple[RunningFacts, float | None]:
     """Ask the node that runs in a folder for its health and status; also returns how far our clock is ahead of its."""
     record = read_record(folder)
     if record is None:
-        trouble = "it does not say where it listens; it is starting or ending, or a command works in the folder"
+        trouble = "it has not published its address; it is starting or stopping, or a command is using the folder"
         return RunningFacts(trouble=trouble), None
     facts = RunningFacts(pid=record.pid)
     try:
         health = _object(fetch(folder, "GET", "/health", timeout_s=ANSWER_S))
         status = _object(fetch(folder, "GET", "/status", timeout_s=ANSWER_S))
     except NotRunning:
-        return facts.model_copy(update={"trouble": "nobody listens at its socket"}), None
+        return facts.model_copy(update={"trouble": "nothing is listening on its socket"}), None
     except RingriftError as error:
         return facts.model_copy(update={"trouble": str(error)}), None
     reasons = [str(it) for name in ("reasons", "degraded") for it in _list(health.get(name))]
@@ -91,7 +91,7 @@ def gpu_use(status: Mapping[str, object]) -> Mapping[str, object]:
 
 
 def with_running_settings(settings: Settings, folder: Path, pid: int) -> Settings:
-    """Replace the section `node` of the settings by that of the running node; unchanged if the node does not answer it.
+    """Replace the section `node` of the settings with that of the running node; unchanged if that is not available.
 
     Files that it names relative to its working directory are made absolute.
     """
@@ -195,7 +195,7 @@ def _object(content: bytes) -> dict[str, object]:
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, dict):
-        raise RingriftError("it answers something else than this version expects; restart it")
+        raise RingriftError("it sent a response that this version does not understand; restart it")
     return found
 
 

@@ -76,16 +76,20 @@ async def peer_found(http: HttpClient, address: str, now_s: Callable[[], float])
         tls = isinstance(error.os_error, ssl.SSLError)
         return facts.model_copy(update={"connects": tls, "trouble": why_no_connection(error.os_error)})
     except ValueError:
-        return facts.model_copy(update={"trouble": "it is no HOST:PORT"})
+        return facts.model_copy(update={"trouble": "it is not in the form HOST:PORT"})
     except TimeoutError:
         return facts.model_copy(update={"trouble": SILENT})
     except (aiohttp.ClientError, OSError) as error:
         words = str(error) or type(error).__name__
         if isinstance(error, aiohttp.ServerDisconnectedError) and http.tls is None:
-            words = "it ends the connection; perhaps it speaks https"
+            words = "it closed the connection; it may expect https"
         return facts.model_copy(update={"connects": True, "trouble": words})
     health = _health(content)
-    trouble = "" if health else _message(content) or f"/health answers {response.status} and says nothing of a node"
+    trouble = (
+        ""
+        if health
+        else _message(content) or (f"/health responded with status {response.status}, but not like a RingRift node")
+    )
     ahead = _ahead_s(date, middle)
     return facts.model_copy(update={"connects": True, "health": health, "ahead_s": ahead, "trouble": trouble})
 

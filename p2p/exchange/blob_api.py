@@ -55,7 +55,7 @@ def blob_handlers(
         try:
             page, more = ((), None) if unchanged else page_of(refs, cursor) if change is None else (change.new, None)
         except ValueError:
-            raise RequestError(f"cursor is {str(cursor)[:20]!r}; write `next` of an answer") from None
+            raise RequestError(f"cursor is {str(cursor)[:20]!r}; use `next` from an earlier response") from None
         answer = ManifestPage(
             root=contents.root,
             total=len(refs),
@@ -129,11 +129,11 @@ async def _passed_on(request: web.Request, file: ArrivingFile, wait_s: float, sp
     except Unsatisfiable:
         part = None
     if part is None or part.start % chunk_bytes:
-        raise RequestError("of a file that is still being fetched, ask for a range that begins with a chunk")
+        raise RequestError("for a file that is still being fetched, request a range that starts at a chunk boundary")
     handle = file.open()  # at once, because the file may be forgotten while this waits
     try:
         if not await file.wait_for(part.start // chunk_bytes, wait_s):
-            raise RequestError("this node has not got that chunk yet", 503, code=NOT_HERE_YET)
+            raise RequestError("this node does not have that chunk yet", 503, code=NOT_HERE_YET)
         answer = web.StreamResponse(status=206, headers={"Content-Type": "application/octet-stream"})
         answer.headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
         answer.enable_chunked_encoding()
@@ -179,7 +179,7 @@ def _chunk_bytes(request: web.Request) -> int:
     """Return the size of the chunks that a client asks for."""
     chunk_bytes = number_of(request, "bytes", CHUNK_LEAST, CHUNK_BYTES, CHUNK_BYTES)
     if chunk_bytes & (chunk_bytes - 1):
-        raise RequestError(f"bytes is {chunk_bytes}; write a power of two")
+        raise RequestError(f"bytes is {chunk_bytes}; use a power of two")
     return chunk_bytes
 
 
@@ -190,13 +190,13 @@ def _wait_s(request: web.Request) -> int:
 
 
 def _missing(request: web.Request) -> RequestError:
-    return RequestError(f"{request.match_info['sha256']} is not here, or not whole", 404)
+    return RequestError(f"{request.match_info['sha256']} is missing or incomplete on this node", 404)
 
 
 def _kind(text: str | None) -> Kind | None:
     found = next((kind for kind in KINDS if kind == text), None)
     if text is not None and found is None:
-        raise RequestError(f"kind is {text[:20]!r}; write {', '.join(KINDS)}")
+        raise RequestError(f"kind is {text[:20]!r}; use {', '.join(KINDS)}")
     return found
 
 

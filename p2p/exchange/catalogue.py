@@ -100,7 +100,7 @@ class Catalogue:
         return self._contents
 
     def read_contents(self) -> Contents:
-        """Return what is there now, as of a scan at most LOOK_S old. Files that cannot be read are left out."""
+        """Return the current files, as of a scan at most LOOK_S old. Files that cannot be read are left out."""
         with self._lock:
             if self._monotonic() - self._scanned_at >= SCAN_S:
                 if self._scan_folders():
@@ -311,7 +311,7 @@ def _measured(
 
 
 def _ref(kind: Kind, game: str, blob: BlobRef, stamp: Stamp) -> Ref:
-    """The reference of a file of this node that is no shard."""
+    """The reference of a file of this node that is not a shard."""
     return Ref(
         kind=kind,
         game=game,

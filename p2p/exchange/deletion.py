@@ -15,7 +15,7 @@ STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{STEM_DIGITS}}})')  # in the file of
 def delete_shards(folder: NodeFolder, refs: Iterable[Ref]) -> int:
     """Delete shards and return the number of bytes that this frees; blocks on the disk.
 
-    Those in the window of a training stay, also if the training was stopped: it goes on from its last saved state.
+    Those in the window of a training run stay, even if the run was stopped: it continues from its last saved state.
     """
     used, freed = set[str](), 0
     for path in folder.jobs.glob("*/run/**/window.json"):

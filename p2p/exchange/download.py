@@ -72,7 +72,7 @@ class Download:
         self._queue = ChunkQueue(0, (), 1)
         self._holders = 1
         self._progress = asyncio.Condition()
-        self.failed: dict[str, str] = {}  # holders that are not asked any more, and why
+        self.failed: dict[str, str] = {}  # holders that are no longer asked, and why
         self.received: dict[str, int] = {}  # chunks, by holder
 
     async def run(self, holders: Sequence[str]) -> bool:
@@ -146,7 +146,7 @@ class Download:
                     self._progress.notify_all()
                 count += 1
             if count < len(run):
-                raise WrongChunk(f"it sends {count} chunks of {len(run)}")
+                raise WrongChunk(f"it sent {count} of {len(run)} chunks")
 
 
 async def stored_chunks(
@@ -159,7 +159,7 @@ async def stored_chunks(
     index = first
     async for chunk in joined_chunks(parts, arriving.content.chunk_bytes, throttle):
         if not await asyncio.to_thread(file.put, index, chunk):
-            raise WrongChunk(f"chunk {index} is not what it should be")
+            raise WrongChunk(f"chunk {index} does not match its digest")
         arriving.note(index)
         yield index
         index += 1

@@ -99,7 +99,7 @@ class DownloadInstaller:
             with _as_fetch_errors(sha256, kind):
                 found = _game_of(aside, kind)
                 if found != game:
-                    raise StorageError(f"it is of {found}")
+                    raise StorageError(f"it belongs to {found}")
             make_folder(target.parent)
             move_whole(aside, target)
         finally:
@@ -151,9 +151,11 @@ def check_manifest(content: bytes, sha256: str, game: str) -> None:
         if manifest.blob.sha256 != sha256:
             raise StorageError("its manifest names another shard")
         if str(manifest.head.config_key) != game:
-            raise StorageError(f"it is of {manifest.head.config_key}")
+            raise StorageError(f"it belongs to {manifest.head.config_key}")
         if manifest.rules_digest != RULES_DIGEST:
-            raise StorageError(f"played by rules {manifest.rules_digest[:16]}, ours are {RULES_DIGEST[:16]}")
+            raise StorageError(
+                f"played by rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+            )
 
 
 def _remove_shard(arrays: Path) -> None:
@@ -167,4 +169,4 @@ def _as_fetch_errors(sha256: str, kind: Kind) -> Iterator[None]:
     try:
         yield
     except (StorageError, RulesError) as error:
-        raise FetchError(f"{kind} {sha256[:16]} is not kept: {error}") from error
+        raise FetchError(f"{kind} {sha256[:16]} was discarded: {error}") from error

@@ -115,7 +115,7 @@ class Fetcher:
     async def _fetch(self, wanted: _Wanted, holders: Sequence[str], throttle: Throttle) -> Path:
         sha256, kind, game = wanted.sha256, wanted.kind, wanted.game
         if not holders:
-            raise FetchError(f"{wanted}: no node that can be reached has it")
+            raise FetchError(f"{wanted}: no reachable node has it")
         beside = await self._manifest(wanted, holders) if kind == "shard" else None
         problems: dict[str, str] = {}  # what was wrong, by holder
         async for content, group in self._groups(wanted, holders, problems):
@@ -135,7 +135,7 @@ class Fetcher:
                         await asyncio.to_thread(self._on_copy, wanted.ref)
                     return await self._arrivals.install(file, sha256, kind, game, beside, wanted.read)
             for holder in group if complete else ():
-                problems[holder] = "it reports digests of chunks that are not those of the file"
+                problems[holder] = "it reports chunk digests that do not match the file"
                 logger.warning("blob %s: no longer asking %s: %s", sha256[:16], holder, problems[holder])
         reasons = "; ".join(dict.fromkeys(problems.values()))
         raise FetchError(f"{wanted} cannot be fetched: {reasons}")
@@ -179,7 +179,7 @@ class Fetcher:
         finally:
             for task in late:
                 task.cancel()
-                problems[tasks[task]] = f"{tasks[task]}: it did not say in time what the file is made of"
+                problems[tasks[task]] = f"{tasks[task]}: it did not send its list of chunks in time"
             await asyncio.gather(*late, return_exceptions=True)
         return {holder: found[holder] for holder in holders if holder in found}
 
@@ -197,11 +197,11 @@ class Fetcher:
         except CallError as error:
             problems[holder] = str(error)
         except ValidationError:
-            problems[holder] = f"{holder}: it gives no list of chunks"
+            problems[holder] = f"{holder}: it sent no list of chunks"
         else:
             if content.sound and content.size_bytes <= SIZE_MAX:
                 return content
-            problems[holder] = f"{holder}: its list of chunks does not fit the size"
+            problems[holder] = f"{holder}: its list of chunks does not match the size"
         logger.warning("blob %s: no longer asking %s: %s", wanted.sha256[:16], holder, problems[holder])
         return None
 
@@ -209,7 +209,7 @@ class Fetcher:
         """Return the manifest of a shard; FetchError when no holder has it or it describes another shard."""
         sha256 = None if wanted.ref is None else wanted.ref.manifest
         if sha256 is None:
-            raise FetchError(f"{wanted}: no node reports which manifest it has")
+            raise FetchError(f"{wanted}: no node lists the manifest of this shard")
         waiting, asked = list(holders), set[asyncio.Task[bytes]]()
         try:
             while waiting or asked:
@@ -225,7 +225,7 @@ class Fetcher:
             for task in asked:
                 task.cancel()
             await asyncio.gather(*asked, return_exceptions=True)
-        raise FetchError(f"{wanted}: its manifest is on none of {', '.join(holders)}")
+        raise FetchError(f"{wanted}: none of {', '.join(holders)} has the manifest of this shard")
 
     async def _small(self, holder: str, sha256: str) -> bytes:
         """Return a small file; empty when the holder does not send it."""

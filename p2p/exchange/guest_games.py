@@ -1,10 +1,9 @@
 """GuestGames: remembers in a file which shards guests have made, and counts the games that this node has read.
 
-A guest's games count once a node of the cluster's own has replayed them, and that node counts them, so a guest cannot
-count what it has not played. The file has a line for each shard, with the counts of its maker from then on: a shard
-counts once, also if it is deleted here and comes again, or the node restarts. Copies of shards that another node has
-read have a line, too, which counts nothing.
-For any number of threads, but not the event loop's.
+A guest's games count once one of the cluster's own nodes has replayed them, and that node counts them, so a guest
+cannot count what it has not played. The file has a line for each shard, with the counts of its maker from then on: a
+shard counts once, even if it is deleted here and arrives again, or the node restarts. Copies of shards that another
+node has read have a line, too, which counts nothing. Thread-safe, but not for the event loop's thread.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""NET_RETENTION: deletes nets that nobody needs any more, so that a node can learn for months.
+"""NET_RETENTION: deletes nets that are no longer needed, so that a node can train for months.
 
 Every training makes a net, and every node that plays with it fetches it. What became of it stays in the state.
 """

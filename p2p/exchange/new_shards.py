@@ -81,4 +81,4 @@ class NewShards:
         try:
             await ask(node, "POST", "/cluster/shards", ref.model_dump_json().encode())
         except CallError as error:  # versions without this request refuse it
-            logger.info("%s does not copy shard %s now: %s", node, ref.stem, error)
+            logger.info("%s is not copying shard %s now: %s", node, ref.stem, error)

@@ -79,7 +79,7 @@ class PartKeeper:
         return came
 
     def clean(self, state: ClusterState) -> int:
-        """Remove the parts of gauntlets that are over; return how many. Works on the disk."""
+        """Remove the parts of gauntlets that have ended; return how many. Works on the disk."""
         if any(job.kind == "part" for job in state.jobs.on(self._node)):
             return 0  # a part may have been written that is not in the state yet
         under_way = (job for job in state.jobs.active.values() if job.kind == "gauntlet")
@@ -105,7 +105,7 @@ class PartKeeper:
         try:
             await asyncio.to_thread(write_offer, path, offer)
         except StorageError as error:
-            logger.warning("PART_SYNC: %s plays all by itself: %s", job.id, error)
+            logger.warning("PART_SYNC: %s plays all games itself: %s", job.id, error)
             return
         self._offers[job.id] = offer
 

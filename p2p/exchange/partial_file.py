@@ -1,4 +1,4 @@
-"""PartialFile: a file that arrives chunk by chunk, in any order; the chunks that are there survive a restart.
+"""PartialFile: a file that arrives chunk by chunk, in any order; received chunks survive a restart.
 
 No record of progress is kept: opening the file checks which chunks have the right digest. For threads other than the
 event loop's. Every failure of the disk is a StorageError that says what to do.
@@ -76,7 +76,7 @@ class PartialFile:
         free, needed = shutil.disk_usage(self.path.parent).free, ROOM_FACTOR * self._size - known
         if free < needed:
             raise StorageError(
-                f"{self.path.parent}: {free >> 20} MiB are free, {needed >> 20} are needed for a file of "
+                f"{self.path.parent}: {free >> 20} MiB free, but {needed >> 20} are needed for a file of "
                 f"{self._size >> 20} MiB from another node: free some space"
             )
 

@@ -1,6 +1,6 @@
 """SHARD_RETENTION: deletes old games when the disk gets full, so that a node can learn for months.
 
-Only games that no training can need any more are deleted, oldest first, and first those that other nodes hold too. The
+Only games that training can no longer need are deleted, oldest first, and first those that other nodes hold too. The
 counts in the state remember them.
 """
 

@@ -151,7 +151,7 @@ class RunCopies:
             try:
                 await self._calls.ask(node, "POST", path, body, timeout_s=OFFER_S, bytes_max=ANSWER_BYTES_MAX)
             except CallError as error:  # versions without this request refuse it
-                logger.info("%s does not copy the run of %s: %s", node, job.id, error)
+                logger.info("%s did not copy the run of %s: %s", node, job.id, error)
                 alive = replace(alive, nodes=alive.nodes - {node})
             else:
                 return

@@ -63,7 +63,7 @@ class RunMover:
             try:
                 await self._take_over(job, await self._fetcher.fetch(ref.sha256, "run", job.game, holders))
             except (FetchError, StorageError) as error:
-                logger.warning("%s does not continue from step %d: %s", job.id, ref.step, error)
+                logger.warning("%s cannot continue from step %d: %s", job.id, ref.step, error)
             else:
                 logger.info(
                     "%s continues from step %d, which %s had", job.id, ref.step, ", ".join(holders) or "this node"
@@ -119,5 +119,5 @@ class RunMover:
         if process.returncode == REFUSED:
             await asyncio.to_thread(self._copies.store.delete, copy.stem)
         if process.returncode:
-            lines = errors.decode(errors="replace").strip().splitlines() or ["its reader has failed"]
+            lines = errors.decode(errors="replace").strip().splitlines() or ["the process that reads it failed"]
             raise StorageError(lines[-1].removeprefix("error: ")[:TEXT_CHARS_MAX])

@@ -1,6 +1,6 @@
 """SpreadDownload: fetches a file from a node that may still be fetching it itself, as the plan says (spread.py).
 
-That node sends each chunk as soon as it has it. If it fails, the plan names another one, which goes on with the next
+That node sends each chunk as soon as it has it. If it fails, the plan names another one, which continues with the next
 chunk.
 """
 
@@ -14,7 +14,7 @@ from p2p.exchange.download import HolderLimits, WrongChunk, stored_chunks, unpac
 from p2p.exchange.partial_file import PartialFile
 from p2p.net.node_calls import CallError, CallRefused, NodeCalls
 
-WAIT_S = 5  # for a node that has not got the next chunk yet, before the plan is asked again
+WAIT_S = 5  # for a node that does not have the next chunk yet, before the plan is asked again
 STARVED_S = 30.0  # without any new chunk, before the file is fetched in the ordinary way
 
 logger = logging.getLogger(__name__)
@@ -42,7 +42,7 @@ class SpreadDownload:
         self._came_at = 0.0
 
     async def run(self) -> None:
-        """Fetch what is missing, until there is no plan or no chunk comes any more; StorageError if the disk fails."""
+        """Fetch what is missing, until the plan ends or chunks stop arriving; StorageError if the disk fails."""
         lost: list[str] = []
         self._came_at = self._time()
         while (run := self._missing()) and self._time() - self._came_at < STARVED_S:
@@ -53,7 +53,7 @@ class SpreadDownload:
                 await self._fetch(parent, run)
             except (CallError, WrongChunk) as error:
                 if not (isinstance(error, CallRefused) and error.code == NOT_HERE_YET):
-                    logger.info("blob %s: %s is replaced: %s", self._sha256[:16], parent, error)
+                    logger.info("blob %s: switching from %s to another node: %s", self._sha256[:16], parent, error)
                     lost.append(parent)
 
     def _missing(self) -> range | None:

@@ -1,7 +1,7 @@
 """SpreadPlans: asks one node for the plan of a file that many nodes fetch, and makes the plans that others ask for.
 
-The leader is asked, because all nodes know it. If it does not answer, a node that has the file is. Any node can do it:
-a plan consists of nothing but the nodes that have asked for it.
+The leader is asked, because all nodes know it. If it does not respond, a node that has the file is asked instead. Any
+node can do it: a plan consists of nothing but the nodes that have asked for it.
 """
 
 from collections import OrderedDict

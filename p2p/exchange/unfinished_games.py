@@ -1,4 +1,4 @@
-"""UnfinishedGames: moves selfplay games from a node whose machine is taken away to one that goes on with them.
+"""UnfinishedGames: moves selfplay games from a node whose machine is being reclaimed to one that finishes them.
 
 The node that leaves offers a file by its digest, and the other one downloads it before it answers.
 """
@@ -44,7 +44,7 @@ class UnfinishedGames:
                         node, "POST", f"/cluster/games/{sha256}", timeout_s=OFFER_S, bytes_max=ANSWER_BYTES_MAX
                     )
                 except CallError as error:  # versions without this request refuse it
-                    logger.info("%s does not take unfinished games: %s", node, error)
+                    logger.info("%s did not accept unfinished games: %s", node, error)
                 else:
                     await asyncio.to_thread(path.unlink, missing_ok=True)
                     break

@@ -156,7 +156,7 @@ def _listed(code: int, fields: Sequence[int], items: Sequence[bytes]) -> bytes:
 def decode(frame: bytes) -> Message:
     """Decode a frame from another node; FrameError if it is none."""
     if len(frame) > FRAME_BYTES_MAX:
-        raise FrameError(f"a frame of {len(frame)} bytes")
+        raise FrameError(f"a frame of {len(frame)} bytes is too large")
     match unpack(frame):
         case (0, number, digest):
             return Ping(natural(number), natural(digest, PLACE_MAX))
@@ -174,7 +174,7 @@ def decode(frame: bytes) -> Message:
             )
         case (6, low, high, tuple(versions)):
             return VersionRange(natural(low, PLACE_MAX), natural(high, PLACE_MAX), tuple(map(_version, versions)))
-    raise FrameError("no message that is known here")
+    raise FrameError("the message is of an unknown kind")
 
 
 def _rumour(found: object) -> Rumour:
@@ -188,11 +188,11 @@ def _rumour(found: object) -> Rumour:
                 natural(age_s),
                 octets(record, RECORD_BYTES_MAX),
             )
-    raise FrameError("no rumour")
+    raise FrameError("expected a rumour")
 
 
 def _version(found: object) -> Version:
     match found:
         case (node, epoch, incarnation, dead):
             return Version(text(node, NODE_BYTES_MAX), Identity(natural(epoch), natural(incarnation)), flag(dead))
-    raise FrameError("no version")
+    raise FrameError("expected a version")

@@ -119,15 +119,15 @@ def sign_record(node: str, identity: Identity, about: Description, sign: Sign, *
 def read_record(wire: bytes) -> Record:
     """Parse a record without checking its signature; FrameError if it is none."""
     if len(wire) > RECORD_BYTES_MAX:
-        raise FrameError(f"a record of {len(wire)} bytes")
+        raise FrameError(f"a record of {len(wire)} bytes is too large")
     found = unpack(wire[SIGNATURE_BYTES:])
     if len(found) < FIELDS:
-        raise FrameError(f"a record of {len(found)} fields")
+        raise FrameError(f"a record has the wrong number of fields: {len(found)}")
     node, epoch, incarnation, left, addresses, reach, spot, oldest, newest, health, cause, manifest, champions, tag = (
         found[:FIELDS]
     )
     if type(addresses) is not tuple or len(addresses) > ADDRESSES_MAX:
-        raise FrameError("no list of addresses")
+        raise FrameError("expected a list of addresses")
     about = Description(
         addresses=tuple(text(it, ADDRESS_BYTES_MAX) for it in addresses),
         reach=choice(Reach, reach),
@@ -153,37 +153,37 @@ def unpack(content: bytes) -> tuple[object, ...]:
     try:
         found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0, max_map_len=0)
     except (ValueError, TypeError, RecursionError, msgpack.UnpackException) as error:
-        raise FrameError(f"no msgpack: {error}"[:100]) from None
+        raise FrameError(f"invalid msgpack: {error}"[:100]) from None
     if type(found) is not tuple:
-        raise FrameError("no array")
+        raise FrameError("expected an array")
     return found
 
 
 def natural(value: object, most: int = NUMBER_MAX) -> int:
     """Return a number from 0 on."""
     if type(value) is not int or not 0 <= value <= most:
-        raise FrameError("no number from 0 on")
+        raise FrameError("expected a number of at least 0")
     return value
 
 
 def text(value: object, bytes_max: int, *, least: int = 1) -> str:
     """Return a text that can be printed."""
     if type(value) is not str or not least <= len(value.encode()) <= bytes_max or not value.isprintable():
-        raise FrameError(f"no text of {least} to {bytes_max} bytes")
+        raise FrameError(f"expected a text of {least} to {bytes_max} bytes")
     return value
 
 
 def octets(value: object, bytes_max: int) -> bytes:
     """Return bytes."""
     if type(value) is not bytes or len(value) > bytes_max:
-        raise FrameError(f"no bytes up to {bytes_max}")
+        raise FrameError(f"expected at most {bytes_max} bytes")
     return value
 
 
 def flag(value: object) -> bool:
     """Return a truth value."""
     if type(value) is not bool:
-        raise FrameError("neither true nor false")
+        raise FrameError("expected true or false")
     return value
 
 

@@ -19,7 +19,7 @@ from ringrift_core.errors import StorageError
 
 LOOK_S = 2.0
 LOOK_TIMEOUT_S = 60.0
-LEASE_S = 1.0  # the role is no work: another node with the same token may take it at any time
+LEASE_S = 1.0  # the role involves no work: another node with the same token may take it at any time
 
 logger = logging.getLogger(__name__)
 

@@ -28,7 +28,9 @@ from managers.state.record import Address, ClusterId, StateRecord
 
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]
 CONTACTS_MAX = 64
-NOBODY_REACHED = "start the others; if they run, open the port of one of them, or start it with --advertise HOST:PORT"
+NOBODY_REACHED = (
+    "start the other nodes; if they are running, open the port of one of them, or start it with --advertise HOST:PORT"
+)
 
 
 class Contact(StateRecord):
@@ -114,7 +116,7 @@ class Kept:
 
 @dataclass(frozen=True, slots=True)
 class Located:
-    """Whether other nodes reach this one, after `Locate`; True also where none could try."""
+    """Whether other nodes reach this one, after `Locate`; True also if none could try."""
 
     reached: bool
 
@@ -215,7 +217,7 @@ class Bootstrap:
     inputs: BootstrapInput
     adopted: Adoption | None  # that an earlier life has kept
     timing: BootstrapTiming = field(default_factory=BootstrapTiming)
-    waits_for: str = "for its peers to answer"
+    waits_for: str = "for its peers to respond"
     entered: Entry | None = None
     own: set[str] = field(default_factory=set)  # addresses of the list at which this node has answered itself
     reached: bool | None = None  # by other nodes; None: not tried yet
@@ -228,7 +230,7 @@ class Bootstrap:
 
     def __post_init__(self) -> None:
         if len(self.inputs.peers) > PEERS_MAX:
-            raise ValueError(f"{PEERS_MAX} peers are the most")
+            raise ValueError(f"at most {PEERS_MAX} peers are allowed")
         self._peers = {address: _Peer() for address in (*self.inputs.peers, *self.inputs.contacts)}
 
     @property
@@ -305,7 +307,7 @@ class Bootstrap:
         if self.adopted is not None:
             self.waits_for = (
                 f"for {self.adopted.proposer} to found the cluster {self.adopted.cluster_id}, which this node has "
-                "adopted; if it never will: ringrift-p2p voters forget-id"
+                "adopted; if that node is gone for good, run: ringrift-p2p voters forget-id"
             )
         elif self._may_propose(cards, now):
             return self._propose(cards) or self._questions(now, None)
@@ -361,7 +363,7 @@ class Bootstrap:
             self.waits_for = f"for your decision: peers are in {found}; {why} (ringrift-p2p doctor)"
             return []
         if free and self._unasked:  # who has not answered yet may be in another cluster
-            self.waits_for = "for its peers to answer"
+            self.waits_for = "for its peers to respond"
             return []
         if free:
             member = next(node for node, card in cards.items() if card.cluster_id == wanted[0])
@@ -394,8 +396,8 @@ class Bootstrap:
         if len(blank) < self.expect or self._unasked:
             self._turn.since_s = None
             self.waits_for = (
-                f"for {self.expect} nodes that are in no cluster; there are {len(blank)}: {', '.join(blank)}"
-                f"{self._unreached()}"
+                f"for {self.expect} nodes that are not in a cluster yet; found {len(blank)}: "
+                f"{', '.join(blank)}{self._unreached()}"
             )
             return False
         if self._turn.since_s is None:

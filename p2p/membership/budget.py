@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from p2p.net.peer import site_of
 from p2p.net.refusal_log import Bucket
 
-SITES_MAX = 1024  # that are remembered; the one that asked least lately is forgotten
+SITES_MAX = 1024  # that are remembered; the least recent caller is forgotten
 
 
 @dataclass(frozen=True, slots=True)

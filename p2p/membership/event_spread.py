@@ -96,10 +96,12 @@ class EventSpread:
         if shared.source == SOURCE or (shared.source != shared.node and shared.source in self._members()):
             raise RulesError(f"{shared.node} publishes an event in the name of {shared.source}")
         if abs(shared.at - self._wall()) > NEAR_S:
-            raise RulesError(f"the event {shared.plain_id} of {shared.node} is not from now; check its clock")
+            raise RulesError(
+                f"the event {shared.plain_id} of {shared.node} is too old or in the future; check that node's clock"
+            )
         event = make_event(shared.type, shared.payload, shared.source, shared.at)
         if not self._budget.take(shared.node, time.monotonic()):
-            raise BusyError(f"{shared.node} publishes too many events")
+            raise BusyError(f"{shared.node} is publishing too many events")
         if not self._router.is_known(shared.plain_id):
             self._router.publish_here(event.model_copy(update={"event_id": shared.plain_id}))
             self._router.journal.keep_latest(shared.node, KEPT_EACH)
@@ -116,7 +118,7 @@ class EventSpread:
     async def _found(self, sender: str, shared: SharedEvent) -> SharedEvent:
         """An event that is passed on for a node of an earlier version, as that has it; RulesError if it has not."""
         if not self._finds.take(sender, time.monotonic()):
-            raise BusyError(f"{sender} passes on too many events")
+            raise BusyError(f"{sender} is forwarding too many events")
         since = max(0, self._router.journal.end[0] - FIND_SEQS)
         path = f"/events?since={since}&limit=1000&types={quote(shared.type, safe='')}"
         try:
@@ -135,14 +137,14 @@ class EventSpread:
         try:
             self._waiting.put_nowait((shared, sender))
         except asyncio.QueueFull:
-            logger.warning("%d events wait to be passed on: %s stays on this node", WAITING_MAX, shared.plain_id)
+            logger.warning("%d events are waiting to be forwarded: %s stays on this node", WAITING_MAX, shared.plain_id)
 
     async def _send(self, peer: str, content: bytes) -> None:
         for pause_s in (AGAIN_S, None):
             try:
                 await self._calls.ask(peer, "POST", ROUTE, content, timeout_s=SEND_S, bytes_max=ANSWER_BYTES_MAX)
             except CallError as error:
-                logger.info("an event is not passed on: %s", error)
+                logger.info("an event was not forwarded: %s", error)
             else:
                 return
             if pause_s is not None:

@@ -26,16 +26,17 @@ class Adopted:
 def adopted(root: Path) -> Iterator[Adopted | None]:
     """The cluster id that a node has adopted, None without one; no node starts in the folder until the block ends.
 
-    RingriftError if a node runs there, if none ever ran there, or if the cluster was founded: then its id is final.
+    RingriftError if a node is running there, if none ever ran there, or if the cluster was founded: then its id is
+    final.
     """
     if read_record(root) is not None:
-        raise RingriftError(f"a node works in {root}: end it first")
+        raise RingriftError(f"a node is running in {root}: stop it first")
     with resting(root) as folder:
         facts = facts_of(folder)
         if FACT in facts or (folder.log.exists() and any(folder.log.iterdir())):
             raise RingriftError(
-                f"{folder.log} holds the log of a cluster that has begun: its id stays; to leave it for good: "
-                f"ringrift-p2p voters leave --data-dir {folder.root}"
+                f"{folder.log} holds the log of a cluster that has already started, so its id cannot be "
+                f"forgotten; to leave that cluster permanently: ringrift-p2p voters leave --data-dir {folder.root}"
             )
         found = adoption_of(facts)
         yield None if found is None else Adopted(folder, found)

@@ -1,10 +1,10 @@
-"""Heartbeat: nodes tell the leader what their machines have and how their jobs go on.
+"""Heartbeat: nodes tell the leader about their machines and the progress of their jobs.
 
     heartbeat = Heartbeat(node, calls, consensus, report, clocks, lease_s, hear=..., is_calm=...)
     Service(name="HEARTBEAT", run=heartbeat.run)
 
 They do so four times per lease, at once when the leader changes, and only twice per lease while they are calm: without
-jobs, and while gossip tells everybody who is there.
+jobs, and while gossip tells everybody who is online.
 """
 
 import asyncio
@@ -143,7 +143,7 @@ class Heartbeat:
         await self.send()
 
     async def send(self) -> None:
-        """Send one heartbeat, unless this node leads or there is no leader."""
+        """Send one heartbeat, unless this node is the leader or knows of none."""
         leadership = self._consensus.state.roles.get(LEADER)
         if leadership is None or leadership.node == self._node:
             self._answer, self.trouble, self.refusals = None, "", frozenset()
@@ -151,9 +151,9 @@ class Heartbeat:
         try:
             answer = await self._asked(leadership)
         except (CallError, ValidationError) as error:
-            if isinstance(error, CallRefused):  # it is there all the same
+            if isinstance(error, CallRefused):  # it is online nevertheless
                 self._hear(leadership.node, None, self._clocks.monotonic())
-            self._failed(str(error) if isinstance(error, CallError) else f"{leadership.node}: its answer is none")
+            self._failed(str(error) if isinstance(error, CallError) else f"{leadership.node}: its response is invalid")
             self.refusals = error.codes if isinstance(error, CallError) else frozenset()
             return
         self._answer, self.trouble, self.refusals = answer, "", frozenset()
@@ -168,7 +168,7 @@ class Heartbeat:
             except CallRefused as error:
                 if error.status != BAD_BODY:
                     raise
-                if error.code != OUT_OF_BOUNDS:  # that may be a driver's slip, which is over the next time
+                if error.code != OUT_OF_BOUNDS:  # that may be a transient driver glitch
                     self._reads_less = life
         return await self._called(leader.node, OPTIONAL)
 
@@ -190,7 +190,7 @@ class Heartbeat:
     def _failed(self, why: str) -> None:
         self._pause = 0
         if not self.trouble:
-            logger.warning("the leader does not hear this node: %s", why)
+            logger.warning("heartbeats of this node are not reaching the leader: %s", why)
         self.trouble = why
 
     def _jumped(self, _version: int, before: ClusterState, after: ClusterState) -> None:

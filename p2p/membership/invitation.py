@@ -93,18 +93,18 @@ def accept(root: Path, token: str) -> str:
     """Make a new data folder that of the invited node; returns its name. RingriftError if that is impossible."""
     if token.strip().startswith(VIEW_HEAD):
         raise RingriftError(
-            "this token only opens the dashboard; make one for a machine with ringrift-p2p tokens create"
+            "this token only opens the dashboard; create one for a machine with `ringrift-p2p tokens create`"
         )
     try:
         found = Invitation.model_validate_json(decode_base64url(token.strip().removeprefix(HEAD)))
         key = encode_key(decode_base64url(found.key))
     except (ValidationError, ValueError):
         raise RingriftError(
-            "this is not a valid token of ringrift-p2p tokens create, or part of it is missing"
+            "this is not a valid token from `ringrift-p2p tokens create`, or part of it is missing"
         ) from None
     folder = NodeFolder(root)
     if folder.node_state.exists() or (root / FOLDER / NAME).exists():
-        raise RingriftError(f"{root}: a node has worked in this folder; choose a new one with --data-dir")
+        raise RingriftError(f"{root}: a node has already used this folder; choose a new one with --data-dir")
     prepare_folder(root)
     make_private_folder(root / FOLDER)
     write_new_private(root / FOLDER / NAME, key)

@@ -67,7 +67,7 @@ class Peers(Protocol):
     """Calls by address (peer_calls.py)."""
 
     async def who(self, address: str) -> Card:
-        """Request a peer's card; PeerError if it does not answer."""
+        """Request a peer's card; PeerError if it does not respond."""
 
     async def adopt(self, address: str, adoption: Adoption, own: str) -> Card:
         """Propose a cluster id to a peer; `own` is the address by which lists of peers name this node."""
@@ -77,7 +77,7 @@ class Peers(Protocol):
 
 
 class JoiningHealth(StateRecord):
-    """The answer of `/health` while the node waits for a cluster."""
+    """The response of `/health` while the node is waiting for a cluster."""
 
     status: str = "joining"
     reasons: tuple[str, ...] = ()
@@ -88,7 +88,7 @@ class JoiningHealth(StateRecord):
 
 
 class JoiningStatus(StateRecord):
-    """The answer of `/status` while the node waits for a cluster."""
+    """The response of `/status` while the node is waiting for a cluster."""
 
     running: bool = True
     status: str = "joining"
@@ -112,7 +112,7 @@ class Newcomer:
     locate: Callable[[Iterable[str], Sequence[str]], Awaitable[bool]]
     wall: Callable[[], float]  # unix seconds
     nonce: Callable[[], bytes]  # 12 random bytes
-    waits: Callable[[str], None]  # hears what the node waits for, whenever that is something else
+    waits: Callable[[str], None]  # called with what the node is waiting for, whenever that changes
 
 
 class JoinService:
@@ -135,11 +135,11 @@ class JoinService:
 
     @property
     def waits_for(self) -> str:
-        """What this node waits for."""
+        """What this node is waiting for."""
         return self._joining or self._core.waits_for
 
     def handlers(self) -> Handlers:
-        """The handlers that answer while the node waits: health, status, its card, and proposals of a cluster id."""
+        """The handlers of a node that is waiting to join: health, status, its card, and proposals of a cluster id."""
 
         async def health(_request: web.Request) -> web.Response:
             uptime_s = asyncio.get_running_loop().time() - self._since_s
@@ -178,7 +178,7 @@ class JoinService:
         `address` is that by which lists of peers name the other node; "" if it does not know.
         """
         if len(self._tickets) >= TICKETS_MAX or self._events.full():
-            raise BusyError("too many proposals wait here; try again")
+            raise BusyError("too many proposals are waiting here; try again")
         self._ticket += 1
         ticket = self._ticket
         answer: asyncio.Future[Card] = asyncio.get_running_loop().create_future()
@@ -283,7 +283,7 @@ class JoinService:
             )
         if text != self._shown:
             self._shown = text
-            logger.info("waits %s", text)
+            logger.info("waiting %s", text)
             self._newcomer.waits(text)
 
     # ---- a member lets this node in ----
@@ -298,7 +298,7 @@ class JoinService:
                 except PeerError as error:
                     if error.code and error.code not in TEMPORARY | UNSETTLED:
                         raise
-                    self._joining = f"for a member to let it in: {error}"
+                    self._joining = f"for a member to admit it: {error}"
                     self._show_wait()
                     continue
                 for remark in admitted.remarks:

@@ -42,7 +42,7 @@ def adoption_of(facts: Mapping[str, Json]) -> Adoption | None:
         return None if found is None else Adoption.model_validate(found)
     except ValidationError:
         raise StorageError(
-            f"the fact {ADOPTED} holds no adopted cluster id: bring the node's file back from a copy"
+            f"the fact {ADOPTED} holds no adopted cluster id: restore the node's file from a copy"
         ) from None
 
 
@@ -52,7 +52,7 @@ async def keep_adoption(facts: Facts, adoption: Adoption) -> None:
 
 
 async def kept_contacts(facts: Facts) -> tuple[Contact, ...]:
-    """The stored contacts: members to ask after a restart, the best first; empty if there are no valid ones."""
+    """The stored contacts: members to ask after a restart, the best first; empty if none is valid."""
     try:
         return _CONTACTS.validate_python((await facts.load_state()).get(CONTACTS) or ())
     except ValidationError:
@@ -74,7 +74,7 @@ async def keep_contacts(facts: Facts, contacts: Iterable[Contact], session: int 
 
 
 async def kept_reached(facts: Facts) -> tuple[str, ...] | None:
-    """The stored addresses at which others have reached this node; None if there are no valid ones."""
+    """The stored addresses at which others have reached this node; None if none is valid."""
     try:
         return _REACHED.validate_python((await facts.load_state()).get(REACHED))
     except ValidationError:

@@ -40,30 +40,30 @@ class Leavable:
     def lines(self) -> list[str]:
         """What the user should know before the node leaves."""
         held = " and ".join(self.logs)
-        lines = [f"node {self.node} of the cluster {self.cluster_id or 'that it has not come into yet'}"]
+        lines = [f"node {self.node} of the cluster {self.cluster_id or 'that it has not joined yet'}"]
         if held:
             lines.append(
-                f"it holds {held}; that is set aside, and what no other node has of this cluster's state is lost to "
-                "every cluster"
+                f"it holds {held}; that will be set aside, and any part of this cluster's state that no other "
+                "node has will be lost"
             )
-        lines.append("it forgets its cluster; with --peers its next start comes into theirs, as a node that follows")
+        lines.append("it will forget its cluster; started with --peers, it then joins their cluster as a non-voter")
         return lines
 
 
 @contextmanager
 def leavable(root: Path) -> Iterator[Leavable]:
-    """Lock the folder of a stopped node until the block ends; RingriftError if the node runs or has no cluster."""
+    """Lock the folder of a stopped node until the block ends; RingriftError if it is running or has no cluster."""
     with resting(root) as folder:
         facts = facts_of(folder)
         logs = []
         if folder.group.exists():
             logs.append("the log of a voter")
         if folder.log.exists() and any(path.is_file() and path.name != "lock" for path in folder.log.iterdir()):
-            logs.append("the log of a cluster of one")
+            logs.append("the log of a single-node cluster")
         if folder.state_copy.exists():
             logs.append("a copy of the state")
         if not logs and not any(facts.get(name) for name in FORGOTTEN):
-            raise RingriftError(f"{root}: its node is in no cluster")
+            raise RingriftError(f"{root}: this node is not in a cluster")
         yield Leavable(folder, str(facts.get(NAME_FACT) or ""), str(facts.get(FACT) or ""), tuple(logs))
 
 

@@ -44,7 +44,7 @@ class MachineOrder(PauseForm):
 
 
 class RemoveForm(StateRecord):
-    """Whether the games of a removed guest are not used any more."""
+    """Whether the games of a removed guest are no longer used."""
 
     with_results: bool = False
 
@@ -86,7 +86,7 @@ class MemberOrders:
         waits = [*self._jobs(node), *self._vote(node)] or await self._files(node)
         if waits:
             return MemberAnswer(node=node, done=False, text=f"{node} is draining", waits=tuple(waits))
-        text = f"{node} is drained: its machine may be switched off{self._meanwhile(node)}"
+        text = f"{node} is drained: its machine can be switched off{self._meanwhile(node)}"
         return MemberAnswer(node=node, done=True, text=text)
 
     async def pause(self, node: str, for_s: float | None) -> MemberAnswer:
@@ -120,10 +120,10 @@ class MemberOrders:
             elif node in state.voters and not self._substitutes(state):
                 await self._do(SetVoters(voters=self._others(node)))
             return MemberAnswer(
-                node=node, done=False, text=f"{node} is being removed", waits=(f"{node} gives up its vote",)
+                node=node, done=False, text=f"{node} is being removed", waits=(f"{node} is handing over its vote",)
             )
         await self._do(Leave(node=node))
-        return MemberAnswer(node=node, done=True, text=f"{node} is removed; its name is free")
+        return MemberAnswer(node=node, done=True, text=f"{node} was removed; its name can be used again")
 
     async def _remove_with_results(self, node: str) -> MemberAnswer:
         state = self._tools.state()
@@ -133,8 +133,8 @@ class MemberOrders:
             raise RequestError(f"{node} is not a guest: only the games of guests can be deleted", 409, code="no_guest")
         if node in state.members:
             await self._do(Leave(node=node))
-        await asyncio.to_thread(self._tools.withdraw, node, "a person has removed it with its results")
-        text = f"{node} is removed; all nodes delete its games within a few minutes"
+        await asyncio.to_thread(self._tools.withdraw, node, "it was removed manually, with its results")
+        text = f"{node} was removed; all nodes will delete its games within a few minutes"
         return MemberAnswer(node=node, done=True, text=text)
 
     # ---- parts ----
@@ -145,10 +145,10 @@ class MemberOrders:
             return members[node]
         near = get_close_matches(node, members, n=1, cutoff=0.5)
         advice = f"; did you mean {near[0]}?" if near else ""
-        raise RequestError(f"the cluster has no node {node}{advice}", 404)
+        raise RequestError(f"unknown node {node}{advice}", 404)
 
     def _refuse_last_voter(self, node: str) -> None:
-        """RequestError if the cluster could not go on without a node."""
+        """RequestError if the cluster could not continue without a node."""
         others = self._others(node)
         if len(others) == len(self._voters()):
             return
@@ -156,15 +156,16 @@ class MemberOrders:
         heard = [it for it in others if it not in silent]
         if not others:
             raise RequestError(
-                f"{node} is the last voter: without it the cluster has no state; start more nodes first, from three on "
-                "others can take its place",
+                f"{node} is the last voter, and the cluster's state would be lost without it; start more nodes "
+                "first: with three or more, others can take its place",
                 409,
                 code="last_voter",
             )
         if 2 * len(heard) <= len(others) and not self._substitutes(self._tools.state()):
             missing = ", ".join(it for it in others if it in silent)
             raise RequestError(
-                f"without {node} the cluster has no majority, because {missing} is silent: start it or remove it first",
+                f"without {node} the cluster would have no majority, because {missing} is not responding: restart "
+                "or remove the silent node first",
                 409,
                 code="no_majority",
             )
@@ -195,24 +196,24 @@ class MemberOrders:
         """Nothing if the node does not vote, or keeps its vote because no other node can take it over."""
         state = self._tools.state()
         if node in state.voters:
-            return [f"{it} takes over its vote" for it in self._substitutes(state)[:1]]
-        return [f"{node} gives up its vote"] if node in self._tools.voting() else []
+            return [f"{it} is taking over its vote" for it in self._substitutes(state)[:1]]
+        return [f"{node} is handing over its vote"] if node in self._tools.voting() else []
 
     def _meanwhile(self, node: str) -> str:
         """Which nodes must stay on while a drained voter that keeps its vote is off."""
         voters, silent = self._tools.state().voters, self._tools.silent()
         heard = [it for it in self._others(node) if it not in silent]
         is_needed = node in voters and len(heard) == len(voters) // 2 + 1
-        return f"; it keeps its vote, so {' and '.join(heard)} must stay on meanwhile" if is_needed else ""
+        return f"; it keeps its vote, so {' and '.join(heard)} must stay online in the meantime" if is_needed else ""
 
     async def _files(self, node: str) -> list[str]:
         if (why := self._tools.silent().get(node)) is not None:
-            return [f"{node} is {why}: what only it has cannot be copied"]
+            return [f"{node} is {why}: the files that only it has cannot be copied"]
         files = await self._tools.only_at(node)
         if files is None:
             return [f"the list of files on {node} cannot be fetched yet"]
         size_mb = sum(it.size_bytes for it in files) / MB
-        return [f"other nodes copy {len(files)} files that only it has ({size_mb:.1f} MB)"] if files else []
+        return [f"other nodes are copying {len(files)} files that only it has ({size_mb:.1f} MB)"] if files else []
 
     async def _order(self, node: str, order: MachineOrder) -> MemberAnswer:
         body = order.model_dump_json().encode()
@@ -223,15 +224,17 @@ class MemberOrders:
             )
         except CallRefused as error:
             if error.code != "not_found":
-                raise RequestError(f"{error}; type it on that machine: {here}", 503) from None
+                raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
             if order.paused:
-                raise RequestError(f"{node} runs an earlier version, which knows no pause: drain it", 409) from None
-            return MemberAnswer(node=node, done=True, text=f"{node} gets jobs again")
+                raise RequestError(
+                    f"{node} runs an earlier version, which cannot pause: drain it instead", 409
+                ) from None
+            return MemberAnswer(node=node, done=True, text=f"{node} is accepting jobs again")
         except CallError as error:
-            raise RequestError(f"{error}; type it on that machine: {here}", 503) from None
+            raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
         return MemberAnswer.model_validate_json(content)
 
     async def _do(self, body: Body) -> None:
         result = await self._tools.write(body)
         if not result.accepted:
-            raise RequestError(f"{body.kind} is refused: {result.reason}", 409)
+            raise RequestError(f"{body.kind} was refused: {result.reason}", 409)

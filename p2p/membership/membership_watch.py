@@ -4,7 +4,7 @@ Either a user has removed it, or the leader has forgotten it after a long silenc
 that. A node that was cut off at that moment never gets this state, because the voters no longer know its key. So a node
 without a leader asks the voters, and has left the cluster if a majority does not know it.
 
-A removed node ends, and joins no cluster until the user makes it leave this one (leaving.py). A forgotten one joins
+A removed node stops, and joins no cluster until the user makes it leave this one (leaving.py). A forgotten one joins
 again.
 """
 
@@ -38,7 +38,7 @@ class MembershipWatch:
     def __init__(self, node: str, calls: Calls, forget_after_s: float, wall: Callable[[], float]) -> None:
         """`forget_after_s` is the silence after which a node like this one is forgotten, 0 for never.
 
-        `wall` gives unix seconds by the machine's clock, which goes on while the machine sleeps.
+        `wall` gives unix seconds by the machine's clock, which keeps running while the machine sleeps.
         """
         self._node = node
         self._calls = calls
@@ -57,7 +57,7 @@ class MembershipWatch:
         return MembershipStatus.FORGOTTEN if 0 < self._forget_after_s <= away_s else MembershipStatus.REMOVED
 
     async def _is_unknown(self, state: ClusterState) -> bool:
-        """Whether a majority of the other voters refuses this node because it is no member."""
+        """Whether a majority of the other voters refuses this node because it is not a member."""
         leadership = state.roles.get(LEADER)
         voters = {*state.voters, *(() if leadership is None else (leadership.node,))} - {self._node}
         found = await fetch_status(self._calls, sorted(voters))
@@ -68,8 +68,8 @@ class MembershipWatch:
 def removed_text(node: str, data_dir: Path) -> str:
     """A text for the user of a removed node: what has happened, and how the node can join again."""
     return (
-        f"{node} was removed from its cluster and does not join it again by itself; if it should: ringrift-p2p voters "
-        f"leave --data-dir {data_dir}, then start it with --peers"
+        f"{node} was removed from its cluster and will not rejoin automatically; to rejoin, run: ringrift-p2p "
+        f"voters leave --data-dir {data_dir}, then start it with --peers"
     )
 
 

@@ -31,7 +31,7 @@ Form = TypeVar("Form", bound=BaseModel)
 
 
 class PeerError(RingriftError):
-    """A peer does not answer, or refuses; `code` and `details` are those of its answer, if it has any."""
+    """A peer did not respond, or refused; `code` and `details` come from its response, if it has any."""
 
     def __init__(self, message: str, code: str = "", details: Mapping[str, object] | None = None) -> None:
         super().__init__(message)
@@ -99,20 +99,20 @@ class PeerCalls:
         try:
             return form.model_validate_json(answer.content)
         except ValidationError:
-            raise PeerError(f"{address} answers something else than this version expects") from None
+            raise PeerError(f"{address} sent a response that this version does not understand") from None
 
     def _refusal(self, address: str, status: int, content: bytes) -> PeerError:
         """The error for a refusal: the peer's message, or advice if the token or the peer's version is wrong."""
         fault = fault_in(content)
         if fault is None:
-            return PeerError(f"{address} answers {status} and says nothing of a node")
+            return PeerError(f"{address} responded with status {status}, but not like a RingRift node")
         code, message = fault.code, one_line(fault.message)
         if code == "no_credential":
-            message = f"it wants the cluster token: set {CLUSTER_VARIABLE} on all nodes"
+            message = f"it requires the cluster token: set {CLUSTER_VARIABLE} on all nodes"
         if code == "wrong_token":
             message = f"it has another cluster token, or none: set the same {CLUSTER_VARIABLE} on all nodes"
         if code == "not_found":
-            message = "it is of a version that lets no nodes join: update it"
+            message = "it runs a version that does not let nodes join: update it"
         return PeerError(f"{address}: {message}", code, fault.details)
 
 

@@ -28,7 +28,7 @@ class Asking(Protocol):
     """Calls by address (peer_calls.py)."""
 
     async def who(self, address: str) -> Card:
-        """Request a peer's card; PeerError if it does not answer."""
+        """Request a peer's card; PeerError if it does not respond."""
 
 
 class PeerWatch:
@@ -56,7 +56,7 @@ class PeerWatch:
         await every(LOOK_S, run_pass, timeout_s=LOOK_TIMEOUT_S, beat=beat)
 
     async def ask_peers(self, asking: Asking) -> None:
-        """Ask peers for their cluster; one that does not answer causes no warning."""
+        """Ask peers for their cluster; one that does not respond causes no warning."""
         gate = asyncio.Semaphore(TOGETHER_MAX)
 
         async def one(address: str) -> str:
@@ -86,6 +86,6 @@ class PeerWatch:
         if not own or theirs in {None, own} or card.node == self._node:
             return ""
         return (
-            f"waits for your decision: the peer {address} ({card.node}) is in the cluster {theirs}, this node in "
-            f"{own}; two clusters are never merged: take it out of the peers (ringrift-p2p doctor)"
+            f"waiting for your decision: the peer {address} ({card.node}) is in the cluster {theirs}, but this "
+            f"node is in {own}; two clusters are never merged: remove it from the peers (ringrift-p2p doctor)"
         )

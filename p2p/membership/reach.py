@@ -106,7 +106,7 @@ class ReachTrials:
     async def reached(self, form: ReachForm, caller: str) -> Reached:
         """The addresses at which the caller answers with its key; BusyError when it has asked too often."""
         if not self._budget.take(caller, self._monotonic()):
-            raise BusyError("too many questions about addresses; try again later")
+            raise BusyError("too many address checks; try again later")
         tried = candidates(form, caller, {*self._known(form.public_key)})
         return Reached(addresses=await answering(self._dialling, form.public_key, tried))
 
@@ -150,7 +150,7 @@ def by_votes(found: Sequence[Sequence[str]]) -> tuple[str, ...]:
 
 
 async def _or_none(question: Awaitable[Reached]) -> Reached | None:
-    """The answer; None if the node does not answer, is busy, or has a version that cannot try."""
+    """The response; None if the node does not respond, is busy, or has a version that cannot try."""
     try:
         return await question
     except RingriftError:

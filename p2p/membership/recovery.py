@@ -72,21 +72,25 @@ class Recoverable:
             f"members: {', '.join(members[:NAMED_MAX])}{more}",
         ]
         if self.interrupted:
-            return [*lines, "a recovery was begun here and is finished now"]
+            return [*lines, "a recovery that was started here earlier will now be finished"]
         if self.uncertain:
-            lines.append(f"{self.uncertain} commands at the end were not known to be agreed on; they count from now on")
+            lines.append(
+                f"the last {self.uncertain} commands were not known to be committed; they count as committed from "
+                "now on"
+            )
         if self.mute:
             lines.append(
-                "this voter began with an empty disk and has not had the whole log: rather recover another one"
+                "this voter started with an empty disk and has not received the whole log: recover another node "
+                "if you can"
             )
         if self.copied:
             lines.append(
-                "this node did not vote: it has a copy of the state as it was then, and what came later is lost; if a "
-                "voter is left, rather recover that"
+                "this node was not a voter: it has a copy of the state from that time, and later changes are "
+                "lost; if a voter is left, recover that instead"
             )
         lines += [
-            "what the others agreed on without this node is lost; of several that are left recover the one with the "
-            "highest version",
+            "whatever the others agreed on without this node is lost; if several nodes are left, recover the one "
+            "with the highest version",
             "this node continues alone as a new cluster; its present data is kept",
         ]
         return lines
@@ -104,7 +108,7 @@ class Recovered:
 def recoverable(root: Path) -> Iterator[Recoverable]:
     """Lock the folder of a stopped node until the block ends, and read its state without writing to its log.
 
-    RingriftError if the node runs or has no state; StorageError if its log or its copy is damaged.
+    RingriftError if the node is running or has no state; StorageError if its log or its copy is damaged.
     """
     with resting(root) as folder:
         fresh, node = folder.log / RECOVERED, str(facts_of(folder).get(NAME_FACT) or "")

@@ -105,13 +105,13 @@ def remark_of(found: Mapping[str, VoterReport | CallError], without: list[VoterR
     if without:
         latest = max(without, key=lambda it: it.version)
         return (
-            f"this node votes no more, it goes over to following: {latest.node} says that "
-            f"{', '.join(latest.voters)} vote (epoch {latest.epoch}, version {latest.version})"
+            f"this node is no longer a voter and will follow instead: {latest.node} reports that the voters are "
+            f"{', '.join(latest.voters)} (epoch {latest.epoch}, version {latest.version})"
         )
     if elsewhere := elsewhere_in(found):
         return (
-            f"another cluster at {', '.join(elsewhere[:NAMED_MAX])}: if it was recovered from this one, end this node "
-            "and let it leave (ringrift-p2p voters leave)"
+            f"found another cluster at {', '.join(elsewhere[:NAMED_MAX])}: if it was recovered from this one, "
+            "stop this node and make it leave (ringrift-p2p voters leave)"
         )
     return ""
 

@@ -1,9 +1,9 @@
 """StateCheck: finds out whether this node has the same replicated state as most voters, and takes theirs if not.
 
-Raft keeps the logs equal, and equal logs give equal states. A state can be another one all the same: where a node
+Raft keeps the logs equal, and equal logs give equal states. A state can still differ: if a node
 followed a voter whose latest commands the others had forgotten (p2p/consensus/doubt.py), after a voter of an earlier
-release was restored from an old copy, or by a fault of a machine's memory. So all nodes take digests of their states at
-the same versions.
+release was restored from an old copy, or through a fault in a machine's memory. So all nodes take digests of their
+states at the same versions.
 """
 
 import asyncio
@@ -132,7 +132,7 @@ class StateCheck:
                     del digests[min(digests)]
 
     async def _digests_of(self, node: str) -> Mapping[int, str]:
-        """The digests of another node; none where it does not answer, or is of an earlier release."""
+        """The digests of another node; none if it does not respond, or runs an earlier release."""
         try:
             content = await self._calls.ask(node, "GET", DIGESTS_ROUTE, timeout_s=ASK_S, bytes_max=ANSWER_BYTES_MAX)
             found = StateDigests.model_validate_json(content)

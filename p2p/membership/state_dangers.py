@@ -23,33 +23,35 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
         return
     voters = [members[it] for it in state.voters if it in members] or [leader]
     if len(voters) == 1 and not copies & members.keys():
-        advice = "start a node on another machine, or update the others; each keeps a copy then"
+        advice = "start a node on another machine, or update the others; each of them then keeps a copy"
         if len(members) == 1:
             advice = f"start the node at {peers[0]} too, and let it join"
         yield Finding("copies", f"only {node} has the state of the cluster", advice=advice)
     spot = [it.node for it in voters if it.spot]
     if 2 * len(spot) >= len(voters):
-        text = f"the cluster stops when its spot instances are taken away ({', '.join(spot)})"
-        advice = "start a node without --spot on a machine that stays; it takes over after a minute"
+        text = f"the cluster will stop when its spot instances are reclaimed ({', '.join(spot)})"
+        advice = "start a node without --spot on a permanent machine; it takes over after a minute"
         yield Finding("spot", text, advice=advice)
     if not leader.addresses and len(members) > 1:
-        text = f"{node} leads, and no other node reaches it directly"
-        advice = "open its port for them, or start a node that they reach; it takes over after a minute"
+        text = f"{node} is the leader, but no other node can reach it directly"
+        advice = "open its port for them, or start a node that they can reach; it takes over after a minute"
         yield Finding("hidden", text, advice=advice)
     yield from near_limits(state)
     for it, why in untrue_records(state).items():
         if members[it].is_real:  # else it is unfit
-            text = f"{it} has written what is not true, {why}"
+            text = f"{it} has reported implausible data, {why}"
             yield Finding("untrue", text, advice=remedy_for(it), node=it)
 
 
 def near_limits(state: ClusterState) -> Iterator[Finding]:
     """What the state will soon have no room for."""
     if (count := len(state.members)) > NEAR * MEMBERS_MAX:
-        text = f"the cluster has {count:,} members and invitations, and room for {MEMBERS_MAX:,}"
+        text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
         yield Finding("members", text, advice="remove those that are gone (ringrift-p2p nodes remove)")
     for game, learner in state.learners.items():
         if (count := len(learner.data)) > NEAR * COUNTED_MAX:
-            text = f"{count:,} machines have played {game}, and the games of more than {COUNTED_MAX:,} do not count"
-            advice = "let machines return with their data folders instead of joining anew"
+            text = (
+                f"{count:,} machines have played {game}, but only the games of {COUNTED_MAX:,} machines can be counted"
+            )
+            advice = "restart machines with their existing data folders instead of joining them as new nodes"
             yield Finding("counted", text, game, advice=advice)

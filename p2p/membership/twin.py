@@ -15,7 +15,7 @@ from ringrift_core.errors import RingriftError
 
 ADDRESSES_FACT = "addresses"  # at which others reached the node in its last run
 TWIN = "twin"  # code of the leader's refusal
-INSTEAD = "for another node start with an empty --data-dir; to move the node here, stop it there first"
+INSTEAD = "to add another node, start it with an empty --data-dir; to move the node here, stop it there first"
 
 
 def last_addresses(facts: Mapping[str, Json]) -> list[str]:
@@ -27,4 +27,4 @@ def last_addresses(facts: Mapping[str, Json]) -> list[str]:
 async def refuse_twin(addresses: Iterable[str], public_key: str, dialling: Dialling, data_dir: Path) -> None:
     """Raise a RingriftError if another process with the key of this node answers at one of these addresses."""
     if found := await answering(dialling, public_key, addresses, SELF):
-        raise RingriftError(f"{data_dir} is a copy: its node already runs at {found[0]}; {INSTEAD}")
+        raise RingriftError(f"{data_dir} is a copy: its node is already running at {found[0]}; {INSTEAD}")

@@ -42,8 +42,8 @@ class VoterRow(StateRecord):
     node: Name
     place: Literal["leader", "voter", "coming in", "leaving"]
     connected: bool | None  # with the node that says so; None where that does not vote either
-    missing_s: Seconds | None  # for so long it is not heard; None where it is
-    epoch: Count | None  # this and the next two by its own word; None where it does not answer
+    missing_s: Seconds | None  # how long it has been silent; None if it is in contact
+    epoch: Count | None  # this and the next two as it reports them; None if it does not respond
     seq: Count | None
     version: Count | None
     trouble: Line  # why it cannot write, or cannot be asked

@@ -108,7 +108,7 @@ class VoterView:
 
 
 async def fetch_status(calls: Calls, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
-    """Ask nodes for their own status, or get the error if one does not answer. Only the first ASKED_MAX, at once."""
+    """Ask nodes for their own status, or get the error if one does not respond. Only the first ASKED_MAX, at once."""
     names = [*nodes][:ASKED_MAX]
     return dict(zip(names, await asyncio.gather(*(_asked(calls, node) for node in names)), strict=True))
 
@@ -120,8 +120,8 @@ async def _asked(calls: Calls, node: str) -> VoterReport | CallError:
     except CallError as error:
         return error
     except ValidationError:
-        return CallError(node, "its answer is that of another version")
-    return found if found.node == node else CallError(node, f"{found.node} answers in its place")
+        return CallError(node, "it responded like another version of RingRift")
+    return found if found.node == node else CallError(node, f"{found.node} is responding at its address")
 
 
 def _runs(engine: object) -> Literal["alone", "voter", "follower"]:

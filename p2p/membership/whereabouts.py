@@ -97,7 +97,9 @@ class Whereabouts:
             self._pause = SURE_LOOKS if is_relayed else 0
             return
         known = ", ".join(recorded) or "none"
-        logger.warning("others reach this node at %s, its record names %s: a new life", ", ".join(reached), known)
+        logger.warning(
+            "others reach this node at %s, but its record names %s: starting a new session", ", ".join(reached), known
+        )
         await self._keep(reached)
         self.moved.set()
 
@@ -120,7 +122,7 @@ class Whereabouts:
         try:
             reached = Reached.model_validate_json(content)
         except ValidationError:
-            raise CallError(member, "its answer is that of another version") from None
+            raise CallError(member, "it responded like another version of RingRift") from None
         (self._unreached.discard if reached.addresses else self._unreached.add)(member)
         return reached
 
@@ -129,10 +131,9 @@ def unreached(node: NodeSettings, tried: Sequence[str], *, is_relayed: bool = Tr
     """The warning for the user if no other node reaches this one, except perhaps through a relay."""
     places = f" at {', '.join(tried)}, nor" if tried else ""
     named = "" if node.tls_cert is None else "; the certificate of this node must name that address"
-    follows = (
-        "they call it through each other, so it works, but cannot vote" if is_relayed else "its games do not count"
-    )
+    follows = "they reach it through relays, so it works, but cannot vote" if is_relayed else "its games do not count"
     return (
-        f"no other node reaches this one{places} where it comes from, at port {node.port}: {follows}. To change that, "
-        f"open port {node.port} of this machine for them, or say where they reach it: --advertise HOST:PORT{named}"
+        f"no other node can reach this one{places} at the address that it connects from, on port {node.port}: "
+        f"{follows}. To change that, open port {node.port} of this machine for them, or tell them where to reach "
+        f"it: --advertise HOST:PORT{named}"
     )

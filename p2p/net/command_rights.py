@@ -92,9 +92,9 @@ def refusal_of(command: Command, node: str, state: ClusterState, *, clock: float
         return _not_allowed(f"{kind} in an epoch: only the leader may decide")
     right = RIGHTS.get(type(command.body))
     if right is None:
-        return _not_allowed(f"{node} may not {kind}")
+        return _not_allowed(f"{node} is not allowed to send the command {kind}")
     if not right(command.body, node, state):
-        return _not_allowed(f"{kind} is about another node, or a job that {node} has not been given")
+        return _not_allowed(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
     if excess := excess_of(command):
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
     apart_s = command.at - clock

@@ -99,7 +99,7 @@ class Envelope(BaseModel):
 def seal(call: Call, sender: str, address: Address, key: NodeKey, *, now: float, nonce: bytes) -> str:
     """Sign a call made at unix time `now` and return its header; `nonce` is 12 random bytes, never used twice."""
     if len(nonce) != NONCE_BYTES:
-        raise ValueError(f"a nonce has {NONCE_BYTES} bytes, not {len(nonce)}")
+        raise ValueError(f"a nonce must have {NONCE_BYTES} bytes, not {len(nonce)}")
     open_one = Envelope(
         sender=sender,
         audience=address.audience,

@@ -12,9 +12,9 @@
 Addresses: those of a node are tried in order, but first the one that answered last. If an error code shows that another
 node has the address now (ELSEWHERE), the next one is tried. Last comes the way through other nodes (relays.py), also
 for nodes without an address; if it works, it is kept for RELAYED_S before the addresses are tried again. An
-address gets calls only after the node has proven that it is there (address_proofs.py).
+address gets calls only after the node has proven its identity there (address_proofs.py).
 
-Retries: after a connection breaks off, only GET and HEAD requests are sent again. Every attempt is signed anew, also
+Retries: after a connection breaks off, only GET and HEAD requests are sent again. Every attempt is signed again, even
 when aiohttp repeats a request because the node had closed the idle connection.
 
 Circuit breaker: connection errors and timeouts count as failures, refusals do not.
@@ -54,7 +54,7 @@ NODES_MAX = 1024  # whose offsets and addresses are remembered
 ELSEWHERE = frozenset({"other_audience", "other_host", "other_cluster"})  # error codes of another node at this address
 QUESTIONS = frozenset({"GET", "HEAD"})
 
-UNPROVEN = "the node does not prove that it is there"
+UNPROVEN = "the node did not prove its identity"
 
 T = TypeVar("T")
 IsThere = Callable[[str, str], Awaitable[bool]]  # AddressProofs.is_there
@@ -178,13 +178,13 @@ class NodeCalls:
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Download the bytes first..stop-1 of a file, in parts as they arrive; CallError also while they are read.
 
-        With `wait_s` the node also sends a file that it is still fetching, and waits so long for each chunk. Fewer
-        bytes come if the file is shorter or the node stops early: the caller has to count them.
+        With `wait_s` the node also sends a file that it is still fetching, and waits that long for each chunk. Fewer
+        bytes arrive if the file is shorter or the node stops early: the caller has to count them.
         """
         headers = {"Range": f"bytes={first}-{stop - 1}"} | ({"Prefer": f"wait={wait_s}"} if wait_s else {})
         async with self.open(NodeRequest(node, "GET", path, b"", headers, timeout_s, silence_s)) as answer:
             if answer.status != 206:
-                raise CallRefused(node, answer.status, "no_range", "it answers without the range that was asked", {})
+                raise CallRefused(node, answer.status, "no_range", "its response lacks the requested range", {})
             yield _bounded(node, answer, stop - first)
 
     async def connect(
@@ -206,7 +206,7 @@ class NodeCalls:
                         return await self._http.connect(address, target, headers=headers, bytes_max=bytes_max)
                     except aiohttp.WSServerHandshakeError:
                         await self._dated(call)  # tells why, and what the node's clock says
-                        reasons.append(f"{address}: it opens no WebSocket")
+                        reasons.append(f"{address}: it did not open a WebSocket")
                     except (aiohttp.ClientError, OSError) as error:
                         reasons += _reason(address, error, reasons[1:])
         except TimeoutError:
@@ -219,7 +219,7 @@ class NodeCalls:
         node, limit = call.node, asyncio.timeout(call.timeout_s)
         if not self._breaker.can_execute(node):
             why = self._breaker.reason(node).removeprefix(f"{node}: ")
-            text = f"it did not answer several times and is left alone for a while ({why})"
+            text = f"it failed to respond several times and is skipped for a while ({why})"
             raise Unreachable(node, text, self._met.get(node, frozenset()))
         try:
             async with limit, _released(await self._dated(call)) as answer:
@@ -227,8 +227,8 @@ class NodeCalls:
         except TimeoutError:
             if not limit.expired():
                 raise
-            self._breaker.record_failure(node, f"no whole answer in {call.timeout_s:g} s")
-            raise CallTimedOut(node, f"no whole answer in {call.timeout_s:g} s") from None
+            self._breaker.record_failure(node, f"no complete response within {call.timeout_s:g} s")
+            raise CallTimedOut(node, f"no complete response within {call.timeout_s:g} s") from None
         except (Unreachable, CallTimedOut) as error:
             self._breaker.record_failure(node, str(error))
             _remember(self._met, node, error.codes)
@@ -258,7 +258,7 @@ class NodeCalls:
                 node,
                 refused.status,
                 refused.code,
-                f"its clock and ours are {offset_s:.0f} s apart; set the one that is wrong",
+                f"its clock and ours differ by {offset_s:.0f} s; correct the wrong one",
                 refused.details,
             ) from None
         if abs(offset_s - self._offsets.get(node, 0.0)) < OFFSET_LEAST_S:
@@ -368,7 +368,7 @@ def _is_relayed(address: str) -> bool:
 
 
 def _reason(address: str, error: Exception, others: Sequence[str]) -> list[str]:
-    """Why there is no connection; that other nodes have none either is only said of a node without an address."""
+    """Why the connection failed; failed relays are mentioned only for a node without an address."""
     if _is_relayed(address):
         return [] if others else [f"through other nodes: {why_unreached(error)}"]
     return [f"{address}: {why_unreached(error)}"]
@@ -396,9 +396,9 @@ async def _bounded(node: str, answer: aiohttp.ClientResponse, bytes_max: int) ->
     except TooLargeError as error:
         raise AnswerTooLarge(node, f"an answer of {error}") from None
     except TimeoutError:
-        raise CallTimedOut(node, "it stopped in the middle of its answer") from None
+        raise CallTimedOut(node, "it stopped in the middle of its response") from None
     except (aiohttp.ClientError, OSError) as error:
-        raise Unreachable(node, f"the connection broke off ({one_line(str(error))})") from error
+        raise Unreachable(node, f"the connection was lost ({one_line(str(error))})") from error
 
 
 def _refusal(node: str, status: int, content: bytes) -> CallRefused:
@@ -406,6 +406,6 @@ def _refusal(node: str, status: int, content: bytes) -> CallRefused:
     fault = fault_in(content)
     if fault is None:
         return CallRefused(
-            node, status, "error", "it refuses, with an answer that this version does not understand", {}
+            node, status, "error", "it refused, with a response that this version does not understand", {}
         )
     return CallRefused(node, status, fault.code[:100], one_line(fault.message), fault.details)

@@ -85,7 +85,7 @@ def decode_key(content: bytes) -> NodeKey:
     """The key in the content of a key file; ValueError if the content is invalid."""
     head, private, public, end = content.decode("ascii").split("\n")
     if head != HEAD or end:
-        raise ValueError("no key file")
+        raise ValueError("it is not a key file")
     key = NodeKey(decode_base64url(private))
     if key.text != public:
         raise ValueError("the two keys do not belong together")
@@ -104,5 +104,5 @@ def decode_base64url(text: str) -> bytes:
     except (binascii.Error, UnicodeEncodeError) as error:
         raise ValueError("no base64url") from error
     if encode_base64url(content) != text:
-        raise ValueError("no canonical base64url")
+        raise ValueError("it is not canonical base64url")
     return content

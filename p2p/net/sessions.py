@@ -34,7 +34,7 @@ class Sessions:
     def begin(self, grant: Grant, chance: bytes, now: float) -> str:
         """Open a session from 32 random bytes and return the cookie's value; beyond the limit, the oldest one ends."""
         if len(chance) != NAME_BYTES:
-            raise ValueError(f"a session takes {NAME_BYTES} random bytes, not {len(chance)}")
+            raise ValueError(f"a session needs {NAME_BYTES} random bytes, not {len(chance)}")
         same = [key for key, session in self._sessions.items() if session.grant.principal is grant.principal]
         if len(same) >= self._sessions_max:
             del self._sessions[same[0]]

@@ -17,7 +17,7 @@ from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer
 from p2p.rental.renting import Renting
 
-NO_KEY = "this node has no key for a provider: start one with VAST_API_KEY or RUNPOD_API_KEY, and ask that"
+NO_KEY = "this node has no API key for a provider: start a node with VAST_API_KEY or RUNPOD_API_KEY, and ask that node"
 
 
 def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
@@ -32,7 +32,12 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
     async def order(request: web.Request) -> web.Response:
         form, other = await body_of(request, BudgetForm), renting.other
         if other is not None:
-            raise RequestError(f"{other} rents for this cluster: say it there", 409, {"node": other}, code="not_renter")
+            raise RequestError(
+                f"{other} rents the machines for this cluster: send the request there",
+                409,
+                {"node": other},
+                code="not_renter",
+            )
         if not renting.can_rent:
             raise RequestError(NO_KEY, 409, code="no_key")
         try:

@@ -16,7 +16,7 @@ logger = logging.getLogger(__name__)
 
 
 class LedgerFile:
-    """One file; it has the whole ledger or the one before, also after a power cut."""
+    """One file; it has the whole ledger or the one before, even after a power cut."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -1,8 +1,8 @@
-"""LOST_CLUSTER: ends the rented machine of a node that hears no machine of its owner any more, for it costs money.
+"""LOST_CLUSTER: shuts down a rented machine that has lost contact with its owner's machines, since it costs money.
 
-The order for a machine says after how long (p2p/rental/order.py), so own machines play on. Rented ones hear each other
-when all others are gone, and would do so for ever: they are no sign of the cluster. While a node has not joined yet,
-or does not stay up, deploy/bootstrap/node.sh ends its machine.
+The order for a machine says after how long (p2p/rental/order.py), so the owner's machines keep playing. Rented ones
+hear each other when all others are gone, and would do so for ever: they do not count as contact with the cluster. While
+a node has not joined yet, or does not stay up, deploy/bootstrap/node.sh ends its machine.
 """
 
 import asyncio
@@ -51,7 +51,7 @@ class LostCluster:
     ) -> None:
         """`observations`: of the other members by gossip, which may be off; `trouble`: why no voter answers, or "".
 
-        `hand_over` gives the node's files away if anybody is there.
+        `hand_over` passes the node's files on if any other node is online.
 
         `end_machine` returns why that was impossible, "" if it worked.
         """
@@ -75,10 +75,12 @@ class LostCluster:
         self._loneliness.update(self._monotonic(), hears=hears)
         if self._loneliness.seconds < self._limit_s:
             return
-        logger.warning("the cluster was not heard for %.0f minutes: this rented machine is ended", self._limit_s / 60)
+        logger.warning(
+            "no contact with the cluster for %.0f minutes: shutting down this rented machine", self._limit_s / 60
+        )
         await self._hand_over(asyncio.Event())
         if fault := await asyncio.to_thread(self._end_machine, self._environment):
-            logger.warning("this machine cannot be ended, and costs money: %s", fault)
+            logger.warning("this machine cannot be shut down, and still costs money: %s", fault)
 
 
 def lost_cluster_services(

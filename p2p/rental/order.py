@@ -67,12 +67,12 @@ def machine_order(
     """Make the order for a machine that runs one node.
 
     `token`: of `ringrift-p2p tokens create`. `source`: URL of a tar archive of this repository; if it ends in
-    `#sha256=DIGEST`, the machine checks that. `lost_minutes`: after so long without its cluster the machine ends
-    itself. `options`: more ones for ringrift-p2p. `url`: another address of the provider's API, for tests. RulesError
-    if an option has blanks, which would make two of it.
+    `#sha256=DIGEST`, the machine checks that. `lost_minutes`: after this long without its cluster, the machine shuts
+    itself down. `options`: additional ones for ringrift-p2p. `url`: another address of the provider's API, for tests.
+    RulesError if an option has blanks, which would make two of it.
     """
     if any(len(option.split()) != 1 for option in options):
-        raise RulesError(f"options of a rented node cannot have blanks: {' '.join(options)!r}")
+        raise RulesError(f"options of a rented node cannot contain spaces: {' '.join(options)!r}")
     source, _, sha256 = source.partition("#sha256=")
     environment: Mapping[str, str] = {
         "RENTAL_TOKEN": token,

@@ -92,7 +92,7 @@ class OwnCluster:
 
     async def forget(self, node: str) -> None:
         """Remove a node that is gone, or has never come."""
-        with suppress(RequestError):  # it is no member
+        with suppress(RequestError):  # it is not a member
             await self._tools.orders.remove(node)
 
     @property
@@ -115,7 +115,7 @@ class OwnCluster:
             return NO_TLS
         if not self._contacts():
             known = ", ".join(it.address for it in self._tools.contacts())
-            return f"no rented machine would reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
+            return f"no rented machine could reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
         if not self.source:
             return NO_SOURCE.format(why="it has no public address" if self._package else "see its log")
         return ""
@@ -123,7 +123,7 @@ class OwnCluster:
     async def _do(self, body: Body) -> None:
         answer = await self._tools.write(body)
         if not answer.accepted:
-            raise RingriftError(f"{body.kind} is refused: {answer.reason}")
+            raise RingriftError(f"{body.kind} was refused: {answer.reason}")
 
     def _work(self, state: ClusterState) -> str:
         """What more machines would do; "" if there is nothing for them."""
@@ -133,11 +133,11 @@ class OwnCluster:
         queued = [it for it in jobs if it.status is JobStatus.QUEUED and it.kind not in FILLERS]
         waiting = sum(state.now - max(it.queued_at, it.not_before) > WAITED_S for it in queued)
         if waiting:
-            return f"{waiting} jobs wait for a free machine"
+            return f"{waiting} jobs are waiting for a free machine"
         for game in self._tools.settings.games:
             least, since = self._training.games_wanted(state.learner(game))
             if since < least:
-                return f"the next training of {game} waits for {least - since} more games"
+                return f"the next training run of {game} is waiting for {least - since} more games"
         return ""
 
 

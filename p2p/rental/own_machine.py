@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 URLS = {"vast": "https://console.vast.ai", "runpod": "https://api.runpod.io/v2"}
 URL = "RENTAL_URL"  # variable with another address of the provider
-KEY = "RENTAL_KEY"  # variable with the key, where it does not have the provider's name for it any more
+KEY = "RENTAL_KEY"  # variable with the key, if it no longer has the provider's name
 ANSWER_S = 30.0
 ANSWER_BYTES = 1 << 16
 IDENTITIES = {  # variables with the id of this machine and the key for it, by provider

@@ -67,10 +67,10 @@ class Reply:
             return content.model_validate_json(self.content)
         except ValidationError as error:
             if self.content.lstrip()[:1] not in {b"{", b"["}:
-                raise ProviderError(f"its answer (status {self.status}) is no JSON: {self.text}") from None
+                raise ProviderError(f"its response (status {self.status}) is not valid JSON: {self.text}") from None
             first = error.errors(include_url=False, include_input=False)[0]
             where = ".".join(map(str, first["loc"])) or "the whole"
-            raise ProviderError(f"its answer has another form than it should: {where}: {first['msg']}") from None
+            raise ProviderError(f"its response has an unexpected form: {where}: {first['msg']}") from None
 
     @property
     def text(self) -> str:
@@ -141,11 +141,11 @@ class ProviderCalls:
             async with asyncio.timeout(TURN_S_MAX):
                 await turns.lock.acquire()
         except TimeoutError:
-            raise OrderRefusedError(f"{self.provider}: too many calls wait for their turn") from None
+            raise OrderRefusedError(f"{self.provider}: too many calls are waiting for their turn") from None
         try:
             wait_s = turns.free_at - self._monotonic()
             if wait_s > (BREAK_S_MAX if endpoint.is_question else ORDER_BREAK_S_MAX):
-                raise OrderRefusedError(f"{self.provider} wants no such call for {wait_s:.0f} s")
+                raise OrderRefusedError(f"{self.provider} is rate-limiting such calls for {wait_s:.0f} s")
             if wait_s > 0:
                 await self._sleep(wait_s)
             outcome = await self._send(endpoint, target, content)

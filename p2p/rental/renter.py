@@ -74,7 +74,7 @@ class Renter:
     ) -> None:
         """`order` makes the order for a machine from an entry of the plan, its name, and its node's token.
 
-        `keep` stores a ledger; StorageError if it cannot. It goes on from `ledger`.
+        `keep` stores a ledger; StorageError if it cannot. The renter continues from `ledger`.
         """
         self._settings = settings
         self._providers = providers
@@ -87,7 +87,7 @@ class Renter:
         self._scaling = AutoScaling(settings)
         named = {*(it.provider for it in ledger.rentals.values()), *(it.provider for it in ledger.plan.machines)}
         for name in named - providers.keys():
-            ledger = unlisted(ledger, name, "this node has no key for it")
+            ledger = unlisted(ledger, name, "this node has no API key for it")
         self.ledger = ledger
         self.waits = ""  # why no more machines are rented
         self.would_rent: tuple[Choice, ...] = ()  # if there were a budget
@@ -116,7 +116,7 @@ class Renter:
                 await self._read_lists()
                 await self._rent_some(count, await self._choices())
         except RingriftError as error:  # the next check tries again
-            logger.warning("no machine is rented: %s", error)
+            logger.warning("not renting a machine: %s", error)
             self.waits = one_line(str(error))
 
     async def _choices(self) -> list[Choice]:
@@ -134,7 +134,7 @@ class Renter:
         return found
 
     async def _rent_some(self, count: int, choices: list[Choice]) -> None:
-        """Rent the best machines that are allowed, or only name them if there is no budget."""
+        """Rent the best machines that are allowed, or only name them if no budget is set."""
         if not self.ledger.plan.budget_dollars:
             self.would_rent = tuple(self._scaling.foreseen(self.ledger, choices, count, self._clock()))
             self.waits = "no budget is set, so this is a dry run"
@@ -163,7 +163,7 @@ class Renter:
             await self._forget(node)
             return False
         except ProviderError as error:
-            logger.warning("%s may have been rented or not: %s", name, error)
+            logger.warning("%s may or may not have been rented: %s", name, error)
             self.ledger = unanswered(self.ledger, name, self._clock())
         else:
             logger.info("rented %s: %s at %s, %.3f dollars per hour", name, choice.offer.gpu or "no GPU",
@@ -176,7 +176,7 @@ class Renter:
         """Store the intent, then send the order; returns the id of the machine."""
         await self.store()
         if not self._cluster.may_rent():
-            raise OrderRefusedError("another node may rent now")
+            raise OrderRefusedError("another node may be renting now")
         return await self._providers[choice.offer.provider].rent(choice.offer, order)
 
     async def _return(self, rental: Rental) -> None:
@@ -200,7 +200,7 @@ class Renter:
         self._log_changes(before)
         try:
             await self.store()
-        except StorageError as error:  # machines must end all the same
+        except StorageError as error:  # machines must still be destroyed
             logger.error("%s", error)  # noqa: TRY400
         if not self._cluster.may_rent():
             return
@@ -243,25 +243,25 @@ class Renter:
         try:
             await self._providers[rental.provider].destroy(rental.machine_id)
         except ProviderError as error:
-            logger.warning("%s is not destroyed yet: %s", rental.name, error)
+            logger.warning("%s has not been destroyed yet: %s", rental.name, error)
 
     async def drain(self) -> None:
         """Have the nodes of machines that drain give away their work and their files.
 
-        That takes its time, in which `check` goes on: it ends them when they have had enough of it.
+        That takes time, during which `check` keeps running: it destroys them when their time is up.
         """
         for rental in to_drain(self.ledger):
             try:
                 if self._cluster.may_rent() and await self._cluster.drain(rental.node):
                     self.ledger = drained(self.ledger, rental, self._clock())
             except RingriftError as error:
-                logger.warning("%s does not drain yet: %s", rental.node, error)
+                logger.warning("%s is not draining yet: %s", rental.node, error)
 
     async def _keep_until(self, rental: Rental, until: float) -> None:
         try:
             await self._providers[rental.provider].keep_until(rental.machine_id, until)
         except ProviderError as error:
-            logger.warning("the end of %s is not put off: %s", rental.name, error)
+            logger.warning("the shutdown of %s could not be postponed: %s", rental.name, error)
         else:
             self.ledger = kept(self.ledger, rental, until)
 
@@ -269,7 +269,7 @@ class Renter:
         try:
             await self._cluster.forget(node)
         except RingriftError as error:  # the leader forgets it later, because it is silent
-            logger.info("%s is not forgotten yet: %s", node, error)
+            logger.info("%s has not been removed yet: %s", node, error)
 
     def _log_changes(self, before: Ledger) -> None:
         """Log which machines are in another phase."""

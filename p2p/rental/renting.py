@@ -180,7 +180,7 @@ class Renting:
         try:
             return await self._file.read() or self._kept
         except StorageError as error:
-            logger.error("%s; all rented machines are ended until there is a new budget", error)  # noqa: TRY400
+            logger.error("%s; all rented machines are shut down until a new budget is set", error)  # noqa: TRY400
             return self._kept.model_copy(
                 update={"settings_plan": self._settings.plan, "end_all_at": self._tools.clock()}
             )
@@ -191,7 +191,7 @@ class Renting:
             content = await self._calls.ask(node, "GET", LEDGER, timeout_s=COPY_S, bytes_max=BYTES_MAX)
             ledger = Ledger.model_validate_json(content, extra="ignore")
         except (CallError, ValidationError) as error:
-            logger.info("the ledger of %s is not copied: %s", node, error)
+            logger.info("the ledger of %s was not copied: %s", node, error)
             return
         if ledger != self._kept:
             await self._keep(ledger)
@@ -203,7 +203,7 @@ class Renting:
         if self.renter is None:
             await self._rent()
         if self.renter is None:
-            raise StorageError("this node cannot rent now: the cluster has given the role to no node")
+            raise StorageError("this node cannot rent right now: the cluster has not given that role to any node")
         self.renter.ledger = ordered(self.renter.ledger, form, self._tools.clock())
         await self.renter.store()
         self._wake()
@@ -222,5 +222,7 @@ class Renting:
         """What this node rents, or what is known of it."""
         ledger, renter = self.ledger, self.renter
         is_empty = renter is not None and is_proven_empty(ledger, self._providers, self._settings.proof_seconds)
-        waits, would_rent = ("no node rents now", ()) if renter is None else (renter.waits, renter.would_rent)
+        waits, would_rent = (
+            ("no node is renting right now", ()) if renter is None else (renter.waits, renter.would_rent)
+        )
         return costs_of(ledger, waits, would_rent, self._tools.clock(), nothing_left=is_empty)

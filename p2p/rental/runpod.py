@@ -1,8 +1,8 @@
 """Runpod: containers in data centers (SECURE) and on machines of others (COMMUNITY), by its REST API, version 2.
 
-The provider stops a machine at a time that is put off for as long as its cluster wants it. Only the volume with the
-folder of the node is left then, at twice its price, until the machine is destroyed. There are no spot machines, and
-those without GPUs are not offered. The list of machines does not say where they are reached, so each is asked once.
+The provider stops a machine at a time that is postponed for as long as its cluster wants it. Only the volume with the
+folder of the node is left then, at twice its price, until the machine is destroyed. Spot machines and those without
+GPUs are not offered. The list of machines does not say where they are reached, so each is asked once.
 """
 
 import base64
@@ -183,7 +183,7 @@ class Runpod:
                 _refuse_more(page)
                 return
             query = {"cursor": cursor}
-        raise ProviderError(f"{NAME} lists machines without an end")
+        raise ProviderError(f"{NAME} sent a list of machines that never ends")
 
     async def _runtime(self, machine_id: str) -> _Runtime | None:
         """What the list does not say of a running machine; None while its container starts, or if it is gone."""
@@ -196,7 +196,9 @@ def _refuse_more(page: _Page) -> None:
     fields = {**(page.model_extra or {}), **(page.pagination.model_extra or {})}
     odd = [name for name, value in fields.items() if value and PAGING.search(name)]
     if odd or page.pagination.has_next_page:
-        raise ProviderError(f"{NAME} lists machines in pages, and not how to get the next one ({', '.join(odd)})")
+        raise ProviderError(
+            f"{NAME} lists machines in pages, without saying how to get the next page ({', '.join(odd)})"
+        )
 
 
 def _offers(gpu: _Gpu, cloud: str, search: OfferSearch) -> Iterator[MachineOffer]:
@@ -283,10 +285,10 @@ def _checked(reply: Reply, status: int = 200) -> Reply:
         return reply
     problem = _problem(reply) or _Problem()
     words = " ".join(map(str, filter(None, (problem.title, problem.detail, *problem.errors))))
-    text = f"{NAME} answers with status {reply.status}: {one_line(words) or reply.text}"
+    text = f"{NAME} responded with status {reply.status}: {one_line(words) or reply.text}"
     if reply.status in {401, 402, 403}:
         raise ProviderClosedError(text)
-    if reply.status == 400:  # there is no capacity; the same status as for some mistakes
+    if reply.status == 400:  # no capacity is available; the same status as for some mistakes
         raise OfferGoneError(text)
     raise OrderRefusedError(text) if reply.status in REFUSALS else ProviderError(text)
 

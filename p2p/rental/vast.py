@@ -1,7 +1,7 @@
 """Vast.ai: machines of many owners in containers, on demand or for the highest bid.
 
-An order can be refused and leave a stopped machine all the same, which costs its disk: it is destroyed at once. Only
-destroying a machine ends its costs; nothing ends one by itself.
+An order can be refused and still leave a stopped machine, whose disk costs money: it is destroyed at once. Only
+destroying a machine ends its costs; nothing ends one automatically.
 """
 
 import base64
@@ -160,7 +160,7 @@ class Vast:
                     raise ProviderError(f"{NAME} lists {len(found)} machines of {page.total_instances}")
                 return [_machine(it) for it in found.values()]
             query["after_token"] = page.next_token
-        raise ProviderError(f"{NAME} lists machines without an end")
+        raise ProviderError(f"{NAME} sent a list of machines that never ends")
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
         """Rent a machine; returns its id."""
@@ -177,7 +177,7 @@ class Vast:
             await self.destroy(str(result.new_contract))
         except ProviderError as error:
             raise ProviderError(f"{refusal}; it left machine {result.new_contract}: {error}") from None
-        raise OfferGoneError(f"{refusal}; the machine that it left is destroyed")
+        raise OfferGoneError(f"{refusal}; the machine that it left behind was destroyed")
 
     async def destroy(self, machine_id: str) -> None:
         """End a machine and all its costs."""
@@ -278,7 +278,7 @@ def _result(reply: Reply) -> _Result:
 
 def _error(reply: Reply, result: _Result) -> ProviderError:
     """The error for an answer that is not the expected one; it says whether a machine may have been made."""
-    text = f"{NAME} answers with status {reply.status}: {one_line(result.words) or reply.text}"
+    text = f"{NAME} responded with status {reply.status}: {one_line(result.words) or reply.text}"
     if reply.status in {401, 402, 403} or any(it in result.words for it in CLOSED_CODES):
         return ProviderClosedError(text)
     if "no_such_ask" in result.words:

@@ -26,7 +26,7 @@ class NoCluster:
         return True
 
     def view(self) -> ClusterView:
-        """There are no nodes."""
+        """A cluster without nodes."""
         return ClusterView()
 
     async def invite(self, for_s: float) -> tuple[str, str]:
@@ -45,7 +45,7 @@ class NoCluster:
 
 
 async def give_plan(file: LedgerFile, plan: RentalPlan) -> None:
-    """Have the node go on with another plan when it starts, also after everything was to end."""
+    """Make the node use another plan when it starts, even after all machines were to be destroyed."""
     ledger = None
     with suppress(StorageError):  # the node says what is wrong with it
         ledger = await file.read()
@@ -56,7 +56,7 @@ async def give_plan(file: LedgerFile, plan: RentalPlan) -> None:
 async def end_all(
     file: LedgerFile, settings: RentalSettings, keys: Mapping[str, Token], show: Callable[[Ledger], None]
 ) -> None:
-    """Return when there is no machine any more. RingriftError if this folder does not say which are of its cluster."""
+    """Return when no machine is left. RingriftError if this folder does not say which belong to its cluster."""
     ledger, clock = await file.read(), SteadyClock()
     if ledger is None:
         raise RingriftError("no node is running in this folder, and none has rented anything: use --data-dir or --url")
@@ -67,7 +67,7 @@ async def end_all(
             for name, key in keys.items()
         }
         if missing := {it.provider for it in ledger.rentals.values()} - providers.keys():
-            raise RingriftError(f"there are machines at {', '.join(sorted(missing))}, and no key for it is set")
+            raise RingriftError(f"machines are rented at {', '.join(sorted(missing))}, but no API key is set for it")
         grant = RoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
         ledger = taken_over(ledger, grant, settings.plan, clock(), settings.lag_seconds)
         ledger = ledger.model_copy(update={"end_all_at": clock()})

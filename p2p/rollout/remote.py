@@ -58,13 +58,13 @@ def reason_of(error: Exception, host: SshHost) -> str:
     """What to do about a connection that failed."""
     match error:
         case asyncssh.HostKeyNotVerifiable():
-            return f"its host key is unknown or has changed; see what `ssh {host.ssh_host}` says"
+            return f"its host key is unknown or has changed; check with `ssh {host.ssh_host}`"
         case asyncssh.PermissionDenied() if _has_passphrase(host):
             return _unlock(host)
         case asyncssh.PermissionDenied():
-            return "it accepts none of your keys; see ssh_user and ssh_key in the file of hosts"
+            return "it accepts none of your keys; check ssh_user and ssh_key in the hosts file"
         case TimeoutError():
-            return f"{host.ssh_host} did not answer within {CONNECT_S} seconds"
+            return f"{host.ssh_host} did not respond within {CONNECT_S} seconds"
     return f"no connection to {host.ssh_host}: {error}"
 
 

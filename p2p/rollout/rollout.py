@@ -1,7 +1,7 @@
 """Brings a release to all machines of a cluster while it works.
 
 It is installed on all of them first, which changes nothing that runs. Then the nodes are restarted: one alone, the
-others in groups, the leader last. When a node does not get well, all that were restarted go back.
+others in groups, the leader last. If a node does not become healthy, all restarted nodes are rolled back.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ class RolloutTarget(Protocol):
         """Install the release beside what runs; True if the machine has no node yet."""
 
     async def leader(self) -> str:
-        """The name of the leader, "" if no node runs there."""
+        """The name of the leader, "" if no node is running there."""
 
     async def start(self, coordinator: str) -> None:
         """Run the release, and wait until its node is well."""
@@ -43,7 +43,7 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
 
     `address_of` gives the address at which other nodes reach a machine, by its name.
     """
-    show(f"installing on {len(machines)} machines, beside what runs there")
+    show(f"installing on {len(machines)} machines, next to the running release")
     is_new, faults = await _on_each(machines, lambda machine: machine.install())
     if faults:
         show("\n".join([*faults, "nothing was changed; fix these machines, or give them another status"]))
@@ -67,9 +67,9 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
 
 async def go_back(machines: Sequence[RolloutTarget], show: Show) -> bool:
     """Run on all machines what ran before; False if this failed somewhere."""
-    show(f"going back on {', '.join(machine.name for machine in machines)}")
+    show(f"rolling back on {', '.join(machine.name for machine in machines)}")
     _, faults = await _on_each(machines, lambda machine: machine.go_back())
-    show("\n".join(faults) or "they run what they ran before")
+    show("\n".join(faults) or "they are running the previous release again")
     return not faults
 
 

@@ -20,7 +20,7 @@ def match(game: str, agents: str, games: int, seed: int, *, as_json: bool) -> st
     names = agent_names(agents)
     if not 1 < len(names) <= key.players:
         seats = f"2 to {key.players}" if key.players > 2 else "two"
-        raise RulesError(f"a match of {key} has {seats} agents, not {len(names)}")
+        raise RulesError(f"a match of {key} needs {seats} agents, not {len(names)}")
     names += names[-1:] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, PLAYERS]).spawn(len(names)))
     players = [player_of(name, key, rng) for name, rng in zip(names, rngs, strict=True)]
@@ -42,7 +42,7 @@ def report(result: MatchResult, names: list[str]) -> dict[str, object]:
 
 def text_report(result: MatchResult, names: list[str]) -> str:
     """One line per player."""
-    lines = [f"{result.key}, {len(result.games)} games, every opening in each rotation of the seats"]
+    lines = [f"{result.key}, {len(result.games)} games; every opening is played in each rotation of the seats"]
     for number, name in enumerate(names):
         share, low, high = result.share(number)
         lines.append(f"{name:24} wins {result.wins[number]:5}  {share:6.1%}  [{low:.1%}, {high:.1%}]")

@@ -227,7 +227,7 @@ def make_agents(
 ) -> list[MoveChooser]:
     """Make the named agents: people and players of the roster; random players fill the remaining seats."""
     if len(names) > key.players:
-        raise RulesError(f"{len(names)} agents are too many for {key.players} seats")
+        raise RulesError(f"{len(names)} agents are too many for a game with {key.players} seats")
     chosen = names + ["random"] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(key.players))
     return [

@@ -121,7 +121,9 @@ def opponent_of(text: str) -> OpponentSpec:
             return OpponentSpec(model=model, share=float(share))
     except ValueError:
         pass
-    raise RulesError(f"{text!r}: an opponent is MODEL=SHARE with a share above 0 and up to 1, such as heuristic=0.1")
+    raise RulesError(
+        f"{text!r}: use MODEL=SHARE for an opponent, with a share above 0 and up to 1, such as heuristic=0.1"
+    )
 
 
 def progress_line(sums: dict[str, Any], spec: SelfplaySpec) -> str:

@@ -39,7 +39,7 @@ def check_match(match: StoredMatch) -> None:
         faults = replay(match.config_key, part, book)
         if faults:
             row = min(faults)
-            raise StorageError(f"game {first + row} is not what it says: {faults[row]}")
+            raise StorageError(f"game {first + row} does not match its record: {faults[row]}")
 
 
 def check_gauntlet(result: GauntletResult, folder: Path) -> tuple[StoredMatch, ...]:
@@ -52,10 +52,10 @@ def check_gauntlet(result: GauntletResult, folder: Path) -> tuple[StoredMatch, .
         match = read_match(folder / f"{row.match}.json")
         expected = (result.candidate, *[row.agent] * (match.players - 1))
         if (match.config_key, match.agents, match.book) != (result.config_key, expected, result.book):
-            raise StorageError(f"match {row.match} is not one of {result.candidate.name} against {row.agent.name}")
+            raise StorageError(f"match {row.match} is not a match of {result.candidate.name} against {row.agent.name}")
         check_match(match)
         if tuple(match.blocks()) != row.blocks:
-            raise StorageError(f"match {row.match}: {match.blocks()} is not what the row {row.opponent} says")
+            raise StorageError(f"match {row.match}: {match.blocks()} does not match the result against {row.opponent}")
         _check_row(row)
         matches.append(match)
     return tuple(matches)
@@ -66,13 +66,18 @@ def _check_row(row: GauntletRow) -> None:
     try:
         test = Sprt(row.h0, row.h1, row.alpha, row.beta)
     except RulesError as error:
-        raise StorageError(f"the row {row.opponent} has an invalid test: {error}") from None
+        raise StorageError(f"the result against {row.opponent} has an invalid test: {error}") from None
     low, high = block_interval(row.blocks)
     says, found = (row.llr, row.low, row.high), (test.llr(row.blocks), low, high)
     if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(says, found, strict=True)):
-        raise StorageError(f"the row {row.opponent} says llr, low and high {says}, its blocks {found}")
+        raise StorageError(
+            f"the result against {row.opponent} records llr, low and high {says}, but its blocks give {found}"
+        )
     if test.outcome(row.blocks) is not row.outcome:
-        raise StorageError(f"the row {row.opponent} says {row.outcome}, its test {test.outcome(row.blocks)}")
+        raise StorageError(
+            f"the result against {row.opponent} is recorded as {row.outcome}, but its test gives "
+            f"{test.outcome(row.blocks)}"
+        )
 
 
 def replay(key: str, games: tuple[StoredGame, ...], book: Book | None) -> dict[int, str]:

@@ -94,7 +94,7 @@ class ChunkFile:
         try:
             fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            raise StorageError(f"{self._path}: another process plays these games: wait for it to end") from None
+            raise StorageError(f"{self._path}: another process is playing these games: wait for it to finish") from None
 
     def _read(self) -> None:
         lines = read_bounded(self._path, CHUNK_FILE_BYTES_MAX).splitlines(keepends=True)

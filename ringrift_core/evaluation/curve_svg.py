@@ -74,14 +74,14 @@ def _legend(curve: Curve) -> list[str]:
     for number in _met(curve):
         games = [share.games for point in curve.points if (share := point.shares[number])]
         many = f"{min(games):,}" if min(games) == max(games) else f"{min(games):,} to {max(games):,}"
-        label = f"against {YARDSTICKS[number].name}, {many} games a net"
+        label = f"against {YARDSTICKS[number].name}, {many} games per net"
         mark = _mark(CLASSES[number], x + 6, 86, hollow=False)
         parts.append(f"<g class='{CLASSES[number]}'>{mark}</g>" + _text(x + 18, 90, label, "ink"))
         x += 40 + LETTER_PX * len(label)
     if not parts:
-        return [_text(LEFT_PX, 90, "no net has met random or heuristic-v1 alone", "faint")]
+        return [_text(LEFT_PX, 90, "no net has played against only random or heuristic-v1", "faint")]
     parts.append(f"<line class='line' x1='{x:.1f}' y1='86' x2='{x + 24:.1f}' y2='86' stroke-dasharray='5 4'/>")
-    return [*parts, _text(x + 30, 90, "what the gate asks for", "ink")]
+    return [*parts, _text(x + 30, 90, "needed to pass the gate", "ink")]
 
 
 def _shares(curve: Curve, across: Scale) -> list[str]:
@@ -212,12 +212,12 @@ def _ticks_across(curve: Curve, across: Scale) -> list[str]:
 def _remarks(curve: Curve) -> list[str]:
     notes = []
     if any(not point.placed for point in curve.points):
-        notes.append("hollow: how much selfplay made this net is not recorded; it stands where its version lies")
+        notes.append("hollow: the amount of selfplay behind this net was not recorded, so it is placed by its version")
     elif curve.axis is Axis.VERSION:
-        notes.append("how much selfplay made these nets is not recorded, so they stand by their version")
+        notes.append("the amount of selfplay behind these nets was not recorded, so they are placed by version")
     if any(point.link is not Connection.MEASURED for point in curve.points):
         notes.append(
-            "pale: its group only won, only lost or met nobody from outside; this Elo is little more than a guess"
+            "pale: its group only won, only lost or played no one outside it; this Elo is little more than a guess"
         )
     return notes
 

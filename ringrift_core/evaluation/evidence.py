@@ -1,4 +1,4 @@
-"""Checks a gauntlet that a machine of others has handed in, against the gauntlet that was asked for.
+"""Checks a gauntlet that a guest machine has submitted against the gauntlet that was requested.
 
 `check_gauntlet` shows that the games are legal and give the stored figures. This module adds that they are the games
 that were asked for, with the same agents, openings and test, and that the agents have made the decisions: those of some
@@ -42,7 +42,7 @@ class WantedGauntlet:
     candidate: str
     champion: str | None = None
     anchors: tuple[str, ...] = ()
-    verdict: SprtOutcome = SprtOutcome.PASSED  # as it was handed in
+    verdict: SprtOutcome = SprtOutcome.PASSED  # as it was submitted
 
     @property
     def opponents(self) -> list[tuple[OpponentRole, str]]:
@@ -53,7 +53,7 @@ class WantedGauntlet:
 
 
 def check_evidence(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[StoredMatch, ...]:
-    """Check that the result `stem` in a folder shows the verdict that was handed in; return its matches, row by row.
+    """Check that the result `stem` in a folder shows the submitted verdict; return its matches, row by row.
 
     StorageError says what is wrong.
     """
@@ -61,9 +61,9 @@ def check_evidence(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[Sto
     result = read_gauntlet(folder / FOLDER / f"{stem}.json")
     says = (result.config_key, result.candidate.sha256, result.seed, result.candidate_number, result.games_min)
     if says != (str(wanted.key), wanted.candidate, settings.seed, settings.candidate_number, settings.games_min):
-        raise StorageError("it is the result of another gauntlet: its game, candidate, seed or test are others")
+        raise StorageError("it is the result of another gauntlet: its game, candidate, seed or test differ")
     if result.verdict is not wanted.verdict:
-        raise StorageError(f"its verdict is {result.verdict}, and {wanted.verdict} was handed in")
+        raise StorageError(f"its verdict is {result.verdict}, but {wanted.verdict} was reported")
     due = wanted.opponents if result.verdict is SprtOutcome.PASSED else wanted.opponents[: len(result.rows)]
     if [(row.opponent, row.agent.sha256) for row in result.rows] != due:
         raise StorageError("the candidate did not play all the opponents that were asked for")
@@ -80,11 +80,11 @@ def _check_row(wanted: WantedGauntlet, number: int, row: GauntletRow, match: Sto
     test = Sprt(rule.h0, rule.h1, alpha_of(settings.candidate_number), BETA)
     says, asked = (row.h0, row.h1, row.alpha, row.beta), (test.h0, test.h1, test.alpha, test.beta)
     if row.needs is not rule.needs or not all(isclose(*it, rel_tol=TOLERANCE) for it in zip(says, asked, strict=True)):
-        raise StorageError(f"the row {row.opponent} has another test than was asked for")
+        raise StorageError(f"the match against {row.opponent} used a different test than requested")
     gauntlet, winners = GameGauntlet(wanted.key, settings, Path()), [game.winner for game in match.games]
     openings = gauntlet.openings(number, row.opponent)[: len(winners) // players]
     if (match.seed, match.purpose) != (settings.seed, PURPOSE) or not is_chunk(match.games, openings, players):
-        raise StorageError(f"the games of the row {row.opponent} are not those that were asked for")
+        raise StorageError(f"the games against {row.opponent} are not the requested ones")
     ends = [last * players for _, last in gauntlet.chunks(row.opponent)]
     decided = (
         end for end in ends
@@ -92,7 +92,7 @@ def _check_row(wanted: WantedGauntlet, number: int, row: GauntletRow, match: Sto
         and test.outcome(block_counts(winners[:end], players, 0)) is not SprtOutcome.UNDECIDED
     )  # fmt: skip
     if len(winners) != (end := next(decided, ends[-1])):
-        raise StorageError(f"the row {row.opponent} has {len(winners)} games; its test ended after {end}")
+        raise StorageError(f"{len(winners)} games were played against {row.opponent}, but the test ended after {end}")
 
 
 def check_players(

@@ -67,11 +67,11 @@ class GauntletSettings:
     def __post_init__(self) -> None:
         """RulesError if a number is out of range or `games` exceeds `games_max`."""
         if self.games is not None and self.games < 1:
-            raise RulesError("a gauntlet plays at least one game against each opponent")
+            raise RulesError("a gauntlet must play at least one game against each opponent")
         if self.games_max is not None and self.games_max < (self.games or 1):
             raise RulesError(f"the maximum of {self.games_max} games is below the minimum of {self.games or 1}")
         if not 0 <= self.seed < 1 << 63:
-            raise RulesError("a seed lies in 0..2^63-1")
+            raise RulesError("a seed must be in 0..2^63-1")
 
     @property
     def games_min(self) -> int:
@@ -89,8 +89,8 @@ class GauntletSettings:
             least = min(least, most)
         if not 0 < least <= most:
             raise RulesError(
-                f"games come in blocks of {players}, one per rotation of the seats: no number of blocks has "
-                f"{self.games or 1} to {self.games_max} games"
+                f"games come in blocks of {players}, one per rotation of the seats: no whole number of blocks "
+                f"gives {self.games or 1} to {self.games_max} games"
             )
         return least, most
 
@@ -302,5 +302,5 @@ def reason_of(rows: Sequence[GauntletRow]) -> str:
         return f"passed against {', '.join(each.opponent for each in rows)}"
     score = f"won {row.wins} of {row.games} games against {row.opponent} ({row.share:.1%})"
     if row.outcome is SprtOutcome.FAILED:
-        return f"{score}: a share of {row.h1:.1%} or more is disproved"
-    return f"{score}: a share above {row.h0:.1%} is not proven at the cap"
+        return f"{score}: that rules out a win rate of {row.h1:.1%} or more"
+    return f"{score}: a win rate above {row.h0:.1%} was not proven within the game limit"

@@ -46,7 +46,7 @@ class GauntletRow(FrozenModel):
 
     @property
     def passes(self) -> bool:
-        """Whether the candidate may go on to the next opponent."""
+        """Whether the candidate may proceed to the next opponent."""
         return self.outcome is SprtOutcome.PASSED or (
             self.needs is PassRule.NO_DISPROOF and self.outcome is SprtOutcome.UNDECIDED
         )
@@ -58,7 +58,7 @@ class GauntletRow(FrozenModel):
         if (sum(self.blocks) * games_of_block, won, self.games - won) != (self.games, self.wins, self.losses):
             raise ValueError("games, wins, losses and blocks do not add up")
         if not isclose(self.share, self.wins / self.games):
-            raise ValueError("the share is not that of the games")
+            raise ValueError("the win rate does not match the games")
         return self
 
 
@@ -95,13 +95,13 @@ class GauntletResult(ResultFile):
     @model_validator(mode="after")
     def _fits(self) -> Self:
         if any(len(row.blocks) != ConfigKey.parse(self.config_key).players + 1 for row in self.rows):
-            raise ValueError(f"the blocks of a row are not those of {self.config_key}")
+            raise ValueError(f"the blocks of a result do not fit {self.config_key}")
         if len({row.match for row in self.rows}) < len(self.rows):
-            raise ValueError("a match counts for one row only")
+            raise ValueError("a match can count for only one opponent")
         if any(not row.passes for row in self.rows[:-1]):
-            raise ValueError("a gauntlet ends at the first row that does not pass")
+            raise ValueError("a gauntlet must end at the first opponent that is not beaten")
         if self.verdict is not verdict_of(self.rows):
-            raise ValueError("the verdict is not that of the rows")
+            raise ValueError("the verdict does not match the results")
         return self
 
 
@@ -116,5 +116,5 @@ def write_gauntlet(folder: Path, result: GauntletResult) -> Path:
 
 
 def read_gauntlet(path: Path) -> GauntletResult:
-    """Read a result; StorageError if it is damaged, was played by other rules, or is no gauntlet result."""
+    """Read a result; StorageError if it is damaged, was played by other rules, or is not a gauntlet result."""
     return read_record(path, GauntletResult, "gauntlet", RESULT_BYTES_MAX)

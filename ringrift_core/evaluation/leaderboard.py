@@ -18,7 +18,9 @@ NAME_COLUMNS_MAX = 48
 ALARM = 0.01  # if the p value of the fit is below it, the table warns that the ratings do not explain the games
 MEANINGS = {
     Connection.MEASURED: "",
-    Connection.ONE_SIDED: "one-sided: a group that only won or only lost; how far away it is cannot be estimated",
+    Connection.ONE_SIDED: (
+        "one-sided: a group that only won or only lost; its distance from the others cannot be estimated"
+    ),
     Connection.UNCONNECTED: "unconnected: no games against the others; the rating is a guess",
 }
 
@@ -143,8 +145,8 @@ def _notes(board: Leaderboard) -> list[str]:
     residual = "too few games to test the fit" if fit.p_value is None else f"residual p = {fit.p_value:.2g}"
     if fit.p_value is not None and fit.p_value < ALARM:
         worst = " and ".join(printable(board.tally.agents[agent].name) for agent in fit.worst)
-        residual += f": one number per agent does not explain the games, least those of {worst}"
+        residual += f": one rating per agent does not explain the games, least of all those of {worst}"
     return [
         f"beginning in {', '.join(seats)} Elo",
-        f"{residual}; {fit.sure_triads} sure rings of three that beat each other ({fit.triads} by any margin)",
+        f"{residual}; {fit.sure_triads} clear cycles of three agents that beat each other ({fit.triads} by any margin)",
     ]

@@ -90,7 +90,7 @@ def play_match(
     if len(players) != seats:
         raise RulesError(f"{key} needs {seats} players, not {len(players)}")
     if not openings:
-        raise RulesError("a match has at least one game")
+        raise RulesError("a match needs at least one game")
     games: list[MatchGame] = []
     for first in range(0, len(openings), GAMES_AT_ONCE // seats):
         table = MatchInProgress(str(key), players, openings[first : first + GAMES_AT_ONCE // seats], watch)
@@ -174,7 +174,7 @@ class MatchInProgress:
         try:
             self._batch.apply(chosen, rows)
         except RulesError as error:
-            raise RulesError(f"{player.name} chose what cannot be played: {error}") from error
+            raise RulesError(f"{player.name} chose an illegal move: {error}") from error
         if self._watch is not None and rows[0] == 0:
             if isinstance(player, SearchPlayer) and player.found is not None:
                 self._watch.searched(player.found)

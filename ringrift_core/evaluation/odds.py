@@ -31,9 +31,9 @@ def elo_of_share(share: float, players: int = 2) -> float:
 def share_at(share_of_two: float, players: int) -> float:
     """Convert a two-player share to the share among `players` at the same odds; RulesError outside (0, 1)."""
     if players not in PLAYERS:
-        raise RulesError(f"games have 2 to 4 players, not {players}")
+        raise RulesError(f"a game must have 2 to 4 players, not {players}")
     if not 0 < share_of_two < 1:
-        raise RulesError(f"a threshold is a share between 0 and 1, not {share_of_two}")
+        raise RulesError(f"a threshold must be a share between 0 and 1, not {share_of_two}")
     return share_of_two / (share_of_two + (players - 1) * (1 - share_of_two))
 
 

@@ -66,8 +66,9 @@ class Book:
         """Draw `count` different openings at random; RulesError if the book has fewer."""
         if not 0 < count <= len(self.openings):
             raise RulesError(
-                f"the book of {self.key} has {len(self.openings)} openings and none is used twice in a match, so a "
-                f"match has 1 to {len(self.openings) * self.key.players} games, not {count * self.key.players}"
+                f"the book of {self.key} has {len(self.openings)} openings and none is used twice in a match, so "
+                f"a match can have 1 to {len(self.openings) * self.key.players} games, not "
+                f"{count * self.key.players}"
             )
         numbers = np.random.default_rng(seed).permutation(len(self.openings))[:count]
         return tuple(self.openings[number] for number in numbers)
@@ -85,7 +86,7 @@ def openings_for(key: str | ConfigKey, games: int, seed: int) -> tuple[tuple[Ope
 def random_openings(key: str | ConfigKey, count: int, seed: int, choices: int = RANDOM_CHOICES) -> tuple[Opening, ...]:
     """Make `count` openings of random choices, each from its own seed; they may repeat and may favour a seat."""
     if count < 1:
-        raise RulesError("a match has at least one game")
+        raise RulesError("a match needs at least one game")
     made: list[Opening] = []
     seeds = np.random.default_rng(seed).integers(1, 1 << 31, count)
     for first in range(0, count, GAMES_AT_ONCE):

@@ -20,7 +20,7 @@ Number = Annotated[int, Field(ge=0, lt=1 << 31)]
 
 
 class OfferedPart(FrozenModel):
-    """A chunk that another node plays or has played."""
+    """A chunk that another node is playing or has played."""
 
     row: Number
     first: Number  # number of the first block
@@ -41,7 +41,7 @@ def write_offer(path: Path, offer: PartOffer) -> None:
 
 
 def read_offer(path: Path) -> PartOffer:
-    """Read an offer, an empty one if there is no file; StorageError if it is damaged."""
+    """Read an offer, an empty one if the file is missing; StorageError if it is damaged."""
     if not path.exists():
         return PartOffer()
     try:

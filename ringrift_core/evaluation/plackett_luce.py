@@ -52,7 +52,7 @@ def fit(orders: Rankings, agents: int, precision: float) -> Strengths:
             step /= 2
         strengths = strengths + step
         value, gradient, information = judged
-    raise InvariantError("the fit of the ratings does not settle")
+    raise InvariantError("the fit of the ratings does not converge")
 
 
 def _prior(agents: int, players: int, precision: float) -> FloatArray:

@@ -70,16 +70,18 @@ def read_record(path: Path, kind: type[Played], what: str, size_max: int) -> Pla
     except ValidationError as error:
         found = error.errors()[0]
         place = "".join(f"{part}: " for part in (".".join(map(str, found["loc"])),) if part)
-        raise StorageError(f"{path}: no {what}: {printable(place + found['msg'])}") from None
+        raise StorageError(f"{path}: not a valid {what}: {printable(place + found['msg'])}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
     if not untouched and path.stem != (stem := _stem(_content(record))):
         raise StorageError(
-            f"{path}: damaged or renamed: its name is not that of its content, {stem}.json; copy the original again, "
-            "under its own name"
+            f"{path}: damaged or renamed: its name does not match its content, {stem}.json; copy the original "
+            "again, under its own name"
         )
     if record.rules_digest != RULES_DIGEST:
-        raise StorageError(f"{path}: played by rules {record.rules_digest[:16]}, ours are {RULES_DIGEST[:16]}")
+        raise StorageError(
+            f"{path}: played by rules {record.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+        )
     return record
 
 

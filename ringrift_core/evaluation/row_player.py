@@ -65,7 +65,7 @@ class HelperPatience:
 def next_chunk(missing: Sequence[int], claimed: Collection[int], *, overdue: bool) -> int | None:
     """Choose which of the missing chunks, given in order, this process plays now; None: wait for helpers.
 
-    Helpers play the `claimed` chunks; `overdue` says that their time for the first missing one is over.
+    Helpers play the `claimed` chunks; `overdue` says that their time for the first missing one is up.
     """
     if overdue or missing[0] not in claimed:
         return missing[0]
@@ -111,7 +111,7 @@ class RowPlayer:
         return self._known[number]
 
     def _is_overdue(self, number: int, needed_at: float) -> bool:
-        """Whether the time of helpers for a chunk is over."""
+        """Whether the helpers' time for a chunk is up."""
         first, last = self._chunks[number]
         now, own_s = self._helpers.clock(), self._patience.own_s(last - first) * self._patience.wait_factor
         return now - self._claimed_at.get(number, now) >= PATIENCE * own_s and now - needed_at >= GRACE * own_s

@@ -140,7 +140,7 @@ def run_gate(
 ) -> GateReport:
     """Play the matches; `model`, if given, plays as the first agent of each. RulesError without a match."""
     if not matches:
-        raise RulesError("a gate has at least one match")
+        raise RulesError("a gate needs at least one match")
     reports = []
     for number, match in enumerate(matches):
         show(f"{match.name}: {match.games} games, match {number + 1} of {len(matches)}")

@@ -36,12 +36,12 @@ class Tournament:
 
     def __post_init__(self) -> None:
         if self.games < 1:
-            raise RulesError("a tournament has at least one game per pairing")
+            raise RulesError("a tournament needs at least one game per pairing")
         ids = [agent.identity.id for agent in self.agents]
         if len(set(ids)) < len(ids):
             raise RulesError("the same player was given twice")
         if len(ids) < 2:
-            raise RulesError(f"a tournament needs two different agents or more, not {len(ids)}")
+            raise RulesError(f"a tournament needs at least two different agents, not {len(ids)}")
 
     @property
     def pairings(self) -> list[tuple[Agent, ...]]:

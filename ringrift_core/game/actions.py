@@ -86,7 +86,7 @@ class ActionTable:
         try:
             number = index(action_id)
         except TypeError:
-            raise RulesError(f"an action id is an integer, not {action_id!r}") from None
+            raise RulesError(f"an action id must be an integer, not {action_id!r}") from None
         if not 0 <= number < self.size:
             raise RulesError(f"action id {number} is outside the table: 0..{self.size - 1}")
         return number

@@ -107,7 +107,7 @@ class GameBatch:
         self.board = board
         self.variant = variant
         if states.dtype != np.int16 or states.ndim != 2 or states.shape[1] != row_words(board, variant.players):
-            raise RulesError(f"the states of a batch are int16 rows of {row_words(board, variant.players)} words")
+            raise RulesError(f"the states of a batch must be int16 rows of {row_words(board, variant.players)} words")
         self._states = np.ascontiguousarray(states)
         self._lists: Uint16Array = np.zeros((len(states), board.actions.size), np.uint16)
         self._counts = np.full(len(states), -1, np.int64)  # length of each list; -1: not computed for this state
@@ -339,7 +339,7 @@ class GameBatch:
         numbers = _integers("symmetries", symmetries)
         count = len(self.board.symmetries)
         if numbers.shape != which.shape or (len(numbers) and (numbers.min() < 0 or numbers.max() >= count)):
-            raise RulesError(f"one symmetry 0..{count - 1} per game")
+            raise RulesError(f"each game needs one symmetry, 0..{count - 1}")
         return numbers
 
     def _kernel_games(self, which: IntArray) -> tuple[jit.Table, jit.Rows, jit.Words]:

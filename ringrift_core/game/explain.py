@@ -106,11 +106,11 @@ def _placement(position: Position, cells: list[int], rest: str) -> str:
             f"the cell holds {_content(position, cells[0])}; rings can be placed only on empty cells or stacks (R080)"
         )
     if not 1 <= count <= at.PLACE_MAX:
-        return f"a placement is 1 to {at.PLACE_MAX} rings, not {count} (R080)"
+        return f"you can place 1 to {at.PLACE_MAX} rings, not {count} (R080)"
     if code > at.MARKER_LAST and count > 1:
         return "you can place only one ring on a stack (R080)"
     if count > hand:
-        return f"there are {hand} rings in hand (R080)"
+        return f"only {hand} rings are left in hand (R080)"
     return "the stack would have no legal move or capture afterwards (R081)"
 
 

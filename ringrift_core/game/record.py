@@ -105,7 +105,7 @@ class GameHead:
 def parse_head(record: GameRecord) -> GameHead:
     """Parse the head of a record; RulesError says what is missing or wrong."""
     if not isinstance(record, dict):
-        raise RulesError("head: a game is a JSON object")
+        raise RulesError("head: a game must be a JSON object")
     board_type, players, swap = record.get("bd"), as_number(record.get("n")), as_number(record.get("sw", 0))
     if not isinstance(board_type, str) or type(players) is not int or swap not in (0, 1):
         found = ", ".join(f"{key} {repr(record.get(key))[:SHOWN]}" for key in ("bd", "n", "sw") if key in record)

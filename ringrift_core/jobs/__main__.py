@@ -1,6 +1,6 @@
 """`python -m ringrift_core.jobs SPEC`: run one job, reporting one JSON object per line.
 
-A job runs in this process, except for a training on several GPUs, which has a process for each (torchrun.py).
+A job runs in this process, except for a training run on several GPUs, which has a process for each (torchrun.py).
 
 SIGTERM and SIGINT end it in good order: finished work is written first. So does the end of the process that reads the
 reports, and of the one that started the job.
@@ -25,7 +25,7 @@ from ringrift_core.jobs.torchrun import processes_for, run_ranks
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 
 NICE = 10  # jobs give way to everything else on the machine
-WITHOUT_NET = frozenset({"heuristic", "random"})  # models that are no nets
+WITHOUT_NET = frozenset({"heuristic", "random"})  # models that are not nets
 NO_MEMORY = out_of_memory("choose fewer slots or a smaller batch")
 GPU_ERRORS = ("CUDA error", "CUDA out of memory", "CUDA driver error", "cuDNN error", "CUBLAS_STATUS_", "NCCL error")
 NO_TORCH = "torch is not installed; install it, or play with random and heuristic, which need no net"

@@ -21,7 +21,7 @@ from ringrift_core.players.roster import judge_of
 
 
 def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
-    """Check the result; emits a done report with what is wrong, or "" if the gauntlet holds up."""
+    """Check the result; emits a done report with what is wrong, or "" if the gauntlet passes."""
     asked = spec.gauntlet
     key = ConfigKey.parse(asked.game)
     champion = None if asked.champion is None else asked.champion.stem

@@ -93,7 +93,7 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
 
 
 def agents_of(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, list[GauntletOpponent]]:
-    """The candidate and its opponents; RulesError or StorageError when a file is no net of this game."""
+    """The candidate and its opponents; RulesError or StorageError when a file is not a net of this game."""
 
     def agent(path: Path) -> Agent:
         return agent_of(f"{path}:{spec.sims}", key, device=spec.device, deterministic=spec.deterministic)

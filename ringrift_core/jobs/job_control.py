@@ -47,7 +47,7 @@ class JobControl:
         self.stop_requested = True
 
     def emit(self, report: dict[str, object]) -> None:
-        """Write a report; when the pipe has no reader any more, the job ends."""
+        """Write a report; when the pipe no longer has a reader, the job ends."""
         self._reported = self._clock()
         try:
             print(json.dumps(report), flush=True)  # noqa: T201 - the protocol of a job

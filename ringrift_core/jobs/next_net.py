@@ -41,14 +41,14 @@ class NextNet:
             found = successor(judge, model, self._key, self._device)
         except (RulesError, StorageError) as error:
             if model != self._refused:
-                logger.warning("the next net cannot be loaded, so %s continues to play: %s", judge.name, error)
+                logger.warning("the next net cannot be loaded, so %s keeps playing: %s", judge.name, error)
             self._refused, self._again_at = model, monotonic() + RETRY_S
             return None
         self.model, self._refused = model, ""
         return found
 
     def _leads_to(self) -> str:
-        """Where the link leads; the net that plays now if there is no link."""
+        """Where the link points; the net that is playing now if the link is missing."""
         try:
             return self.model if self._link is None else str(self._link.parent / self._link.readlink())
         except OSError:  # the node has removed the folder of the job, which it is about to end

@@ -50,7 +50,7 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
     judges = [judge_of(name, key, device=spec.device, deterministic=spec.deterministic) for name in names]
     by_net = judges[0].sha256 not in NET_FREE_DIGESTS
     settings = settings_of(spec, by_net=by_net)
-    left = spec.unfinished if by_net else None  # nets do not go on with games of rules of thumb
+    left = spec.unfinished if by_net else None  # nets do not continue games of the built-in players
     slots = spec.slots or judges[0].batch
     if spec.games:
         slots = min(slots, spec.games)

@@ -93,7 +93,7 @@ class SelfplaySpec(Spec):
     @model_validator(mode="after")
     def _shares_fit(self) -> Self:
         if sum(opponent.share for opponent in self.opponents) > 1:
-            raise ValueError("the shares of the opponents sum to more than 1")
+            raise ValueError("the shares of the opponents add up to more than 1")
         return self
 
     @property
@@ -205,7 +205,7 @@ class EvidenceSpec(Spec):
     kind: Literal["evidence"] = "evidence"
     gauntlet: GauntletSpec  # as it was asked for; nets are named by their digests, and the result is in its `out`
     result: Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
-    verdict: SprtOutcome  # as it was handed in
+    verdict: SprtOutcome  # as it was submitted
     blocks: tuple[tuple[int, int, int], ...]  # that others have played: row, first block, and the one after the last
 
 

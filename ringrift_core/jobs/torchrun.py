@@ -106,7 +106,7 @@ def attend(launcher: "subprocess.Popen[str]", stop: JobControl) -> int:
                     it.terminate()
         if stop_at is not None and monotonic() > stop_at:
             raise TrainingError(
-                f"the processes of this training have not ended {STOP_S:.0f} s after they were asked to"
+                f"the processes of this training run were still running {STOP_S:.0f} s after they were asked to stop"
             )
 
 

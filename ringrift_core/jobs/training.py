@@ -270,7 +270,9 @@ class Run:
         self._wait()
         window = read_window(path)
         if window.config_key != str(self._key) or window.rules_digest != Game.RULES_DIGEST:
-            raise StorageError(f"{path}: a window of {window.config_key}, or of other rules; choose another folder")
+            raise StorageError(
+                f"{path}: its data window belongs to {window.config_key}, or to other rules; choose another folder"
+            )
         self._report(
             "window",
             sha256=window.sha256,
@@ -316,8 +318,8 @@ class Run:
         begun = read_bounded(path, RUN_BYTES_MAX)
         if fixed_settings(begun) != fixed_settings(content):
             raise StorageError(
-                f"{path}: the run there has other settings, another parent or another window; continue with the "
-                "command that started it, or choose another folder"
+                f"{path}: the run in this folder has different settings, a different parent or a different data "
+                "window; continue with the command that started it, or choose another folder"
             )
         if self._rank.writes:
             discard_unfinished(path.parent)
@@ -334,7 +336,7 @@ class Run:
         path = self._spec.out / STATE
         state = read_state(path)
         if state.run != self._identity:
-            raise StorageError(f"{path}: the state of another run; choose another folder")
+            raise StorageError(f"{path}: belongs to another run; choose another folder")
         try:
             self._trainer.resume(state.trainer)
         except (LookupError, RuntimeError, ValueError, TypeError, AttributeError) as error:

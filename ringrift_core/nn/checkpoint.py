@@ -82,7 +82,7 @@ def save_checkpoint(path: Path, net: Net, head: CheckpointHead) -> str:
 
 
 def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
-    """Read a checkpoint; StorageError says why it is rejected, also when it is not for `key`, if given."""
+    """Read a checkpoint; StorageError says why it is rejected, including when it is not for `key`, if that is given."""
     return parse_checkpoint(path, read_bounded(path, SIZE_MAX), key)
 
 
@@ -111,16 +111,16 @@ def parse_container(path: Path, content: bytes, name: str) -> dict[str, Any]:
     except (zipfile.BadZipFile, zlib.error, NotImplementedError, *DAMAGE) as error:
         spoiled = str(error) or type(error).__name__
     if spoiled is not None:
-        raise StorageError(f"{path}: damaged, or no file of the format {name} ({spoiled})")
+        raise StorageError(f"{path}: damaged, or not a file in the format {name} ({spoiled})")
     try:
         form = torch.load(io.BytesIO(content), map_location="cpu", weights_only=True)
     except UnpicklingError:
         raise StorageError(f"{path}: holds Python objects besides tensors and plain values; it is not loaded") from None
     except DAMAGE as error:
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
-        raise StorageError(f"{path}: damaged, or no file of the format {name} ({reason})") from None
+        raise StorageError(f"{path}: damaged, or not a file in the format {name} ({reason})") from None
     if not isinstance(form, dict) or form.get("format") != name:
-        raise StorageError(f"{path}: no file of the format {name}")
+        raise StorageError(f"{path}: not a file in the format {name}")
     return form
 
 

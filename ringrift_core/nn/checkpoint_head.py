@@ -72,7 +72,7 @@ def form_of(description: NetDescription) -> dict[str, Any]:
 
 
 def describe(path: Path, form: Mapping[str, Any], key: ConfigKey | None = None) -> NetDescription:
-    """Check the fields of a checkpoint; StorageError when they are no net for these rules, or not for `key`."""
+    """Check the fields of a checkpoint; StorageError when they are not a net for these rules, or not for `key`."""
     for name in FIELDS:
         if name not in form:
             raise StorageError(f"{path}: {name!r} is missing")
@@ -128,10 +128,10 @@ def _refuse_foreign(path: Path, form: Mapping[str, Any], key: ConfigKey | None) 
         expected["config_key"] = str(key)
     for name, value in expected.items():
         if form[name] != value:
-            raise StorageError(f"{path}: its {name} is {form[name]!r}; here it must be {value!r}")
+            raise StorageError(f"{path}: its {name} is {form[name]!r}, but it must be {value!r}")
     if not isinstance(form["arch"], str) or form["arch"] not in ARCHS:
-        raise StorageError(f"{path}: its arch is {form['arch']!r}; known are {', '.join(ARCHS)}")
+        raise StorageError(f"{path}: its arch is {form['arch']!r}; the known ones are {', '.join(ARCHS)}")
     try:
         ConfigKey.parse(form["config_key"])
     except (RulesError, TypeError):
-        raise StorageError(f"{path}: its config_key {form['config_key']!r} names no game") from None
+        raise StorageError(f"{path}: its config_key {form['config_key']!r} is not a known game") from None

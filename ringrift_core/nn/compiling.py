@@ -1,7 +1,7 @@
 """Lets a job use a compiled net on a GPU where that is faster.
 
-Compiling takes up to minutes the first time on a machine, and seconds from then on. So a job begins with the plain net,
-and shows signs of work while it compiles.
+Compiling takes up to minutes the first time on a machine, and seconds from then on. So a job starts with the plain net,
+and reports activity while it compiles.
 """
 
 from collections.abc import Callable, Iterator

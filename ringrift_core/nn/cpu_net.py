@@ -1,7 +1,7 @@
 """CpuNet: evaluates positions with our own kernels, on a CPU in fp32.
 
-torch convolves a whole grid, with the places around a hex board and the two taps that are no neighbours there: half of
-its work is for nothing. The layers of small nets are also so short that the time between them counts.
+torch convolves a whole grid, with the places around a hex board and the two taps that are not neighbours there: half of
+its work is wasted. The layers of small nets are also so short that the time between them counts.
 """
 
 import numpy as np

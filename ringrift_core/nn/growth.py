@@ -71,4 +71,4 @@ def _copy(old: Tensor, new: Tensor, channels: int, more: int) -> None:
     groups = 2 if old.shape[1] >= 2 * channels else 1  # 2 in layers that read the mean and the maximum of channels
     for group in range(groups):
         rows[:, group * more : group * more + channels] = old[:, group * channels : (group + 1) * channels]
-    rows[:, groups * more :] = old[:, groups * channels :]  # features that are no channels
+    rows[:, groups * more :] = old[:, groups * channels :]  # features that are not channels

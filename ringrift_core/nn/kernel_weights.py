@@ -90,7 +90,7 @@ def seen_by_cells(board: Board) -> Pairs:
     number = {tuple(cell): at for at, cell in enumerate(board.cells)}
     taps = [(tap, tap // 3 - 1, tap % 3 - 1) for tap in range(layers.TAPS)]
     if board.shape.hexagonal:
-        taps = [(tap, x, y) for tap, x, y in taps if x != y or x == 0]  # (-1, -1) and (1, 1) are no neighbours
+        taps = [(tap, x, y) for tap, x, y in taps if x != y or x == 0]  # (-1, -1) and (1, 1) are not neighbours
     around = ([(number.get((at_x + x, at_y + y)), tap) for tap, x, y in taps] for at_x, at_y in board.cells)
     return [[(cell, tap) for cell, tap in cells if cell is not None] for cells in around]
 

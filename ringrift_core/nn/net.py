@@ -95,7 +95,7 @@ class Grid(nn.Module):
         cell_at[place] = torch.arange(board.cell_count)
         taps = torch.ones(3, 3)
         if board.shape.hexagonal:
-            taps[0, 0] = taps[2, 2] = 0  # (-1, -1) and (1, 1) are no neighbours on axial coordinates
+            taps[0, 0] = taps[2, 2] = 0  # (-1, -1) and (1, 1) are not neighbours on axial coordinates
         self.register_buffer("mask", mask.view(1, 1, self.side, self.side), persistent=False)
         self.register_buffer("taps", taps, persistent=False)
         self.register_buffer("place", place, persistent=False)

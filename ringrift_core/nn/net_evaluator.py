@@ -77,7 +77,7 @@ class NetEvaluator:
         key = self.net.key
         if (positions.board.board_type, positions.players) != (key.board_type, key.players):
             raise RulesError(
-                f"a net for {key} cannot judge {positions.board.board_type} with {positions.players} seats"
+                f"a net for {key} cannot evaluate {positions.board.board_type} with {positions.players} players"
             )
         parts = self._judged(positions)
         if len(parts) == 1:
@@ -107,7 +107,7 @@ class NetEvaluator:
             # after the `except` block, because the exception keeps the tensors of the batch in memory
             cards.release_memory()
             self.batch //= 2
-            logger.warning("too little memory on the GPU: it judges %d positions at a time from now on", self.batch)
+            logger.warning("too little memory on the GPU: evaluating %d positions at a time from now on", self.batch)
 
     def _judge(self, positions: Positions) -> Evaluation:
         arrays = self.encode(positions)

@@ -128,7 +128,7 @@ def _open_lock(path: Path, stack: ExitStack) -> TextIO | None:
 
 
 def _take(lock: TextIO | None) -> bool:
-    """Try to lock the file; True also where that is impossible. The lock ends with its process."""
+    """Try to lock the file; also True if that is impossible. The lock ends with its process."""
     try:
         if lock is not None:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

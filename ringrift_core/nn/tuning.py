@@ -67,7 +67,7 @@ def random_positions(net: Net, count: int) -> Positions:
 
 
 def choose_device(name: str) -> torch.device:
-    """The device with a name; `auto` is CUDA if available, else the CPU. StorageError when there is no such device."""
+    """The device with a name; `auto` is CUDA if available, else the CPU. StorageError if it does not exist."""
     if name == "auto":
         name = "cuda" if cards.count() else "cpu"
     if re.fullmatch(r"cpu|cuda(:[0-9]+)?", name) is None:

@@ -51,7 +51,7 @@ class RequestHandler:
         self._shelf = Shelf(folders, wall)
         thinker = Thinker(np.random.default_rng())
         self.tables = Tables(folders.node, folders.games, settings["bytes_max"], thinker, wall)
-        self.compiling = ""  # how far the kernels are that are compiled first; "" once they are there
+        self.compiling = ""  # progress of the kernels that are compiled first; "" once they are ready
 
     def answer(self, request: dict[str, Any]) -> tuple[int, bytes]:
         """The HTTP status and the JSON of the answer."""
@@ -149,7 +149,7 @@ def wall() -> float:
 
 
 def serve(room: RequestHandler, requests: BinaryIO, answers: BinaryIO) -> None:
-    """Answer requests until there are no more."""
+    """Answer requests until the input ends."""
     for line in requests:
         status, content = room.answer(json.loads(line))
         answers.write(b"%d %d\n%s" % (status, len(content), content))
@@ -157,7 +157,7 @@ def serve(room: RequestHandler, requests: BinaryIO, answers: BinaryIO) -> None:
 
 
 def end_process(failure: threading.ExceptHookArgs) -> None:
-    """End the process when a thread fails: without it nothing would go on."""
+    """End the process when a thread fails: without it nothing would continue."""
     traceback.print_exception(failure.exc_value)
     os._exit(1)
 

@@ -66,9 +66,9 @@ class GameFile(FrozenModel):
     def _fits(self) -> "GameFile":
         players = ConfigKey.parse(self.config_key).players
         if len(self.agents) != players or any(len(it.values) != players for it in self.findings.values()):
-            raise ValueError(f"{self.config_key} has {players} agents")
+            raise ValueError(f"{self.config_key} needs {players} agents")
         if self.end is not None and self.end.winner > players:
-            raise ValueError("the winner is not an agent")
+            raise ValueError("the recorded winner is not one of the agents")
         return self
 
 
@@ -102,9 +102,11 @@ def read_game(path: Path) -> GameFile:
             raise StorageError(f"{path}: damaged or too large")
         game = GameFile.model_validate_json(content)
     except (zlib.error, ValidationError) as error:
-        raise StorageError(f"{path}: no recorded game: {str(error).splitlines()[0]}") from None
+        raise StorageError(f"{path}: not a recorded game: {str(error).splitlines()[0]}") from None
     if game.rules_digest != RULES_DIGEST:
-        raise StorageError(f"{path}: played by rules {game.rules_digest[:16]}, ours are {RULES_DIGEST[:16]}")
+        raise StorageError(
+            f"{path}: played by rules {game.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+        )
     return game
 
 

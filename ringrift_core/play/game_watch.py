@@ -1,4 +1,4 @@
-"""GameWatch: keeps one game of a job after the other, with what the search saw, while the job plays many.
+"""GameWatch: records the games of a job one at a time, with what the search saw, while the job plays many.
 
 The game that is being played is in a file that is replaced at most once a second, and seldom enough to take no
 noticeable time. A game that has ended moves to the recorded ones, of which the oldest are deleted.
@@ -64,7 +64,7 @@ class GameWatch:
             prune(path.parent, self._bytes_max)
 
     def close(self) -> None:
-        """Remove the file of the game that is played, because the job ends."""
+        """Remove the file of the game in progress, because the job is ending."""
         if self._shown is not None:
             with suppress(OSError):
                 self._shown.unlink(missing_ok=True)

@@ -222,7 +222,7 @@ def after_cursor(cursor: str) -> tuple[float, str]:
 
 
 def page_of(rows: Iterable[GameRow], end: str, limit: int) -> GamesAnswer:
-    """The first `limit` of some rows that are complete up to the cursor `end`; "": there are no others."""
+    """The first `limit` of some rows that are complete up to the cursor `end`; "": no more rows follow."""
     found = sorted(rows, key=order)
     if end:
         at, game_id = after_cursor(end)

@@ -317,7 +317,7 @@ class MissingGameError(StorageError):
     """The game is not on this node, but maybe on `node`, or on those with the file `stem`."""
 
     def __init__(self, what: str, *, stem: str = "", node: str = "") -> None:
-        super().__init__(f"{what} is not here; only the latest games are kept")
+        super().__init__(f"{what} was not found; only the latest games are kept")
         self.stem = stem
         self.node = node
 
@@ -388,7 +388,7 @@ def _checked(head: GameHead, tape: Tape, plies: int | None) -> tuple[GameHead, T
     if plies is not None:
         found = None if outcome is None else (outcome.winner_agent, outcome.reason, len(tape.plies))
         if found != (head.winner, head.reason, plies):
-            raise StorageError(f"game {head.id} ends otherwise than recorded")
+            raise StorageError(f"game {head.id} does not end as recorded")
     update = {
         "seats": tuple(head.seats[agent - 1] for agent in agents),
         "winner": None if outcome is None else outcome.winner,

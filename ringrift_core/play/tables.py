@@ -48,7 +48,7 @@ class ConflictError(RingriftError):
 
 
 class MissingTableError(RingriftError):
-    """There is no such game."""
+    """The game does not exist."""
 
 
 class Seated(NamedTuple):
@@ -69,7 +69,7 @@ class Table:
     at: float  # of the latest request
     chosen: list[int] = field(default_factory=list)  # numbers of the plies that people have chosen
     changes: int = 0  # counts them
-    trouble: str = ""  # why a computer player cannot go on
+    trouble: str = ""  # why a computer player cannot continue
     saved: GameRow | None = None
 
     @property
@@ -85,7 +85,7 @@ class Table:
 
     @property
     def may_undo(self) -> bool:
-        """Whether the last choice of a person belongs to the present turn."""
+        """Whether a person's last choice belongs to the current turn."""
         game, plies = self.tape.game, self.tape.plies
         return bool(self.chosen) and not game.over and plies[self.chosen[-1]].turn == game.turn
 
@@ -128,7 +128,7 @@ class Tables:
             return self._shown(self._table(table_id), first)
 
     def play(self, table_id: str, text: str) -> PlayState:
-        """Play a ply of a person, and what is forced after it."""
+        """Play a person's ply, and the forced ones after it."""
         with self._lock:
             table = self._table_of_person(table_id)
             number = len(table.tape.plies)
@@ -138,7 +138,7 @@ class Tables:
             return self._changed(table, number)
 
     def undo(self, table_id: str) -> PlayState:
-        """Take back the last choice of a person in this turn, with all that followed."""
+        """Undo a person's last choice in this turn, and everything that followed."""
         with self._lock:
             table = self._table(table_id)
             if not table.may_undo:
@@ -216,7 +216,7 @@ class Tables:
         if table.tape.game.over:
             raise ConflictError("the game is over")
         if table.is_for_computer:
-            raise ConflictError(f"{table.to_move.row.name} is to move")
+            raise ConflictError(f"it is the turn of {table.to_move.row.name}")
         return table
 
     def _make_room(self) -> None:

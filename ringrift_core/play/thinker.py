@@ -31,7 +31,7 @@ ONLY = np.zeros(1, np.int64)  # the number of the only game of a batch, and of t
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A position with a choice, which stays the same while its game goes on."""
+    """A position with a choice, which stays the same while its game continues."""
 
     board: Board
     variant: Variant
@@ -67,7 +67,7 @@ class Thinker:
         """The decision of a player, which is a built-in one, a level or the path of a net.
 
         It searches with `sims` simulations or for `seconds`; if both are None, a built-in player does not search.
-        RulesError or StorageError if there is no such player.
+        RulesError or StorageError if the player is unknown.
         """
         if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(PREFIX)):
             batch = GameBatch(position.board, position.variant, position.row[None].copy())

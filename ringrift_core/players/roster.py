@@ -142,7 +142,9 @@ def agent_of(
     """
     name, sims = _parse(text)
     if isinstance(sims, float):
-        raise RulesError(f"{text!r}: how strong a player with a time per move is depends on the machine, write :SIMS")
+        raise RulesError(
+            f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
+        )
     if sims is None and name.startswith(PREFIX):
         return _level_agent(name, key, judge_of(EXPERT, key, device=device, deterministic=deterministic))
     if sims is None and name in BUILT_IN_PLAYERS:
@@ -192,8 +194,10 @@ def _parse(text: str) -> tuple[str, int | float | None]:
     if unit:
         seconds = float(whole + (part or ""))
         if not 0 < seconds <= SECONDS_MAX:
-            raise RulesError(f"{text!r}: a search lasts up to {SECONDS_MAX:g} seconds, and more than none")
+            raise RulesError(f"{text!r}: a search must last more than 0 and at most {SECONDS_MAX:g} seconds")
         return name, seconds
     if part or int(whole) > SIMS_MAX:
-        raise RulesError(f"{text!r}: a search has at most {SIMS_MAX} simulations; with an s at the end it is a time")
+        raise RulesError(
+            f"{text!r}: a search has at most {SIMS_MAX} simulations; for a time in seconds, add an s at the end"
+        )
     return name, int(whole)

@@ -28,7 +28,7 @@ class SearchPlayer:
         drawn_turns: int = 0,
         seconds: float | None = None,
     ) -> None:
-        """With `seconds` a search has at most `sims` simulations, and lasts about so long for each game.
+        """With `seconds` a search has at most `sims` simulations, and lasts about that long for each game.
 
         In the first `drawn_turns` turns of a game, decisions are sampled from the search's policy instead.
         """

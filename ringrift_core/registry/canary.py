@@ -66,14 +66,14 @@ class Observations:
         known = {self.previous, *(baseline.opponent for baseline in self.baselines)}
         for block in self.blocks:
             if not 0 <= block.won <= self.key.players:
-                raise RulesError(f"a block of {self.key} has 0 to {self.key.players} won games, not {block.won}")
+                raise RulesError(f"a block of {self.key} must have 0 to {self.key.players} won games, not {block.won}")
             if block.opponent not in known:
                 raise RulesError(f"no baseline is known for the opponent {block.opponent[:80]!r}")
         for baseline in self.baselines:
             if len(baseline.blocks) != self.key.players + 1 or min(baseline.blocks) < 0 or not any(baseline.blocks):
                 raise RulesError(f"the baseline for {baseline.opponent[:80]!r} counts no blocks of {self.key}")
         if any(not 0 <= job.failed <= job.games or not job.games for job in self.jobs):
-            raise RulesError("a job has at least one game, and 0 to all of them fail")
+            raise RulesError("a job must have at least one game, and no more failed games than games")
 
 
 @dataclass(frozen=True, slots=True)

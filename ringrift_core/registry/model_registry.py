@@ -71,7 +71,7 @@ class ModelRegistry:
         StorageError when the file is not a checkpoint of this game, or not of the configuration `key`, if given.
         """
         if stage not in {Stage.DEVELOPMENT, Stage.STAGING}:
-            raise RulesError(f"a new version is in development or staging, not {stage.value}")
+            raise RulesError(f"a new version must be in development or staging, not {stage.value}")
         measured = None if metrics is None else plain_json(metrics)
         content, sha256, known = self._look_up(path)
         if known is not None and key not in {None, known.key}:
@@ -136,7 +136,7 @@ class ModelRegistry:
     def find(self, prefix: str) -> ModelVersion:
         """The version whose SHA-256 begins with `prefix`, 4 to 64 hex digits; RulesError for none or several."""
         if not PREFIX.fullmatch(prefix.lower()):
-            raise RulesError(f"a digest has 4 to 64 hex digits, not {prefix[:80]!r}")
+            raise RulesError(f"a digest must have 4 to 64 hex digits, not {prefix[:80]!r}")
         with self._index.read() as rows:
             found = rows.by_prefix(prefix.lower())
         if not found:
@@ -230,7 +230,7 @@ class ModelRegistry:
         """Refuse to install this digest without force; it need not be registered. The first reason is kept."""
         _refuse_reason(reason)
         if len(sha256) != 64 or not PREFIX.fullmatch(sha256):
-            raise RulesError(f"a digest has 64 hex digits, not {sha256[:80]!r}")
+            raise RulesError(f"a digest must have 64 hex digits, not {sha256[:80]!r}")
         make_folder(self._files.root)
         with self._index.write() as rows:
             rows.block(sha256, now, reason)
@@ -381,7 +381,7 @@ class ModelRegistry:
             if production is None or production.key != key:
                 return
             _promote(rows, PendingInstall(key, present, now, "found as canonical file", restores=False))
-            yield f"{key} version {production.version} is in production: its canonical file says so"
+            yield f"{key} version {production.version} is in production, according to its canonical file"
         if production is None:
             return
         blob, sha256 = self._files.blob(production.sha256), production.sha256

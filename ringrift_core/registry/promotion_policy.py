@@ -70,7 +70,7 @@ class PromotionPolicy:
         played = sum(row.games for row in result.rows)
         return PromotionDecision(
             promoted=refusal is None,
-            reason=refusal or f"passed {len(result.rows)} rows in {played} games",
+            reason=refusal or f"passed against {len(result.rows)} opponents in {played} games",
             kind=PromotionKind.GATE,
             key=ConfigKey.parse(result.config_key),
             candidate=result.candidate.sha256,
@@ -107,7 +107,7 @@ class PromotionPolicy:
         if candidate.sims != NET_SIMS:
             yield f"tested with {candidate.sims} simulations, but the gate requires {NET_SIMS}"
         if not result.rows:
-            yield "no games: the gauntlet has no rows"
+            yield "the gauntlet has no games"
         alpha = alpha_of(result.candidate_number)
         for row in result.rows:
             yield from _row_refusals(row, self._rules[key.players][row.opponent], alpha)
@@ -162,7 +162,7 @@ def _missing_rows(result: GauntletResult, present: PresentState) -> Iterator[str
         needed.append(OpponentRole.CHAMPION)
     for role in needed:
         if met.count(role) != 1:
-            yield f"{met.count(role)} rows against {role}, one is needed"
+            yield f"the gauntlet has {met.count(role)} matches against {role}, but exactly one is needed"
     champion = result.champion.sha256 if result.champion else None
     if champion != present.champion:
         yield f"stale: the gauntlet was against the champion {_short(champion)}, now it is {_short(present.champion)}"

@@ -46,9 +46,9 @@ class SearchSettings:
     def __post_init__(self) -> None:
         """Raise RulesError when a number is out of range."""
         if self.considered < 1 or self.cache_entries < 1:
-            raise RulesError("a search considers at least one decision and its cache has at least one entry")
+            raise RulesError("a search must consider at least one decision, and its cache needs at least one entry")
         if not (0 <= self.visit_weight < math.inf and 0 <= self.value_weight < math.inf):
-            raise RulesError("the weights of visits and values are finite and not negative")
+            raise RulesError("the weights of visits and values must be finite and not negative")
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +169,7 @@ class GumbelSearch:
         expected = (len(legal.ids),), (len(asked), self.players)
         found = evaluation.logits.shape, evaluation.values.shape
         if found != expected:
-            raise RulesError(f"the judgement has the shapes {found}, expected are {expected}")
+            raise RulesError(f"the evaluation has the shapes {found}, but {expected} are expected")
         if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
             raise RulesError("an evaluation is NaN or infinite; the net that produced it is broken")
         values = np.zeros((len(asked), tree.AGENTS_MAX), np.float32)
@@ -196,7 +196,7 @@ class GumbelSearch:
         """Results of the searches in `slots`; RulesError when one is not finished."""
         self._check_begun(slots)
         if len(self.finished(slots)) != len(slots):
-            raise RulesError("the results of a search can be read when it is finished")
+            raise RulesError("the results of a search can be read only after it has finished")
         k = len(slots)
         offsets = np.zeros(k + 1, np.int64)
         np.cumsum(self._trees["node"][slots, 0, tree.COUNT], out=offsets[1:])
@@ -250,9 +250,9 @@ class GumbelSearch:
         if states.shape != (k, self._states.shape[1]) or budgets.shape != (k,) or seeds.shape != (k,):
             raise RulesError(f"{k} slots need as many states of this game, budgets and seeds")
         if len(np.unique(slots)) != k:
-            raise RulesError("a slot has one search at a time")
+            raise RulesError("a slot can run only one search at a time")
         if k and (budgets.min() < 0 or seeds.min() < 1 or seeds.max() >= LEHMER_MODULUS):
-            raise RulesError(f"budgets are counted from 0, seeds lie in 1..{LEHMER_MODULUS - 1}")
+            raise RulesError(f"budgets must not be negative, and seeds must be in 1..{LEHMER_MODULUS - 1}")
         rows = np.array(states, np.int16)  # a copy, since the kernel is compiled for writable arrays
         counts = np.zeros(k, np.int64)
         arrays = (jit.for_kernel(array) for array in (rows, self._w, self._out, counts))
@@ -263,11 +263,11 @@ class GumbelSearch:
     def _check_begun(self, slots: IntArray) -> None:
         self._check_slots(slots)
         if (self._slot[slots, tree.BUDGET] == NOTHING).any():
-            raise RulesError("no search has begun in that slot")
+            raise RulesError("no search has been started in that slot")
 
     def _check_slots(self, slots: IntArray) -> None:
         if len(slots) and not (0 <= slots.min() <= slots.max() < self.slots and len(slots) <= self.slots):
-            raise RulesError(f"slots that can be begun are 0..{self.slots - 1}")
+            raise RulesError(f"a search can start only in the slots 0..{self.slots - 1}")
 
     # ---- arrays ----
 

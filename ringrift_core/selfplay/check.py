@@ -67,7 +67,9 @@ def _check_games(arrays: Path, shard: Shard) -> None:
         raise ShardError(ShardFault.REPLAY, f"{arrays}: {error}") from error
     if shard.columns.count() != manifest.counts:
         found = shard.columns.count()
-        raise ShardError(ShardFault.COUNTS, f"{arrays}: the manifest says {manifest.counts}, found {found}")
+        raise ShardError(
+            ShardFault.COUNTS, f"{arrays}: the manifest records {manifest.counts}, but the shard has {found}"
+        )
 
 
 def check_folder(folder: Path, now_s: float) -> FolderCheck:

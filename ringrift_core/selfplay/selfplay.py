@@ -41,9 +41,9 @@ class SelfplaySettings:
         if self.sims < 0 or self.cheap_sims < 0 or self.opening_max < 0 or self.drawn_decisions < 0:
             raise RulesError("simulations and decisions must not be negative")
         if not 0 < self.full_share <= 1:
-            raise RulesError(f"the share of full searches lies above 0 and up to 1, not at {self.full_share}")
+            raise RulesError(f"the share of full searches must be above 0 and at most 1, not {self.full_share}")
         if min(self.opponent_shares, default=0) < 0 or sum(self.opponent_shares) > 1:
-            raise RulesError("the shares of opponents are not negative and sum to 1 at most")
+            raise RulesError("the shares of opponents must not be negative, and must add up to at most 1")
 
 
 @dataclass(slots=True)

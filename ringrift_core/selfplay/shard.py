@@ -69,7 +69,7 @@ class Shard:
 
     def _samples(self, replayer: Replayer, first: int, last: int) -> Samples:
         if not 0 <= first <= last <= len(self):
-            raise InvariantError(f"games {first} to {last} of a shard of {len(self)}")
+            raise InvariantError(f"games {first} to {last} are outside a shard of {len(self)} games")
         try:
             return samples_of(replayer, first, last)
         except StorageError as error:

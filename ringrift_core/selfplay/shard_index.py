@@ -231,7 +231,7 @@ def _manifest(path: Path) -> Manifest:
     """Read the manifest of a shard; StorageError when the shard does not count, with the reason."""
     manifest = Manifest.parse(read_bounded(path, MANIFEST_BYTES_MAX))
     if manifest.stem != path.stem:
-        raise StorageError(f"{path}: not named by its content, which is {manifest.stem}")
+        raise StorageError(f"{path}: its name does not match its content, which is {manifest.stem}")
     if manifest.rules_digest != RULES_DIGEST:
         raise StorageError(
             f"{path}: played by rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"

@@ -50,7 +50,7 @@ class WindowShard(WindowRecord):
     @model_validator(mode="after")
     def _duplicates_are_games(self) -> Self:
         if any(number >= self.games for number in self.duplicates):
-            raise ValueError(f"duplicates: a number of no game; there are {self.games}")
+            raise ValueError(f"duplicates: a game number is out of range; the window has {self.games} games")
         return self
 
     @property
@@ -132,7 +132,7 @@ class ShardStore:
         shard = read_any(paths)
         counts = shard.manifest.counts
         if (shard.manifest.blob.sha256, counts.games, counts.samples) != (wanted.sha256, wanted.games, wanted.samples):
-            raise StorageError(f"{paths[0]}: not the shard that the window names")
+            raise StorageError(f"{paths[0]}: differs from the shard that the window lists")
         return shard
 
 

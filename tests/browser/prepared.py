@@ -62,7 +62,7 @@ CAUSES = {  # by number of the machine in each 50: kind, text, share of its spee
     19: ("twin", "runs on the same machine as node-021: together they offer 32 cores, it has 16", 0.5),
     20: ("twin", "runs on the same machine as node-020: together they offer 32 cores, it has 16", 0.5),
     24: ("disk", "its disk takes 6 MB/s: finished games wait 40 % of the time", 0.61),
-    27: ("silent", "not heard for 14 minutes", 0.0),
+    27: ("silent", "no contact for 14 minutes", 0.0),
     41: ("quota", "may use 8 of its 16 cores", 0.51),
     49: ("clock", "its clock is 94 seconds behind the leader's: correct it (timedatectl set-ntp true)", 0.97),
 }
@@ -93,7 +93,7 @@ GATE = (  # opponent, share, its 95 %, what it must exceed, games
 EVENTS: tuple[tuple[str, Weight, str], ...] = (
     ("WORK_COMPLETED", "step", "selfplay of 64 games on node-007 succeeded"),
     ("MODEL_PROMOTED", "outcome", "hex8_2p has a new champion: v6, Elo 1482 ± 21"),
-    ("WORK_LOST", "trouble", "node-028 is not heard any more; its selfplay went to node-004"),
+    ("WORK_LOST", "trouble", "node-028 is not responding; its selfplay went to node-004"),
     ("MODEL_PROMOTION_FAILED", "outcome", "square19_2p: candidate 7 did not pass: 48 % ± 3 against v2"),
 )
 State = Literal["fine", "empty", "failing", "split"]  # failing: all but the session; split: without a majority
@@ -148,12 +148,12 @@ class Cluster:
             second="square19_2p has not for 9 hours.",
         )  # fmt: skip
         if self.state == "split":
-            text = "No majority: 2 of 5 voters are responding."
+            text = "No majority: 2 of 5 voters responding."
             head = Headline(id="majority", level="bad", text=text, second="Selfplay goes on, nothing is promoted.")
         troubles = (
             AdviceLine(
                 id="still", level="bad", cost="a third of all games", game="square19_2p",
-                text="square19_2p stands still: five candidates in a row did not beat v2." + self.stranger,
+                text="square19_2p is not improving: five candidates in a row did not beat v2." + self.stranger,
                 why="Each game was learned from 3.9 times; 4 is the limit. It needs new games, not more training.",
                 remedy=Button(label="See its nets", view="models/square19_2p"),
             ),
@@ -164,7 +164,7 @@ class Cluster:
                 remedy=Button(label="Look at them", view="machines"),
             ),
             AdviceLine(
-                id="silent", level="warn", text="node-028 is not heard any more.", cost="1,240 games per hour",
+                id="silent", level="warn", text="node-028 is not responding.", cost="1,240 games per hour",
                 why="Its selfplay went to node-004.", node="node-028",
                 remedy=Button(label="Remove node-028", method="POST", path="/admin/nodes/node-028/remove", body={}),
             ),
@@ -309,7 +309,7 @@ class Cluster:
         found = next((it for it in [*self._active(), *self._ended()] if it.id == name), None)
         if found is None:
             return None
-        claimed = {"type": "WORK_CLAIMED", "weight": "step", "text": f"{name} goes to node-020"}
+        claimed = {"type": "WORK_CLAIMED", "weight": "step", "text": f"{name} was assigned to node-020"}
         event = self._event(1).model_copy(update=claimed)
         return JobAnswer(
             **dict(found), priority=1, cores=4, attempts_max=3, losses=0, fence=7, ended_at=None, spec={}, outcome=None,

@@ -228,7 +228,7 @@ def test_old_missing_and_refused_answers_are_said():
             (Cluster(machines=3), "machines", "Three machines are"),
             (Cluster(machines=1000), "machines", "1,000 machines are"),
             (Cluster(state="empty"), "events", "No results yet"),
-            (Cluster(state="split"), "jobs", "No majority: 2 of 5 voters are responding."),
+            (Cluster(state="split"), "jobs", "No majority: 2 of 5 voters responding."),
             (Cluster(may=()), "jobs", "Sign in"),
             (Cluster(state="failing"), "machines", "Retry"),
         ]

@@ -142,7 +142,7 @@ def test_a_list_that_cannot_be_read_is_no_empty_list(cloud: Cloud):
         with pytest.raises(ProviderError, match="410"):
             await provider.machines()
         cloud.server.odd.append(lambda: web.Response(text="<html>maintenance</html>"))
-        with pytest.raises(ProviderError, match="no JSON"):
+        with pytest.raises(ProviderError, match="not valid JSON"):
             await provider.machines()
         cloud.market.script("machines", *[Fault.BROKEN] * 10)
         with pytest.raises(ProviderError, match=r"50[02]"):

@@ -26,9 +26,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: old}
             exp_annotations:
-              summary: Nothing has got stronger in old for 6h 5m 0s
-              description: No net became champion of any board for more than 6 hours.
-              action: "Run `ringrift-p2p status`: its first lines name the likeliest cause."
+              summary: No net has improved in old for 6h 5m 0s
+              description: No board has had a new champion for more than 6 hours.
+              action: "Run `ringrift-p2p status`: its first lines name the most likely cause."
 
   - name: no majority is critical, one voter without a connection is not
     interval: 1m
@@ -43,8 +43,8 @@ tests:
           - exp_labels: {severity: critical, job: ringrift}
             exp_annotations:
               summary: Too few voters of ringrift answer
-              description: Selfplay goes on, but no net is trained or promoted without a majority of the voters.
-              action: Run `ringrift-p2p voters` on a node that answers, and start the missing voters again.
+              description: Selfplay continues, but no net is trained or promoted without a majority of the voters.
+              action: Run `ringrift-p2p voters` on a node that is responding, and restart the missing voters.
 
   - name: a cluster is down when none of its nodes answers; other programs do not matter
     interval: 1m
@@ -62,8 +62,8 @@ tests:
           - exp_labels: {severity: critical, job: ringrift}
             exp_annotations:
               summary: No node of ringrift answers Prometheus
-              description: All nodes that answered in the last day are down, or Prometheus cannot reach them.
-              action: Run `ringrift-p2p status` on one of the machines, and start its node again if it does not run.
+              description: All nodes that responded in the last day are down, or Prometheus cannot reach them.
+              action: Run `ringrift-p2p status` on one of the machines, and restart its node if it is not running.
 
   - name: a node is silent when half of the others say so, not when one node that is cut off says it of all
     interval: 1m
@@ -82,8 +82,8 @@ tests:
           - exp_labels: {severity: warning, job: ringrift, host: c}
             exp_annotations:
               summary: c is silent
-              description: The cluster does not hear the node, and has given its jobs to others.
-              action: "Start it again, or check its network. If it is gone for good: `ringrift-p2p nodes remove c`."
+              description: The cluster has lost contact with the node, and has given its jobs to others.
+              action: "Restart it, or check its network. If it is gone for good: `ringrift-p2p nodes remove c`."
 
   - name: what a node says of itself
     interval: 1m

@@ -134,7 +134,7 @@ def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_st
         until(lambda: len(calls()) == 3, container)
         assert calls() == [f"tokens use good-token --data-dir {data}.new", node, node]
         said = container.run(f"{order.start}\nwait; cat /workspace/ringrift/node.log")
-        assert "a node runs here already" in said
+        assert "a node is already running here" in said
         logins = container.run("cat /etc/environment")
         assert "PORT_8770=33526" in logins
         assert "good-token" not in logins

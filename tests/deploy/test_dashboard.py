@@ -46,5 +46,5 @@ def test_every_panel_says_what_it_shows_and_asks_one_cluster():
 
 
 def test_every_trouble_has_a_sentence():
-    (panel,) = (it for it in PANELS if it["title"] == "Troubles over time")
+    (panel,) = (it for it in PANELS if it["title"] == "Problems over time")
     assert [it["matcher"]["options"] for it in panel["fieldConfig"]["overrides"]] == list(TROUBLES)

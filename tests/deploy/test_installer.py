@@ -101,11 +101,11 @@ def test_only_a_grafana_gets_the_credentials(grafana: FakeGrafana):
         assert proxy.asked == []
     with RecordedNode({"GET /api/health": {"status": "ok"}}) as other:
         done = install("--url", other.url, GRAFANA_TOKEN=TOKEN)
-        assert (done.returncode, "is no Grafana" in done.stderr) == (1, True)
+        assert (done.returncode, "is not Grafana" in done.stderr) == (1, True)
         assert [it.headers.get("Authorization") for it in other.asked] == [None]
     with RecordedNode({"GET /api/health": (302, {})}) as other:
         done = install("--url", other.url, GRAFANA_TOKEN=TOKEN)
-        assert (done.returncode, "leads to another address" in done.stderr) == (1, True)
+        assert (done.returncode, "redirects to another address" in done.stderr) == (1, True)
         assert len(other.asked) == 1
 
 
@@ -117,7 +117,7 @@ def test_errors_say_what_to_do(grafana: FakeGrafana, tmp_path: Path):
         (2, "set GRAFANA_TOKEN", ("--url", grafana.url), {}),
         (2, "http:// or https://", ("--url", "localhost:3000"), {"GRAFANA_TOKEN": TOKEN}),
         (2, "--url needs a value", ("--url",), {}),
-        (2, "there is no option --token", ("--token", "x"), {}),
+        (2, "unknown option --token", ("--token", "x"), {}),
         (1, "is Grafana installed", ("--provisioning", str(tmp_path / "none")), {}),
     ):
         done = install(*words, **variables)
@@ -130,7 +130,7 @@ def test_an_address_where_nobody_answers_is_named():
         taken.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{taken.getsockname()[1]}"
         done = install("--url", url, GRAFANA_TOKEN=TOKEN)
-    assert (done.returncode, f"No Grafana answers at {url}" in done.stderr) == (1, True), done
+    assert (done.returncode, f"Grafana is not responding at {url}" in done.stderr) == (1, True), done
 
 
 def test_a_missing_curl_is_named(tmp_path: Path):

@@ -99,7 +99,7 @@ def test_services_are_installed_again_and_again_and_removed_without_a_trace(tmp_
     assert said.splitlines() == [
         "RINGRIFT_NODE_ID=mine",
         "removed: shadow-tournament",
-        "/etc/ringrift and /var/lib/ringrift stay; --purge removes them too",
+        "/etc/ringrift and /var/lib/ringrift were kept; --purge removes them too",
         "3",
         "removed everything",
     ]
@@ -116,9 +116,9 @@ def test_bad_words_are_refused_before_anything_changes(tmp_path: Path):
         """,
     )
     assert said.splitlines() == [
-        "error: there is no service ringrift; --help shows all",
+        "error: unknown service ringrift; --help lists the services",
         "2",
-        "error: there is no option --delete; --help shows all",
+        "error: unknown option --delete; see --help",
         "2",
         "error: /nowhere/bin/ringrift-p2p is missing; install RingRift there first",
         "2",
@@ -148,8 +148,8 @@ def test_a_machine_is_set_up_with_one_command_which_may_be_repeated(tmp_path: Pa
         """,
     )
     assert said.splitlines() == [
-        "gpu-1 runs from the next boot on",
-        "gpu-2 runs from the next boot on",
+        "gpu-1 will start at the next boot",
+        "gpu-2 will start at the next boot",
         "RINGRIFT_P2P_HOST='0.0.0.0'",
         "RINGRIFT_CLUSTER_AUTH_TOKEN='cluster-token-1234'",
         "RINGRIFT_ADMIN_TOKEN='admin token/+=1234'",
@@ -160,7 +160,7 @@ def test_a_machine_is_set_up_with_one_command_which_may_be_repeated(tmp_path: Pa
         "enabled",
         "('198.51.100.12:8770', 'gpu-3:8770')",
         "removed: ringrift-resilience",
-        "/etc/ringrift and /var/lib/ringrift stay; --purge removes them too",
+        "/etc/ringrift and /var/lib/ringrift were kept; --purge removes them too",
     ]
 
 
@@ -175,8 +175,8 @@ def test_bad_names_addresses_and_missing_tokens_are_refused(tmp_path: Path):
         """,
     )
     lines = said.splitlines()
-    assert lines[0].startswith("error: 'gpu 1' is no node id")
-    assert lines[1].startswith("error: 'http://x;reboot' is no URL of a node")
+    assert lines[0].startswith("error: 'gpu 1' is not a valid node id")
+    assert lines[1].startswith("error: 'http://x;reboot' is not a node URL")
     assert lines[2].startswith("error: RINGRIFT_CLUSTER_AUTH_TOKEN is missing: the token of the cluster")
     assert lines[3] == "error: RINGRIFT_CLUSTER_AUTH_TOKEN has 5 characters; a token needs at least 16"
 
@@ -213,7 +213,7 @@ print(it["UserName"], it["ProcessType"])'; rm plist
     begun = [
         "launchctl bootout system/org.ringrift.node",
         "launchctl bootstrap system /Library/LaunchDaemons/org.ringrift.node.plist",
-        "mac-1 runs; to see what it does: tail -f /usr/local/var/ringrift/launchd.log",
+        "mac-1 is running; to follow its log: tail -f /usr/local/var/ringrift/launchd.log",
     ]
     assert said.splitlines() == [
         *begun,

@@ -120,7 +120,7 @@ def steps(folder: Path, net: str, machines: dict[str, BootedMachine]):
     breaking = "printf '#!/bin/sh\\nexit 1\\n' > /opt/two/bin/ringrift-p2p"
     kept = machines[BROKEN].run(f"cat /opt/two/bin/ringrift-p2p; {breaking}")
     code, said = rolled_out("two")
-    went_back = code == 1 and "going back" in said and versions() == {"active\nExecStart=/opt/one"}
+    went_back = code == 1 and "rolling back" in said and versions() == {"active\nExecStart=/opt/one"}
     yield step("went back", held=went_back, said=said)
 
     machines[BROKEN].run(f"cat > /opt/two/bin/ringrift-p2p <<'END'\n{kept}\nEND")

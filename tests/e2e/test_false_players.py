@@ -81,11 +81,11 @@ def test_the_games_of_a_withdrawn_guest_are_deleted_on_all_nodes_and_come_back_i
         assert world["n1"].shards() == world["n2"].shards() == honest | doubted
 
         world.silent.add(LIAR)  # so that only copies are left, one of them on a node that has not read the games
-        world["n1"].exchange.withdrawn.add(LIAR, "a person has removed it with its results")
+        world["n1"].exchange.withdrawn.add(LIAR, "it was removed manually, with its results")
         for _ in range(2):
             await world.look("n1", "n2")
         assert world["n1"].shards() == world["n2"].shards() == honest
-        assert accused_by(world, "n1", "n2") == {LIAR: "a person has removed it with its results"}
+        assert accused_by(world, "n1", "n2") == {LIAR: "it was removed manually, with its results"}
 
         world.silent.clear()
         monkeypatch.setattr(withdrawn_guests, "LET_GO_S", -1.0)

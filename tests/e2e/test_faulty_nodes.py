@@ -276,7 +276,7 @@ def test_a_copied_data_folder_ends_with_advice_and_harms_nobody(cluster: Cluster
     words += [word for setting in settings.values() for word in ("--set", setting)]
     copy = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
     assert copy.returncode != 0
-    assert "is a copy: its node already runs at" in copy.stdout + copy.stderr
+    assert "is a copy: its node is already running at" in copy.stdout + copy.stderr
     found = cluster.until(lambda found: agreed(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found))
     assert found[0]["voters"] == ["a", "b", "c"]
 

@@ -88,8 +88,8 @@ def test_several_holders_bring_parts_of_one_file(tmp_path: Path):
 @pytest.mark.parametrize(
     ("mischief", "word"),
     [
-        (lying(CHUNK_BYTES + 5), "not what it should be"),
-        (lying(0), "not what it should be"),
+        (lying(CHUNK_BYTES + 5), "does not match its digest"),
+        (lying(0), "does not match its digest"),
         (breaking(CHUNK_BYTES + 1), ""),
         (breaking(0), ""),
         (stuck(10), ""),
@@ -130,7 +130,7 @@ def test_what_only_liars_have_is_not_kept(tmp_path: Path):
         holder.mischief = lying(7)
 
     async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
-        with pytest.raises(FetchError, match="chunk 0 is not what it should be"):
+        with pytest.raises(FetchError, match="chunk 0 does not match its digest"):
             await fetched(fetcher, holders, only(holders["b"]))
         assert not (tmp_path / "me" / "data" / "fetched").exists()
 
@@ -144,7 +144,7 @@ def test_a_fetch_goes_on_where_it_broke_off(tmp_path: Path):
     async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
         holder, ref = holders["a"], only(holders["a"])
         for _ in range(2):
-            with pytest.raises(FetchError, match="broke off"):
+            with pytest.raises(FetchError, match="connection was lost"):
                 await fetched(fetcher, holders, ref)
         holder.mischief = None
         holder.asked.clear()
@@ -199,7 +199,7 @@ def test_a_manifest_of_another_shard_is_refused(tmp_path: Path):
         big, small = sorted(holders["a"].catalogue.read_contents().refs, key=lambda ref: -ref.size_bytes)
         with pytest.raises(FetchError, match="names another shard"):
             await fetched(fetcher, holders, big.model_copy(update={"manifest": small.manifest}))
-        with pytest.raises(FetchError, match="it is of hex8_2p"):
+        with pytest.raises(FetchError, match="it belongs to hex8_2p"):
             await fetcher.fetch(small.sha256, "shard", "hex8_3p", ["a"], small)
 
     exchange(tmp_path, holders, test)
@@ -228,7 +228,7 @@ def test_a_full_disk_is_said_before_anything_is_asked(tmp_path: Path, monkeypatc
 def test_nobody_who_has_it_is_an_error_with_its_name(tmp_path: Path):
     async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
         ref = only(holders["a"])
-        with pytest.raises(FetchError, match="no node that can be reached"):
+        with pytest.raises(FetchError, match="no reachable node"):
             await fetcher.fetch(ref.sha256, "shard", GAME, [], ref)
         with pytest.raises(FetchError, match=r"net 00000000.* cannot be fetched: a: .*404"):
             await fetcher.fetch("0" * 64, "net", GAME, ["a"])

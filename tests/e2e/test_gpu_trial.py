@@ -59,7 +59,9 @@ def test_a_gpu_that_every_core_feeds_passes(machine: Machine):
     assert gpu["net"]["precision"] == "bf16"
     lines = failed(found)
     assert (code, found["ok"]) == ((1, False) if lines else (0, True))
-    if lines.get("GPU 0 cause", "").startswith("other programs use the cores"):  # which is true beside other tests
+    if lines.get("GPU 0 cause", "").startswith(
+        "other programs are using the cores"
+    ):  # which is true beside other tests
         del lines["GPU 0 cause"], lines["GPU 0 selfplay"]
     assert lines == {}
 

@@ -66,12 +66,12 @@ def test_a_node_is_paused_drained_and_removed(cluster: Cluster):
     ordered(cluster, "b", "resume", "b")
     works(cluster, "b")
 
-    assert str(ordered(cluster, "c", "drain", "b")["text"]).startswith("b is drained: its machine may be switched off")
-    assert str(ordered(cluster, "c", "remove", "b")["text"]) == "b is removed; its name is free"
+    assert str(ordered(cluster, "c", "drain", "b")["text"]).startswith("b is drained: its machine can be switched off")
+    assert str(ordered(cluster, "c", "remove", "b")["text"]) == "b was removed; its name can be used again"
     assert cluster.processes.pop("b").wait(WAIT_S) == 2
     cluster.until(lambda found: agreed(found) and found[0]["voters"] == ["a", "c"])
     cluster.start("b", "a")
-    assert cluster.processes.pop("b").wait(WAIT_S) == 2, "it does not join again by itself"
+    assert cluster.processes.pop("b").wait(WAIT_S) == 2, "it will not rejoin automatically"
     assert (cluster.folder / "b.log").read_text().count("b was removed from its cluster") == 2
 
     invited(cluster, "a")

@@ -65,7 +65,7 @@ def test_with_a_private_address_nothing_is_rented(tmp_path: Path):
             owner = Owner(tmp_path / "owner", cloud, "192.168.1.7:8770", budget_dollars=5.0)
             process = owner.start()
             try:
-                await owner.until(lambda costs: "would reach this cluster at 192.168.1.7:8770" in costs.waits, 60)
+                await owner.until(lambda costs: "could reach this cluster at 192.168.1.7:8770" in costs.waits, 60)
                 assert cloud.market.every == {}
             finally:
                 process.terminate()

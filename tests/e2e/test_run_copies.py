@@ -181,7 +181,7 @@ def test_a_training_that_cannot_continue_begins_anew_and_says_why(
         with caplog.at_level(logging.WARNING):
             await world["n2"].exchange.inputs.fetch(job)
         assert not world["n2"].folder.run(name).exists()
-        assert ("does not continue from step 1" in caplog.text) is (planted == "another task")
+        assert ("cannot continue from step 1" in caplog.text) is (planted == "another task")
         assert ("starts over" in caplog.text) is (planted == "a lost shard")
         assert len(world["n2"].shards()) == (planted == "another task"), "it has what it will choose"
 

@@ -52,7 +52,7 @@ def test_games_of_a_net_from_two_processes(tmp_path: Path):
         (["--model", "nowhere.pth"], "nowhere.pth: this file does not exist"),
         (["--model", "clever"], "unknown player 'clever'"),
         (["--full-share", "0"], "full_share: Input should be greater than 0"),
-        (["--opponent", "heuristic"], "an opponent is MODEL=SHARE"),
+        (["--opponent", "heuristic"], "use MODEL=SHARE for an opponent"),
         (["--game", "go"], "unknown game 'go'"),
         (["--out", "/proc/nowhere"], "cannot be written"),
         (["--device", "abacus"], "device: Input should be"),

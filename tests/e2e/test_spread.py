@@ -117,7 +117,7 @@ def test_where_nobody_sends_the_net_the_error_comes_at_once(tmp_path: Path):
     async def test(swarm: Swarm) -> None:
         swarm.holders["maker"].mischief = lying(0)
         async with asyncio.timeout(STARVED_S / 2):
-            with pytest.raises(FetchError, match="not what it should be"):
+            with pytest.raises(FetchError, match="does not match its digest"):
                 await swarm.fetch("node-0")
 
     spreading(tmp_path, 1, test)

@@ -84,7 +84,7 @@ def test_a_cluster_of_one_grows_to_three_keeps_what_it_knows_and_outlives_its_le
     back = cluster.until(three)
     assert {it["cluster_id"] for it in back} == {alone["cluster_id"]}
     twin = cluster.command("--data-dir", str(copy), "--port", "0")
-    assert (twin.returncode, f"{copy} is a copy: its node already runs at" in twin.stderr) == (2, True), twin
+    assert (twin.returncode, f"{copy} is a copy: its node is already running at" in twin.stderr) == (2, True), twin
 
 
 def ask_to_halt(cluster: Cluster, name: str) -> str:

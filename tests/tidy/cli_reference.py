@@ -208,7 +208,7 @@ Generated from the commands themselves by `python -m tests.tidy.cli_reference`.
 | 0 | done |
 | 1 | a check found something wrong |
 | 2 | invalid input, or a refusal; standard error says why |
-| 3 | no node answers |
+| 3 | no node responds |
 """
 
 

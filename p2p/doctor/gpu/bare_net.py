@@ -94,7 +94,7 @@ def why_no_gpu() -> str:
         torch.cuda.init()  # type: ignore[no-untyped-call]
     except (RuntimeError, AssertionError) as error:
         return refusal(str(error))
-    return f"PyTorch {torch.__version__} finds no GPU; see CUDA_VISIBLE_DEVICES"
+    return f"PyTorch {torch.__version__} finds no GPU; check CUDA_VISIBLE_DEVICES"
 
 
 def refusal(error: str) -> str:
@@ -105,7 +105,7 @@ def refusal(error: str) -> str:
     if "driver" in error and "too old" in error:
         return f"{said}; upgrade the NVIDIA driver, or install a PyTorch for an older CUDA"
     if "out of memory" in error:
-        return f"{said}; end what else uses its memory (nvidia-smi names it)"
+        return f"{said}; stop other programs that use its memory (nvidia-smi lists them)"
     return f"{said}; see dmesg, and restart the machine"
 
 

@@ -14,7 +14,7 @@ FOREIGN_LOAD = 0.05  # share of the time in which other programs may compute
 FOREIGN_BYTES = 500_000_000  # of memory that another program may have
 RESERVED_BYTES = 2_000_000_000  # that a driver may keep for itself
 HOT_SHARE = 0.1  # of the time in which heat may slow a GPU down
-CORES_BUSY = 0.7  # of a job's core: below it, the job waits for something else than its core
+CORES_BUSY = 0.7  # of a job's core: below it, the job is waiting for something other than its core
 MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
 GB = 1e9
 
@@ -45,9 +45,9 @@ def judged_gpu(gpu: MeasuredGpu, found: Measured) -> Iterator[CheckResult]:
         yield why_selfplay_idles(f"{name} cause", gpu, busy, found)
     yield check_training(f"{name} training", gpu, found)
     if gpu.heat.slowed_share >= HOT_SHARE:
-        degrees = "became too hot" if gpu.heat.celsius is None else f"reached {gpu.heat.celsius} °C"
-        text = f"it {degrees}, and heat slowed it down for {gpu.heat.slowed_share:.0%} of the time"
-        yield fail(f"{name} heat", text, "clean its fans, or give it more air")
+        degrees = "overheated" if gpu.heat.celsius is None else f"reached {gpu.heat.celsius} °C"
+        text = f"it {degrees}, and heat throttled it for {gpu.heat.slowed_share:.0%} of the time"
+        yield fail(f"{name} heat", text, "clean its fans, or improve the airflow")
 
 
 def busy_share(work: Work, bare_per_s: float) -> float:
@@ -66,7 +66,7 @@ def check_net(name: str, gpu: MeasuredGpu) -> CheckResult:
     if wrong:
         allowed = ", ".join(f"{TOLERANCES[it]:g} in {it}" for it in wrong)
         text = f"{gpu.name}: wrong results: they differ from the CPU's by up to {most}, and {allowed} is allowed"
-        return fail(name, text, "do not use this GPU until another driver or another version of PyTorch corrects that")
+        return fail(name, text, "do not use this GPU until another driver or another version of PyTorch fixes this")
     return ok(name, f"{gpu.name}: same results as the CPU (largest difference: {most})")
 
 
@@ -80,7 +80,7 @@ def check_selfplay(name: str, gpu: MeasuredGpu, busy: float) -> CheckResult:
         f"games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
     )
     if busy < SELFPLAY_BUSY:
-        return fail(name, text, f"at least {SELFPLAY_BUSY:.0%} is expected, and the next line says why")
+        return fail(name, text, f"at least {SELFPLAY_BUSY:.0%} is expected; the next line explains why")
     return ok(name, text)
 
 
@@ -91,19 +91,24 @@ def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured
     if work.jobs < wanted:
         free = "unknown" if gpu.memory_free_bytes is None else f"{gpu.memory_free_bytes / GB:.1f} GB"
         text = f"its free memory ({free}) is enough for {jobs(work.jobs)}, not for {wanted}"
-        return fail(name, text, "end what else uses its memory")
+        return fail(name, text, "stop other programs that use its memory")
     if wanted < possible:
         limit = f"only {jobs(work.jobs)} may use it (jobs.gpu_slots_per_device is {found.slots})"
         text = f"{limit}, but {possible} cores are free"
         return fail(name, text, "set jobs.gpu_slots_per_device to auto")
     if work.cores_busy < CORES_BUSY * work.jobs and work.machine_busy_share >= MACHINE_BUSY:
-        text = f"other programs use the cores: {jobs(work.jobs)} had only {work.cores_busy:.1f} of {found.cores} cores"
-        return fail(name, text, "end the other programs and repeat the test")
+        text = (
+            f"other programs are using the cores: {jobs(work.jobs)} had only {work.cores_busy:.1f} of "
+            f"{found.cores} cores"
+        )
+        return fail(name, text, "stop the other programs and repeat the test")
     if work.cores_busy < CORES_BUSY * work.jobs:
-        text = f"not clear: {jobs(work.jobs)} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
+        text = (
+            f"cause unclear: {jobs(work.jobs)} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
+        )
         return fail(name, text, "repeat the test with --json, and report a bug with its output")
     needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
-    text = f"{possible} cores are too few for this GPU: a net of the size {found.size} needs about {needed}"
+    text = f"{possible} cores are too few for this GPU: a {found.size} net needs about {needed}"
     return fail(name, text, "use more cores for each GPU, or a larger net: `ringrift net new` makes one from your net")
 
 
@@ -153,14 +158,14 @@ def check_programs(name: str, gpu: MeasuredGpu) -> Iterator[CheckResult]:
         f"{it.name or 'a program'} (process {it.pid})"
         + ("" if it.memory_bytes is None else f" has {it.memory_bytes / GB:.1f} GB of its memory")
         for it in large[:3]
-    ] or [f"another program, which the driver does not name, uses it: {used / GB:.1f} GB of its memory are taken"]
+    ] or [f"another program, which the driver does not name, is using {used / GB:.1f} GB of its memory"]
     text = f"{', '.join(shown)}; it was {load:.0%} busy before this test"
-    yield fail(name, text, "end the program. A RingRift node can be paused: ringrift-p2p nodes pause NODE --for 15m")
+    yield fail(name, text, "stop the program; to pause a RingRift node: ringrift-p2p nodes pause NODE --for 15m")
 
 
 def busy_words(work: Work, busy: float) -> str:
     """How busy the GPU was, and how that is known."""
-    return f"{busy:.0%} busy" if work.busy_share is not None else f"about {busy:.0%} busy, by its speed,"
+    return f"{busy:.0%} busy" if work.busy_share is not None else f"about {busy:.0%} busy, judging by its speed,"
 
 
 def jobs(count: int) -> str:

@@ -189,7 +189,7 @@ class Trial:
             child = await nets.start(self._net_order(f"net-{gpu.index}", gpu, sha256))
             report = await self._done(child, limit_s)
         except TrialError as error:
-            return BareNet(trouble=f"the net does not compute there: {error}; see dmesg, and restart the machine")
+            return BareNet(trouble=f"the net does not run on it: {error}; see dmesg, and restart the machine")
         return BareNet.model_validate(report["net"])
 
     async def _done(self, child: Child, limit_s: float) -> Report:
@@ -200,7 +200,7 @@ class Trial:
                 await watch.read()
         except TimeoutError:
             await child.stop(0.0)
-            raise TrialError(f"not done after {limit_s:.0f} s") from None
+            raise TrialError(f"not finished after {limit_s:.0f} s") from None
         if watch.ending is None or watch.ending.code != 0:
             raise TrialError("" if watch.ending is None else watch.ending.error)
         return watch.last
@@ -302,7 +302,7 @@ def why_none(found: Gpus, visible: str | None) -> str:
     broken = [f"GPU {gpu.index} cannot be used ({gpu.trouble}); see dmesg" for gpu in found.devices]
     if found.trouble or broken:
         return found.trouble or broken[0]
-    return "" if visible is None else f"CUDA_VISIBLE_DEVICES is {visible!r} and leaves no GPU; unset it"
+    return "" if visible is None else f"CUDA_VISIBLE_DEVICES is {visible!r} and hides all GPUs; unset it"
 
 
 def trouble_of(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) -> str:
@@ -311,9 +311,9 @@ def trouble_of(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) -> str:
         if it.ending is not None:
             return f"a job ended: {it.ending.error or it.ending.cause.value}"
         if not it.works:
-            return f"a job did not compute within {start_s:.0f} s"
+            return f"a job did not start computing within {start_s:.0f} s"
         if trouble := device_trouble(name_of(gpu), it.device):
-            return f"a job computed elsewhere: {trouble}"
+            return f"a job ran on another device: {trouble}"
     return ""
 
 

@@ -57,7 +57,10 @@ def test_where_no_node_answers_it_is_said_what_to_do(tmp_path: Path):
         NodeUnreachable, match=r"Connection refused.*start one with `ringrift-p2p`, or use another --url"
     ):
         answer(choose_node("http://127.0.0.1:1", None, {}), "/status")
-    with pytest.raises(NodeUnreachable, match=f"no node is running in {tmp_path}; start it: ringrift-p2p --data-dir"):
+    with pytest.raises(
+        NodeUnreachable,
+        match=(f"no node is running in {tmp_path}; check --data-dir, or start one: ringrift-p2p --data-dir"),
+    ):
         answer(NodeTarget(data_dir=tmp_path), "/status")
 
 

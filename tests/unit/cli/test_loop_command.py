@@ -56,7 +56,7 @@ def test_a_halt_is_written_where_no_loop_runs_and_stands_until_it_is_taken_back(
     asyncio.run(begin())
     assert [ordered(settings, name, "why") for name in ("halt", "halt", "resume", "resume")] == [
         (True, ""),
-        (False, "halted already by admin"),
+        (False, "already halted by admin"),
         (True, ""),
         (False, "nothing is halted"),
     ]

@@ -74,7 +74,7 @@ NODES = encoded(
 VOTERS = encoded(
     VotersAnswer(
         node_id="a", cluster_id="0" * 32, leader_id="a", term=4, epoch=9, seq=12, version=30, trouble="",
-        waits_for="for b: nobody can take its place",
+        waits_for="for b: no node can take its place",
         voters=(
             VoterRow(
                 node="a", place="leader", connected=True, missing_s=None, epoch=9, seq=12, version=30, trouble=""
@@ -139,7 +139,12 @@ def test_options_of_the_list_of_voters_stand_behind_what_they_are_for():
         (["nodes"], "/nodes", NODES, ["here (this one)", "yes", "8", "ringrift 0.1.0, protocol 0, rules ababababab"]),
         (["nodes"], "/nodes", NODES, ["H100", "37 %", "60.0 of 80.0 GiB", "selfplay-1", "MIG 1g", "unknown"]),
         (["nodes"], "/nodes", NODES, ["expected", "412", "800", "GPU 0 is 91 °C hot"]),
-        (["voters"], "/cluster/voters", VOTERS, ["leader a, term 4, epoch 9", "nobody can take", "it is down", "41 s"]),
+        (
+            ["voters"],
+            "/cluster/voters",
+            VOTERS,
+            ["leader a, term 4, epoch 9", "no node can take", "it is down", "41 s"],
+        ),
         (["voters", "list"], "/cluster/voters", VOTERS, ["as seen by a"]),
         (["models"], "/models", MODELS, ["ababababab", "champion", "1432", "2001-09-09"]),
         (["config"], "/config", CONFIG, ["seed: 7 (command line)", "later.new: null (x): unknown to this version"]),
@@ -284,7 +289,7 @@ def test_where_no_node_answers_the_exit_code_is_3(
     with pytest.raises(SystemExit) as ended:
         node_main()
     assert ended.value.code == 3
-    assert capsys.readouterr().err.startswith("error: no node answers at http://127.0.0.1:1 (Connection refused)")
+    assert capsys.readouterr().err.startswith("error: no node is responding at http://127.0.0.1:1 (Connection refused)")
 
 
 def test_options_of_the_node_before_a_command_are_refused():

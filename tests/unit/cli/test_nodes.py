@@ -66,11 +66,14 @@ def test_a_drain_says_what_is_left_and_waits_only_if_asked():
 
 
 def test_a_removal_goes_on_while_another_node_becomes_leader():
-    no_leader = (503, {"error": {"code": "no_leader", "message": "no leader is known now; try again"}})
-    steps = [answer("gpu-1 is being removed", "gpu-1 gives up its vote"), no_leader, answer("gpu-1 is removed")]
+    no_leader = (
+        503,
+        {"error": {"code": "no_leader", "message": "the cluster has no known leader right now; try again"}},
+    )
+    steps = [answer("gpu-1 is being removed", "gpu-1 is handing over its vote"), no_leader, answer("gpu-1 was removed")]
     with RecordedNode({f"POST {ORDER}/remove": steps}) as node:
         done = CliRunner().invoke(app, ["nodes", "remove", "gpu-1", "--url", node.url])
-        assert (done.exit_code, done.output.splitlines()[-1]) == (0, "gpu-1 is removed")
+        assert (done.exit_code, done.output.splitlines()[-1]) == (0, "gpu-1 was removed")
 
 
 @pytest.mark.parametrize(

@@ -280,7 +280,7 @@ def test_without_a_loop_the_command_is_the_node(tmp_path, nets):
 def test_a_file_that_is_no_net_changes_nothing(tmp_path):
     path = tmp_path / "a.pth"
     path.write_bytes(b"no net")
-    with pytest.raises(StorageError, match="damaged, or no file of the format"):
+    with pytest.raises(StorageError, match="damaged, or not a file in the format"):
         promoted(tmp_path / "node", wish(path))
     assert not (tmp_path / "node").exists()
 
@@ -406,8 +406,8 @@ def a_node(answers: Iterable[tuple[tuple[str, ...], tuple[str, ...]]]) -> Promot
 @pytest.mark.parametrize(
     ("patience_s", "text"),
     [
-        (60, "installed at a, b, c; not installed at nodes that are not responding: d"),
-        (0, "installed at a; not installed in 0 s at b, c; not installed at nodes that are not responding: d"),
+        (60, "installed on a, b, c; not installed on nodes that are not responding: d"),
+        (0, "installed on a; not installed within 0 s on b, c; not installed on nodes that are not responding: d"),
     ],
 )
 def test_sync_to_cluster_waits_for_the_living_and_says_who_has_the_net(monkeypatch, tmp_path, patience_s, text):
@@ -451,7 +451,7 @@ def test_a_short_silence_while_a_leader_is_elected_ends_no_request(monkeypatch):
     done = Ticket(number=1, request=request, progress=Progress.DONE, result=PROMOTED).model_dump(mode="json")
     answers: list[dict[str, object] | Exception] = [
         Ticket(number=1, request=request).model_dump(mode="json"),
-        RequestError("no leader is known now", 503),
+        RequestError("the cluster has no known leader right now", 503),
         NodeUnreachable("no node answers"),
         done,
     ]

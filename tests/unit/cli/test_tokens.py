@@ -22,7 +22,7 @@ def test_a_token_to_look_is_printed_as_it_is_typed():
 
 
 def test_tokens_are_made_listed_and_revoked():
-    removed = {"node": "guest.0123abcd", "done": True, "text": "guest.0123abcd is removed; its name is free"}
+    removed = {"node": "guest.0123abcd", "done": True, "text": "guest.0123abcd was removed; its name can be used again"}
     with RecordedNode(
         {
             "POST /admin/tokens": {"tokens": [{**ROW, "token": "rr1.abc"}]},
@@ -34,5 +34,5 @@ def test_tokens_are_made_listed_and_revoked():
         assert made == "guest.0123abcd, until 2023-11-14 22:13 UTC\n  ringrift-p2p tokens use rr1.abc\n"
         assert node.asked[-1].body == {"for_s": 86_400.0, "uses": 1}
         assert typed(node, "list") == "guest.0123abcd, until 2023-11-14 22:13 UTC\n"
-        assert typed(node, "revoke", "guest.0123abcd") == "guest.0123abcd is removed; its name is free\n"
+        assert typed(node, "revoke", "guest.0123abcd") == "guest.0123abcd was removed; its name can be used again\n"
         assert typed(node, "list") == "no unused tokens\n"

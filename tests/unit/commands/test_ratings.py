@@ -31,7 +31,7 @@ def test_a_tournament_is_played_stored_and_rated(tmp_path: Path):
 def test_without_baselines_only_those_named_play(tmp_path: Path):
     tournament(TournamentArguments("hex8_2p", "greedy,random", 2, 1, baselines=False), tmp_path, lambda _: None)
     assert len(list(tmp_path.iterdir())) == 1
-    with pytest.raises(RulesError, match="two different agents or more, not 0"):
+    with pytest.raises(RulesError, match="at least two different agents, not 0"):
         tournament(TournamentArguments("hex8_2p", "", 2, 1, baselines=False), tmp_path, lambda _: None)
 
 

@@ -48,7 +48,7 @@ def test_a_game_that_lies_is_named(number):
         ({"decisions": (*game.decisions[:30], 65_535, *game.decisions[31:])}, "decision 30, 65535, is not legal"),
         ({"decisions": match.games[number - 2].decisions}, "does not begin with opening"),
     ]:
-        with pytest.raises(StorageError, match=f"^game {number} is not what it says: .*{says}"):
+        with pytest.raises(StorageError, match=f"^game {number} does not match its record: .*{says}"):
             check_match(lying(match, number, **changes))
 
 
@@ -87,13 +87,16 @@ def test_a_gauntlet_is_what_its_matches_say(tmp_path: Path):
     fewer = (row.blocks[0], row.blocks[1] + 1, row.blocks[2] - 1)
     other = write_match(tmp_path, stored_match())
     lies: list[tuple[dict[str, Any], str]] = [
-        ({"blocks": fewer}, "is not what the row random says"),
-        ({"h0": 0.1, "h1": 0.2}, "the row random says llr, low and high"),
-        ({"llr": row.llr + 0.1}, "the row random says llr"),
-        ({"low": row.low / 2}, "the row random says llr"),
-        ({"outcome": SprtOutcome.FAILED}, "the row random says failed, its test undecided"),
+        ({"blocks": fewer}, "does not match the result against random"),
+        ({"h0": 0.1, "h1": 0.2}, "the result against random records llr, low and high"),
+        ({"llr": row.llr + 0.1}, "the result against random records llr"),
+        ({"low": row.low / 2}, "the result against random records llr"),
+        (
+            {"outcome": SprtOutcome.FAILED},
+            "the result against random is recorded as failed, but its test gives undecided",
+        ),
         ({"h0": 0.5, "h1": 0.2}, "has an invalid test"),
-        ({"match": other.stem}, "is not one of strong against random"),
+        ({"match": other.stem}, "is not a match of strong against random"),
         ({"match": "0" * 16}, "this file does not exist"),
         ({"agent": strong("d").identity}, "is not one of strong against strong"),
     ]
@@ -103,5 +106,5 @@ def test_a_gauntlet_is_what_its_matches_say(tmp_path: Path):
             check_gauntlet(lie, tmp_path)
     path = write_match(tmp_path, lying(read_match(tmp_path / f"{row.match}.json"), 3, plies=1))
     lie = result.model_copy(update={"rows": (row.model_copy(update={"match": path.stem}),)})
-    with pytest.raises(StorageError, match="game 3 is not what it says: plies 1 recorded"):
+    with pytest.raises(StorageError, match="game 3 does not match its record: plies 1 recorded"):
         check_gauntlet(lie, tmp_path)

@@ -179,7 +179,7 @@ def test_one_net_with_one_opponent_is_a_curve():
 
 
 def test_no_nets_are_an_error():
-    with pytest.raises(RulesError, match="no net among those who played hex8_2p"):
+    with pytest.raises(RulesError, match="no net has played hex8_2p"):
         curve([meeting(HEURISTIC, RANDOM_PLAYER, 5, 10)])
 
 
@@ -207,7 +207,7 @@ def test_nets_without_evaluations_stand_by_their_version_and_that_is_said():
     found = curve(matches)
     assert found.axis is Axis.VERSION
     assert [point.x for point in found.points] == [1, 2, 5]
-    assert "stand by their version" in svg_curve(found)
+    assert "placed by version" in svg_curve(found)
 
 
 def test_a_net_without_evaluations_stands_between_those_around_its_version():

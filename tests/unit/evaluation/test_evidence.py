@@ -60,7 +60,7 @@ def test_a_gauntlet_as_it_was_asked_for_holds_up(folder: Path, stem: str):
         (replace(WANTED, champion="3" * 64), "all the opponents"),
         (replace(WANTED, anchors=()), "all the opponents"),
         (replace(WANTED, anchors=("2" * 64, "3" * 64)), "all the opponents"),
-        (replace(WANTED, settings=replace(SETTINGS, thresholds=replace(EASY, random=0.4))), "another test"),
+        (replace(WANTED, settings=replace(SETTINGS, thresholds=replace(EASY, random=0.4))), "a different test"),
     ],
 )
 def test_the_result_of_another_gauntlet_does_not(folder: Path, stem: str, wanted: WantedGauntlet, fault: str):
@@ -75,7 +75,7 @@ def test_the_verdict_must_be_the_one_that_was_handed_in(folder: Path, stem: str,
         (WANTED, tmp_path, weaker),
         (replace(WANTED, verdict=SprtOutcome.UNDECIDED), folder, stem),
     ):
-        with pytest.raises(StorageError, match="was handed in"):
+        with pytest.raises(StorageError, match="was reported"):
             check_evidence(wanted, where, what)
 
 
@@ -88,7 +88,7 @@ def test_games_from_chosen_openings_do_not_count(tmp_path: Path):
         for row, match in zip(result.rows, matches, strict=True)
     ]
     lie = write_gauntlet(tmp_path, result.model_copy(update={"rows": tuple(rows), "seed": 7}))
-    with pytest.raises(StorageError, match="not those that were asked for"):
+    with pytest.raises(StorageError, match="not the requested ones"):
         check_evidence(WANTED, tmp_path, lie.stem)
 
 
@@ -98,7 +98,7 @@ def test_a_row_that_went_on_after_its_test_had_decided_does_not_count(tmp_path: 
     stem = played(tmp_path, replace(SETTINGS, games=40))
     result, _ = read_all(tmp_path, stem)
     lie = write_gauntlet(tmp_path, result.model_copy(update={"games_min": 8}))
-    with pytest.raises(StorageError, match="its test ended after"):
+    with pytest.raises(StorageError, match="the test ended after"):
         check_evidence(WANTED, tmp_path, lie.stem)
 
 

@@ -65,7 +65,7 @@ def test_the_first_row_that_is_not_passed_ends_the_gauntlet(tmp_path: Path, key)
 def test_undecided_at_the_cap_is_not_passed(tmp_path: Path):
     result = run(tmp_path, strong(), [GauntletOpponent(OpponentRole.CHAMPION, strong("d"))], games=4, games_max=8)
     assert (result.verdict, result.rows[0].games, result.rows[0].passes) == (SprtOutcome.UNDECIDED, 8, False)
-    assert "a share above 50.0% is not proven at the cap" in result.reason
+    assert "a win rate above 50.0% was not proven within the game limit" in result.reason
 
 
 def test_an_anchor_stops_only_who_is_proven_weaker(tmp_path: Path):
@@ -142,21 +142,21 @@ def test_what_makes_no_gauntlet_is_refused(tmp_path: Path):
         run(tmp_path, strong(), opponents_of(HEX), games_max=2050)
     with pytest.raises(RulesError, match="the maximum of 10 games is below the minimum of 20"):
         run(tmp_path, strong(), opponents_of(HEX), games=20, games_max=10)
-    with pytest.raises(RulesError, match=r"blocks of 2, .*: no number of blocks has 1 to 1 games"):
+    with pytest.raises(RulesError, match=r"blocks of 2, .*: no whole number of blocks gives 1 to 1 games"):
         run(tmp_path, strong(), opponents_of(HEX), games_max=1)
-    with pytest.raises(RulesError, match="no number of blocks has 7 to 7 games"):
+    with pytest.raises(RulesError, match="no whole number of blocks gives 7 to 7 games"):
         run(tmp_path, strong(), opponents_of(HEX), games=7, games_max=7)
     with pytest.raises(RulesError, match="at least one game"):
         run(tmp_path, strong(), opponents_of(HEX), games=0)
     with pytest.raises(RulesError, match="counted from 1"):
         run(tmp_path, strong(), opponents_of(HEX), candidate_number=0)
-    with pytest.raises(RulesError, match=r"a seed lies in"):
+    with pytest.raises(RulesError, match=r"a seed must be in"):
         run(tmp_path, strong(), opponents_of(HEX), seed=-1)
 
 
 def test_an_illegal_choice_ends_the_gauntlet_without_a_verdict(tmp_path: Path):
     for candidate, opponent in ((agent(Cheat), weak()), (weak(), agent(Cheat))):
-        with pytest.raises(RulesError, match="cheat chose what cannot be played"):
+        with pytest.raises(RulesError, match="cheat chose an illegal move"):
             run(tmp_path, candidate, [GauntletOpponent(OpponentRole.ANCHOR, opponent)])
     assert list(tmp_path.iterdir()) == []
 
@@ -187,7 +187,7 @@ def test_a_result_is_read_as_it_was_written(tmp_path: Path):
     with pytest.raises(StorageError, match="no gauntlet"):
         read_gauntlet(path)
     path.write_text(content.replace('"seed": 1', '"seed": 2'))
-    with pytest.raises(StorageError, match="its name is not that of its content"):
+    with pytest.raises(StorageError, match="its name does not match its content"):
         read_gauntlet(path)
     path.write_text(content.replace('"config_key": "hex8_2p"', '"config_key": "go"'))
     with pytest.raises(StorageError, match=r"config_key: .*unknown game 'go'"):
@@ -206,12 +206,12 @@ def test_results_that_cannot_be_are_refused(tmp_path: Path):
     lost = {**first, "outcome": "failed"}
     lies: list[tuple[dict[str, Any], str]] = [
         ({"rows": []}, "at least 1 item"),
-        ({"verdict": "failed"}, "the verdict is not that of the rows"),
-        ({"rows": [lost, second], "verdict": "passed"}, "ends at the first row that does not pass"),
+        ({"verdict": "failed"}, "the verdict does not match the results"),
+        ({"rows": [lost, second], "verdict": "passed"}, "must end at the first opponent that is not beaten"),
         ({"rows": [{**first, "games": 0}]}, "greater than or equal to 1"),
         ({"rows": [{**first, "wins": first["wins"] - 1}]}, "do not add up"),
-        ({"rows": [{**first, "share": first["share"] / 2}]}, "the share is not that of the games"),
-        ({"rows": [first, {**second, "match": first["match"]}]}, "a match counts for one row only"),
+        ({"rows": [{**first, "share": first["share"] / 2}]}, "the win rate does not match the games"),
+        ({"rows": [first, {**second, "match": first["match"]}]}, "a match can count for only one opponent"),
         ({"rows": [{**first, "llr": float("nan")}]}, "finite number"),
         ({"config_key": "hex8_3p"}, "not those of hex8_3p"),
         ({"config_key": "go"}, "unknown game 'go'"),

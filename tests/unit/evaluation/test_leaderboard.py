@@ -103,8 +103,8 @@ def test_the_text_names_the_agents_whose_games_do_not_fit():
     a, b, c = net(1), net(2), net(3)
     ring = [stored([one, two], [0] * 90 + [1] * 10) for one, two in ((a, b), (b, c), (c, a))]
     text = text_table(leaderboard(read_tally_of(*ring)))
-    assert "one number per agent does not explain the games, least those of net v" in text
-    assert "1 sure rings of three" in text
+    assert "one rating per agent does not explain the games, least of all those of net v" in text
+    assert "1 clear cycles of three" in text
 
 
 def test_names_cannot_command_a_terminal():

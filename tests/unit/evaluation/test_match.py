@@ -138,7 +138,7 @@ def test_a_player_in_several_seats_decides_for_all_at_a_time():
 
 def test_an_illegal_choice_is_an_error_and_no_loss():
     players: list[Player] = [GreedyPlayer(np.random.default_rng(0)), Cheat(np.random.default_rng(1))]
-    with pytest.raises(RulesError, match=r"cheat chose what cannot be played: game \d: decision 2027 is not legal"):
+    with pytest.raises(RulesError, match=r"cheat chose an illegal move: game \d: decision 2027 is not legal"):
         play_match("hex8_2p", players, Book.of("hex8_2p").draw(2, 1))
 
 

@@ -81,7 +81,7 @@ LIES = {
         altered(lambda form: form.update(games=form["games"] + form["games"][:2])), "does not have the games",
     ),
     "another winner": (game(0, winner=1, ranks=(2, 1)), "winner 1 recorded, 0 reached"),
-    "an illegal ply": (game(1, decisions=(65535,)), "game 1 is not what it says"),
+    "an illegal ply": (game(1, decisions=(65535,)), "game 1 does not match its record"),
 }  # fmt: skip
 
 

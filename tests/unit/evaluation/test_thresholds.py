@@ -68,9 +68,9 @@ def test_every_override_makes_a_test(share, players):
 
 @pytest.mark.parametrize("wrong", [0.0, 1.0, -0.1, 1.5, float("nan"), 1 - 1e-16])
 def test_a_threshold_that_is_no_share_is_refused(wrong):
-    with pytest.raises(RulesError, match="a threshold is a share"):
+    with pytest.raises(RulesError, match="a threshold must be a share"):
         gate_rows(2, Thresholds(heuristic=wrong))
-    with pytest.raises(RulesError, match="no share can be told"):
+    with pytest.raises(RulesError, match="no win rate can be distinguished"):
         gate_rows(2, Thresholds(random=1 - 2e-16))
 
 

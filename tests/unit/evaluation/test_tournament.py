@@ -92,7 +92,7 @@ def test_only_openings_of_the_same_seed_purpose_and_book_count_as_played(tmp_pat
 def test_tournaments_of_nobody_or_of_no_games_are_errors():
     with pytest.raises(RulesError, match="at least one game"):
         Tournament(HEX2, entrants(HEX2, "random", "greedy"), 0, 1)
-    with pytest.raises(RulesError, match="two different agents or more, not 1"):
+    with pytest.raises(RulesError, match="at least two different agents, not 1"):
         Tournament(HEX2, entrants(HEX2, "random"), 2, 1)
     with pytest.raises(RulesError, match="given twice"):
         Tournament(HEX2, entrants(HEX2, "random", "random"), 2, 1)

@@ -47,7 +47,7 @@ def test_the_broken_rule_is_named(ply, reason):
         ("P 7,7 1", "the cell holds territory of seat 2"),
         ("P 1,1 4", r"1 to 3 rings, not 4 \(R080\)"),
         ("P 5,5 2", r"you can place only one ring on a stack \(R080\)"),
-        ("P 1,1 3", r"there are 2 rings in hand \(R080\)"),
+        ("P 1,1 3", r"only 2 rings are left in hand \(R080\)"),
         ("P 0,0 1", r"no legal move or capture afterwards \(R081\)"),
     ],
 )

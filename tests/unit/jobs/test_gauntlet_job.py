@@ -266,7 +266,7 @@ def test_two_processes_do_not_play_in_one_folder(tmp_path):
     asked = quick(tmp_path)
     with (
         ChunkFile(asked.work / "chunks.jsonl", b"", NOW),
-        pytest.raises(StorageError, match="another process plays these games"),
+        pytest.raises(StorageError, match="another process is playing these games"),
     ):
         play(asked)
 
@@ -299,9 +299,9 @@ def test_a_full_disk_is_said_and_the_job_goes_on_afterwards(tmp_path, monkeypatc
         ({"champion": "heuristic"}, "the candidate is its own champion"),
         ({"anchors": ["heuristic"]}, "the candidate is its own anchor"),
         ({"games": 50}, "the maximum of 24 games is below the minimum of 50"),
-        ({"games": 1, "games_max": 1}, "no number of blocks"),
+        ({"games": 1, "games_max": 1}, "no whole number of blocks"),
         ({"qualify_games": 5000}, "the book of hex8_2p has 1024 openings"),
-        ({"rates": {"random": 0.9999999999999999}}, "a threshold is a share between 0 and 1"),
+        ({"rates": {"random": 0.9999999999999999}}, "a threshold must be a share between 0 and 1"),
     ],
 )
 def test_what_makes_no_gauntlet_is_refused_before_a_game(tmp_path, changes, message):

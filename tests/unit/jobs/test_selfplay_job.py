@@ -156,7 +156,7 @@ def test_a_wrong_spec_is_refused_with_the_name_of_the_field(tmp_path: Path, chan
 
 def test_shares_of_opponents_above_one_are_refused(tmp_path: Path):
     opponents = [{"model": "heuristic", "share": 0.7}, {"model": "random", "share": 0.7}]
-    with pytest.raises(ValidationError, match="sum to more than 1"):
+    with pytest.raises(ValidationError, match="add up to more than 1"):
         play(spec(tmp_path, opponents=opponents))
 
 

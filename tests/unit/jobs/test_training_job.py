@@ -365,10 +365,12 @@ def test_a_run_with_other_settings_does_not_go_on_in_the_same_folder(tmp_path, d
     train(asked)
     before = listing(asked.out)
     for change in CHANGES:
-        with pytest.raises(StorageError, match=r"run\.json: the run there has other settings, another parent or"):
+        with pytest.raises(
+            StorageError, match=r"run\.json: the run in this folder has different settings, a different"
+        ):
             train(asked.model_copy(update=change))
     new_net(tmp_path / "net.pth", KEY, "nano", 1)
-    with pytest.raises(StorageError, match="other settings, another parent or another window"):
+    with pytest.raises(StorageError, match="different settings, a different parent or a different data window"):
         train(asked.model_copy(update={"size": None, "parent": tmp_path / "net.pth"}))
     assert listing(asked.out) == before
 
@@ -451,7 +453,7 @@ def truncated(path: Path) -> None:
         (lambda path: None, r"parent\.pth: this file does not exist"),
         (truncated, r"parent\.pth: damaged"),
         (lambda path: path.write_text("no net"), r"parent\.pth: damaged"),
-        (lambda path: new_net(path, "square8_2p", "nano", 1), "config_key is 'square8_2p'; here it must be 'hex8_2p'"),
+        (lambda path: new_net(path, "square8_2p", "nano", 1), "config_key is 'square8_2p', but it must be 'hex8_2p'"),
         (lambda path: new_net(path, "hex8_3p", "nano", 1), "config_key is 'hex8_3p'"),
     ],
 )
@@ -508,7 +510,7 @@ def test_another_window_in_the_folder_is_refused(tmp_path, data):
     train(asked, stop_at=1)
     path = asked.out / "window.json"
     path.write_bytes(read_window(path).model_copy(update={"games_total": 41}).dump())
-    with pytest.raises(StorageError, match="another parent or another window"):
+    with pytest.raises(StorageError, match="a different parent or a different data window"):
         train(asked)
 
 
@@ -517,7 +519,7 @@ def test_a_state_of_another_run_is_refused(tmp_path, data):
     train(one, stop_at=1)
     train(other, stop_at=1)
     shutil.copy(one.out / "state.pt", other.out / "state.pt")
-    with pytest.raises(StorageError, match="the state of another run"):
+    with pytest.raises(StorageError, match="belongs to another run"):
         train(other)
 
 

@@ -171,9 +171,9 @@ def test_other_comments_describe_nothing(comment):
         ("format", "ringrift.checkpoint/2", "format"),
         ("encoder", "planes-000000000000", "encoder"),
         ("rules_digest", "0" * 16, "rules_digest"),
-        ("config_key", "hex9_2p", "names no game"),
-        ("config_key", ["hex8_2p"], "names no game"),
-        ("config_key", 7, "names no game"),
+        ("config_key", "hex9_2p", "is not a known game"),
+        ("config_key", ["hex8_2p"], "is not a known game"),
+        ("config_key", 7, "is not a known game"),
         ("config_key", "hex8_3p", "do not fit"),
         ("arch", "giant", "arch"),
         ("arch", ["nano"], "arch"),
@@ -211,7 +211,7 @@ def test_a_field_that_is_missing_is_named(tmp_path, content):
 
 @pytest.mark.parametrize("form", [[], 7, None, "text", torch.zeros(3), {1: 2}, {"format": torch.zeros(2)}])
 def test_what_is_no_mapping_is_refused(tmp_path, form):
-    assert "no file of the format ringrift.checkpoint/1" in refused(tmp_path, form)
+    assert "not a file in the format ringrift.checkpoint/1" in refused(tmp_path, form)
 
 
 @pytest.mark.parametrize(

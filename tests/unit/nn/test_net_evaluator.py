@@ -77,7 +77,7 @@ def test_nothing_to_judge():
 
 @pytest.mark.parametrize("other", ["hex8_2p", "square8_3p", "hexagonal_3p"])
 def test_positions_of_another_game_are_refused(other):
-    with pytest.raises(RulesError, match=r"hex8_3p.*cannot judge"):
+    with pytest.raises(RulesError, match=r"hex8_3p.*cannot evaluate"):
         NetEvaluator(random_net("hex8_3p")).evaluate(random_positions(other, 2, 20))
 
 

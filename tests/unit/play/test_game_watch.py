@@ -78,7 +78,7 @@ def test_the_oldest_games_are_deleted_first(tmp_path: Path):
 def test_a_damaged_game_is_an_error_that_names_it(tmp_path: Path):
     path = path_of(tmp_path, "person", "hex8_2p", "0" * 16)
     write_game(path, {"config_key": "hex8_2p"})
-    with pytest.raises(StorageError, match="no recorded game"):
+    with pytest.raises(StorageError, match="not a recorded game"):
         read_game(path)
     path.write_bytes(path.read_bytes()[:20])
     with pytest.raises(StorageError, match=path.name):

@@ -157,7 +157,7 @@ def test_a_game_that_does_not_replay_is_an_error(tmp_path: Path):
     first, second = played_games("hex8_2p", 2)
     path = path_of(tmp_path / "games", "selfplay", "hex8_2p", STEM)
     write_game(path, form(first, end=form(second)["end"]))
-    with pytest.raises(StorageError, match="otherwise than recorded"):
+    with pytest.raises(StorageError, match="does not end as recorded"):
         shelf_in(tmp_path).open(f"{STEM}~n1")
     write_game(path, {**form(first), "choices": [1, 1, 1]})
     with pytest.raises(StorageError):

@@ -57,7 +57,7 @@ def test_the_identity_of_a_net_is_its_file(made_of, expected, tmp_path: Path):
     assert len(identity.name) <= 200
     assert agent_of(str(path), HEX, net_sims=8).identity.sims == 8
     assert agent_of(f"{path}:2", HEX, net_sims=8).identity.sims == 2
-    with pytest.raises(StorageError, match="its config_key is 'hex8_2p'; here it must be 'square8_2p'"):
+    with pytest.raises(StorageError, match="its config_key is 'hex8_2p', but it must be 'square8_2p'"):
         agent_of(str(path), ConfigKey.parse("square8_2p"))
 
 
@@ -68,7 +68,7 @@ def test_who_is_not_there_is_said():
         agent_of("greedy:4", HEX)
     with pytest.raises(RulesError, match="at most 100000 simulations"):
         agent_of("heuristic:100001", HEX)
-    with pytest.raises(RulesError, match="with an s at the end it is a time"):
+    with pytest.raises(RulesError, match="for a time in seconds, add an s at the end"):
         player_of("heuristic:0.5", HEX, np.random.default_rng(1))
 
 
@@ -79,7 +79,7 @@ def test_a_player_may_have_a_time_per_move_but_no_rating():
     chosen = player.choose(batch, np.arange(20))
     assert all(decision in batch.legal([0])[0] for decision in chosen)
     for wrong in ("heuristic:0s", "heuristic:3601s"):
-        with pytest.raises(RulesError, match="lasts up to 3600 seconds"):
+        with pytest.raises(RulesError, match="at most 3600 seconds"):
             player_of(wrong, HEX, np.random.default_rng(1))
     with pytest.raises(RulesError, match="greedy has no search"):
         player_of("greedy:1s", HEX, np.random.default_rng(1))

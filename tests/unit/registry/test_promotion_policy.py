@@ -88,7 +88,7 @@ def test_a_complete_gauntlet_promotes_and_names_what_is_replaced():
     assert (decision.promoted, decision.kind, decision.reason) == (
         True,
         PromotionKind.GATE,
-        "passed 4 rows in 1264 games",
+        "passed against 4 opponents in 1264 games",
     )
     assert (decision.key, decision.candidate, decision.replaces) == (KEY, CANDIDATE, CHAMPION)
     assert POLICY.decide(GauntletResult.model_validate_json(RESULT.model_dump_json()), PRESENT) == decision
@@ -109,13 +109,13 @@ def test_a_net_of_four_players_is_judged_by_its_own_thresholds():
 @pytest.mark.parametrize(
     ("result", "present", "reason"),
     [
-        (gauntlet(), PRESENT, "no games: the gauntlet has no rows"),
+        (gauntlet(), PRESENT, "the gauntlet has no games"),
         (other(ANCHOR, games=0, blocks=(0, 0, 0)), PRESENT, "no games against anchor"),
         (other(ANCHOR, blocks=(0, 0, 0)), PRESENT, "no games against anchor"),
-        (gauntlet(HEURISTIC, PREVIOUS), PRESENT, "0 rows against random, one is needed"),
-        (gauntlet(RANDOM, PREVIOUS), PRESENT, "0 rows against heuristic, one is needed"),
-        (gauntlet(RANDOM, HEURISTIC), PRESENT, "0 rows against champion, one is needed"),
-        (gauntlet(RANDOM, RANDOM, HEURISTIC, PREVIOUS), PRESENT, "2 rows against random"),
+        (gauntlet(HEURISTIC, PREVIOUS), PRESENT, "0 matches against random, but exactly one is needed"),
+        (gauntlet(RANDOM, PREVIOUS), PRESENT, "0 matches against heuristic, but exactly one is needed"),
+        (gauntlet(RANDOM, HEURISTIC), PRESENT, "0 matches against champion, but exactly one is needed"),
+        (gauntlet(RANDOM, RANDOM, HEURISTIC, PREVIOUS), PRESENT, "2 matches against random"),
         (RESULT, replace(PRESENT, key=OTHER_KEY), "a net of hex8_2p cannot be champion of hex8_3p"),
         (RESULT, replace(PRESENT, rules_digest=OTHER), f"made for the rules {RULES[:16]}, but this version has dddd"),
         (RESULT, replace(PRESENT, champion=OTHER), "stale: the gauntlet was against the champion bbbb.*, now .* dddd"),

@@ -211,7 +211,7 @@ BAD = {
     missing: "this file does not exist",
     no_archive: "damaged: BadZipFile",
     unreadable: "manifest: not JSON",
-    misnamed: "not named by its content",
+    misnamed: "its name does not match its content",
     duplicate: "all its games are also in newer shards",
 }
 

@@ -80,7 +80,7 @@ def test_a_node_that_is_well_is_healthy_and_says_when():
             ("services: CURRICULUM is failed",),
         ),
         (Health(status="halted"), FINE, "degraded", ("services: halted",)),
-        (Health(status="ok"), None, "unknown", ("machine: not looked at yet",)),
+        (Health(status="ok"), None, "unknown", ("machine: not checked yet",)),
         (Health(status="ok"), Resources(1, 1, 1, 1, 0.0, 0, 0, "disk: full"), "degraded", ("machine: disk: full",)),
         (
             Health(status="ok"),
@@ -131,7 +131,7 @@ def test_the_latency_of_an_answer_is_told():
 
 
 def test_a_node_that_nobody_knows_is_refused():
-    with pytest.raises(RulesError, match="there is no node 'c'"):
+    with pytest.raises(RulesError, match="unknown node 'c'"):
         asyncio.run(checks_of(FakeProbe(b=OK)).check_node_health("c"))
 
 
@@ -146,7 +146,7 @@ def test_a_node_that_has_not_answered_three_times_is_left_alone_for_five_minutes
     for _ in range(3):
         assert asyncio.run(look())[0] == "unhealthy"
     clock.now += 100
-    assert asyncio.run(look()) == ("unknown", ("probe: not asked for 200 s: failed 3 times, last: no way",))
+    assert asyncio.run(look()) == ("unknown", ("probe: not checked for another 200 s: failed 3 times, last: no way",))
     assert len(probe.asked) == 3
     clock.now += 200
     probe.answers["b"] = OK
@@ -179,9 +179,11 @@ def test_a_silent_node_is_asked_directly_and_left_alone_after_a_while():
     probe = FakeProbe(b=ProbeError("http://b/health cannot be reached: refused"), c=OK, d=Health(status="halted"))
     checks = checks_of(probe)
     assert asyncio.run(checks.ask_silent({"b", "c", "d", "gone"})) == {
-        "b": "http://b/health cannot be reached: refused", "c": "it answers", "d": "halted"
+        "b": "http://b/health cannot be reached: refused", "c": "it is responding", "d": "halted"
     }  # fmt: skip
     for _ in range(3):
         found = asyncio.run(checks.ask_silent(["b"]))
-    assert found["b"] == "not asked for 300 s: failed 3 times, last: http://b/health cannot be reached: refused"
+    assert found["b"] == (
+        "not checked for another 300 s: failed 3 times, last: http://b/health cannot be reached: refused"
+    )
     assert probe.asked.count("b") == 3

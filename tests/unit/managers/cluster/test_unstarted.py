@@ -52,7 +52,7 @@ def test_who_lets_jobs_lapse_again_and_again_gets_fewer_until_it_starts_one():
         unstarted.decide(cluster.state, (), at)
         at += SILENT_S + 1
         cluster.follow(unstarted.decide(cluster.state, (), at))
-        assert "did not start" in unstarted.unfit(at)["b"]
+        assert "failed to start" in unstarted.unfit(at)["b"]
         pauses.append(next(s for s in range(0, 10_000, 10) if not unstarted.unfit(at + s)))
     assert pauses == [PAUSE_S, 4 * PAUSE_S, 16 * PAUSE_S]
     fence = given(cluster, name)

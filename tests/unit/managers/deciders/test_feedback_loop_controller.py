@@ -76,7 +76,7 @@ def test_the_reason_for_another_gauntlet_is_told(cluster: Cluster):
     cluster.judged()
     forced(cluster, C)
     decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
-    assert [wait.why for wait in decision.waits] == ["judged again: the champion has changed"]
+    assert [wait.why for wait in decision.waits] == ["tested again: the champion has changed"]
 
 
 def test_gauntlets_take_their_share_of_the_time(cluster: Cluster):

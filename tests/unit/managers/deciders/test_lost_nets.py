@@ -18,7 +18,7 @@ def test_selfplay_and_training_go_on_from_the_last_net_that_exists():
     assert TrainingCoordinator(settings).training_task(state, GAME).parent == A
     assert without_lost(cluster.state, {A}) is cluster.state
     (found,) = lost_findings(cluster.state, {GAME: C})
-    assert found.text == f"the newest net of {GAME}, {C[:16]}, is on no machine that answers"
+    assert found.text == f"the newest net of {GAME}, {C[:16]}, is only on machines that are not responding"
     assert found.advice == f"selfplay and training continue with {B[:16]}"
 
 

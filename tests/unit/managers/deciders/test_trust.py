@@ -113,7 +113,7 @@ def test_a_job_says_that_it_waits_for_a_machine_that_is_trusted(cluster: Cluster
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings))
     name = cluster.queued(training(), cores=4)
     why = dispatcher.obstacles(cluster.state.jobs.active[name], cluster.state, cluster.now, {OWN: "disk full"})
-    assert why[INVITED] == "training jobs are not for invited machines (jobs.trained_by is own)"
+    assert why[INVITED] == "training jobs do not run on invited machines (jobs.trained_by is own)"
     assert why[OWN] == "disk full"
     assert not dispatcher.decide(cluster.state, cluster.now, {OWN: "disk full"}).bodies
 

@@ -544,7 +544,7 @@ def test_a_flood_from_a_thread_is_bounded(monkeypatch: pytest.MonkeyPatch):
         (DONE, {**PAYLOAD, "final_loss": "low"}, "final_loss"),
         (DONE, {**PAYLOAD, "losss": 1.0}, "losss: Extra inputs"),
         (DONE, {**PAYLOAD, "seq": 4}, "seq: belongs to the event"),
-        (DONE, {**PAYLOAD, "board_type": "hex8"}, "board_type is 'hex8', config_key says 'square8'"),
+        (DONE, {**PAYLOAD, "board_type": "hex8"}, "board_type is 'hex8', but config_key has 'square8'"),
         ("EVALUATION_RESULT", {**PAYLOAD, "games_played": 0, "passed": True}, "games_played"),
     ],
 )

@@ -16,7 +16,7 @@ def order(name: str = "j1", kind: str = "selfplay", *, cores: int = 1, gpu: str 
 
 @pytest.mark.parametrize("name", ["", "../x", "a/b", ".hidden", "-x", "a b", "x" * 101, "ü"])
 def test_a_name_that_is_no_file_name_is_refused(name):
-    with pytest.raises(RulesError, match="is no name of a job"):
+    with pytest.raises(RulesError, match="is not a valid job name"):
         order(name)
 
 

@@ -84,7 +84,9 @@ def test_two_damaged_snapshots_are_an_error_that_names_both(tmp_path):
     filled(tmp_path)
     for path in tmp_path.glob("snapshot-*"):
         path.write_bytes(b"")
-    with pytest.raises(StorageError, match=r"no log has record 1; .*snapshot-0*4.*snapshot-0*2: damaged.*; restore"):
+    with pytest.raises(
+        StorageError, match=r"no log file contains record 1; .*snapshot-0*4.*snapshot-0*2: damaged.*; restore"
+    ):
         opened(tmp_path)
 
 
@@ -163,7 +165,7 @@ def test_files_of_another_format_number_or_kind_are_refused(tmp_path):
     opened(tmp_path).close()
     path = only(tmp_path, "log-*")
     path.rename(tmp_path / f"log-{2:020d}")
-    with pytest.raises(StorageError, match="no log has record 1"):
+    with pytest.raises(StorageError, match="no log file contains record 1"):
         opened(tmp_path)
     (tmp_path / f"log-{2:020d}").rename(path)
     path.write_bytes(b"")
@@ -182,7 +184,7 @@ def test_what_is_too_large_is_refused_and_the_log_goes_on(tmp_path):
     log = opened(tmp_path)
     with pytest.raises(RulesError, match=f"at most {RECORD_BYTES_MAX}"):
         log.append([b"x" * (RECORD_BYTES_MAX + 1)])
-    with pytest.raises(RulesError, match=f"{FRAME_BYTES_MAX} may be appended at once"):
+    with pytest.raises(RulesError, match=f"{FRAME_BYTES_MAX} can be appended at once"):
         log.append([b"x" * RECORD_BYTES_MAX] * 4)
     assert log.append([b"x" * RECORD_BYTES_MAX]) == 1
     log.close()

@@ -43,7 +43,7 @@ def everything() -> Status:
             Finding(game=GAME, what="missing", text="this node does not have the champion's net"),
             Finding(what="gpu", node="d", text="GPU 0 of d idles while training-1 waits; ringrift-p2p jobs says why"),
             Finding(what="member", node="guest.12345678", text="what it handed in failed verification"),
-            Finding(game=GAME, what="net", text="its newest net is on no machine that answers"),
+            Finding(game=GAME, what="net", text="its newest net is only on machines that are not responding"),
             Finding(what="copies", text="only gpu-1 has the state", advice="start a node"),
         ),
         missing=(MissingShards(game=GAME, nodes=("b",), shards=2, games=4, rows=40),),

@@ -34,7 +34,7 @@ def words(found: Status) -> str:
 def test_without_a_majority_it_says_how_many_voters_answer():
     found = status(board(hours=1), voters=VOTERS, missing_voters=("a", "b", "c"))
     assert words(found) == (
-        "No majority: 2 of 5 voters are responding. Selfplay continues, but no net can be promoted. Restart a, b "
+        "No majority: 2 of 5 voters responding. Selfplay continues, but no net can be promoted. Restart a, b "
         "and c, or fix the connection to this node."
     )
     assert headline(found).level == "bad"

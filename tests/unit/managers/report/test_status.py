@@ -166,7 +166,7 @@ def test_of_nodes_without_the_champion_it_is_known_how_far_it_is_there_or_why_it
     found = status_of(sight(loop, nets=nets)).model_distribution[digest(1)]
     assert (found.nodes, found.missing) == (("here",), ("b", "c", "d", "e"))
     assert {node: str(it) for node, it in found.awaited.items()} == {
-        "b": "50% is there", "c": "the disk is full", "d": "silent for 60 s",
+        "b": "50% downloaded", "c": "the disk is full", "d": "silent for 60 s",
     }  # fmt: skip
 
 

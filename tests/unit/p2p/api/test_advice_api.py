@@ -18,7 +18,7 @@ from tests.prepared_status import board, status
 
 
 async def no_leader(_request: web.Request) -> web.StreamResponse:
-    raise RequestError("no leader is known now", 503)
+    raise RequestError("the cluster has no known leader right now", 503)
 
 
 async def old_leader(_request: web.Request) -> web.StreamResponse:

@@ -81,7 +81,7 @@ def test_who_does_not_vote_serves_nobody():
 def test_numbers_that_are_none_are_refused(query: str):
     async def run() -> None:
         async with voter() as (_, calls):
-            with pytest.raises(CallRefused, match="write a number"):
+            with pytest.raises(CallRefused, match="use a number"):
                 await calls.ask("v", "GET", f"/cluster/watch?{query}", timeout_s=SOON_S, bytes_max=1 << 20)
 
     asyncio.run(run())

@@ -146,7 +146,7 @@ def test_without_a_token_an_order_reaches_only_a_leader_of_this_machine(host: st
                 assert (answer.status, second.done) == (202, [("/admin/halt", "admin", "f")])
             else:
                 status, code, message = await told(answer)
-                assert (status, code, "l leads, at 10.255.255.1:" in message) == (409, "not_leader", True)
+                assert (status, code, "l is the leader, at 10.255.255.1:" in message) == (409, "not_leader", True)
                 assert (await answer.json())["error"]["details"]["leader"] == "l"
 
     asyncio.run(run())
@@ -202,7 +202,7 @@ def test_at_a_node_without_an_admin_token_the_users_own_one_counts(tmp_path: Pat
     async def run() -> None:
         worker = Credentials(None, Token(CLUSTER, "a test"))
         async with pair(tokens(), folder=tmp_path, of_first=worker) as (_, second, client):
-            with pytest.raises(RequestError, match=r"l leads, at .*; f has no token to show it"):
+            with pytest.raises(RequestError, match=r"l is the leader, at .*; f has no token to present to it"):
                 await request(tmp_path, "POST", "/admin/halt")
             monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "x" * 24)
             with pytest.raises(RequestError, match="the token is not one of this node's"):
@@ -225,8 +225,8 @@ def test_a_refusal_is_told_with_its_values_and_what_to_do(tmp_path: Path, monkey
                 await request(tmp_path, "POST", "/admin/halt")
             assert first.leader is not None
             assert str(refusal.value) == (
-                f"l leads, at {first.leader.addresses[0]}; f has no token to show it: "
-                "say the admin token of the cluster in RINGRIFT_ADMIN_TOKEN (over HTTP: Authorization: Bearer TOKEN)"
+                f"l is the leader, at {first.leader.addresses[0]}; f has no token to present to it: set "
+                "RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
             )
 
     asyncio.run(run())
@@ -240,7 +240,11 @@ def test_whoever_cannot_ask_the_leader_says_why_nothing_can_be_written():
     async def run() -> None:
         async with pair(tokens()) as (first, _, client):
             first.trouble, first.leader = "missing: b, c", None
-            assert await halted(client) == (503, "no_leader", "no leader is known now: missing: b, c; try again")
+            assert await halted(client) == (
+                503,
+                "no_leader",
+                "the cluster has no known leader right now: missing: b, c; try again",
+            )
             first.leader = LeaderInfo("l", ("127.0.0.1:1",))
             assert (await halted(client))[2].endswith("missing: b, c")
 
@@ -251,13 +255,13 @@ def test_nobody_is_sent_to_a_leader_that_cannot_be_there():
     async def run() -> None:
         async with pair(Credentials(None, None), host="10.255.255.1") as (first, _, client):
             first.trouble = "missing: b, c"
-            text = "the leader cannot be asked now: missing: b, c; try again"
+            text = "the leader cannot be reached right now: missing: b, c; try again"
             assert await told(await client.post("/admin/halt")) == (503, "no_leader", text)
 
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("why", ["missing: b, c", "n leads now"])
+@pytest.mark.parametrize("why", ["missing: b, c", "n is now the leader"])
 def test_a_leader_that_answers_nothing_is_given_up_when_it_is_known_to_lead_no_more(why: str, monkeypatch):
     monkeypatch.setattr(patience, "PATIENCE_S", 0.05)
     monkeypatch.setattr(forwarding, "DOUBT_S", 0.01)
@@ -273,7 +277,7 @@ def test_a_leader_that_answers_nothing_is_given_up_when_it_is_known_to_lead_no_m
                 first.why_nobody_can_write = why
             status, code, message = await asked
             assert (status, code) == (503, "leader_unreachable")
-            assert f"l has not answered ({why}); what was asked may have been done or not" in message
+            assert f"l did not respond ({why}); the request may or may not have been carried out" in message
             assert first.doubted == ["l"]
 
     asyncio.run(run())

@@ -106,8 +106,8 @@ def test_a_game_is_listed_and_shown_by_a_node_that_does_not_have_it(tmp_path: Pa
             assert len(shown["plies"]) == played[1].ending.plies - 4
             assert (await ask("/games/live"))["games"] == []
             await ask(f"/games/{stem}.9", 404)
-            assert "is not here" in (await ask("/games/0123456789abcdef~gone", 404))["error"]["message"]
-            assert "is not here" in (await ask("/games/0123456789abcdef~there", 404))["error"]["message"]
+            assert "was not found" in (await ask("/games/0123456789abcdef~gone", 404))["error"]["message"]
+            assert "was not found" in (await ask("/games/0123456789abcdef~there", 404))["error"]["message"]
 
     asyncio.run(run())
 

@@ -52,11 +52,11 @@ def test_what_a_node_says_is_understood(health: Health, status: int):
 @pytest.mark.parametrize(
     ("body", "status", "message"),
     [
-        (b"", 200, "answers something else"),
-        (b"\xff", 200, "answers something else"),
-        (b'{"status": "fine"}', 200, "answers something else"),
-        (b'{"status": "ok"}', 500, "answers with status 500"),
-        (b'{"status": "ok"}', 302, "answers with status 302"),
+        (b"", 200, "this version does not understand"),
+        (b"\xff", 200, "this version does not understand"),
+        (b'{"status": "fine"}', 200, "this version does not understand"),
+        (b'{"status": "ok"}', 500, "responded with status 500"),
+        (b'{"status": "ok"}', 302, "responded with status 302"),
         (b"x" * 70_000, 200, "responded with more than 65536 bytes"),
     ],
 )
@@ -78,5 +78,5 @@ def test_nobody_there_and_no_address_are_said():
     probe = HttpNodeProbe({"b": "127.0.0.1:1"}.get)
     with pytest.raises(ProbeError, match="cannot be reached"):
         asyncio.run(probe.health("b", 5.0))
-    with pytest.raises(ProbeError, match="no address of c is known"):
+    with pytest.raises(ProbeError, match="the address of c is not known"):
         asyncio.run(probe.health("c", 5.0))

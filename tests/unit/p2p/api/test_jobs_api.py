@@ -74,9 +74,9 @@ def test_the_log_of_a_job_elsewhere_comes_from_its_node():
         found = await (await client.get(f"/jobs/{job}/log?from=7")).json()
         assert found == {"lines": ["x"], "next": 2, "ended": False, "node": "b"}
         path = f"/jobs/{job}/log?from=0"
-        assert await message(client, path, 503) == "b knows this and cannot be asked now: b: it is down"
+        assert await message(client, path, 503) == "b has this information, but cannot be reached: b: it is down"
         door.elsewhere["b", path] = CallRefused("b", 404, "not_found", "there is no such path", {})
-        assert await message(client, path, 503) == "b knows this, but runs an older version: update it"
+        assert await message(client, path, 503) == "b has this information, but runs an older version: update it"
         door.elsewhere["b", path] = CallRefused("b", 404, "not_found", "b does not keep it", {})
         assert await message(client, path, 404) == "b does not keep it"
         assert "unknown job nothing" in await message(client, "/jobs/nothing/log", 404)
@@ -91,7 +91,7 @@ def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
     job = loop.queue_training()
 
     async def use(client: Client) -> None:
-        assert "no node has begun" in await message(client, f"/jobs/{job}/log", 404)
+        assert "has not started yet" in await message(client, f"/jobs/{job}/log", 404)
         for change in ("run", "fail"):
             before, known = loop.state, len(loop.results)
             if change == "run":
@@ -177,7 +177,7 @@ def test_the_curve_of_a_training_is_thinned_out_and_ends_with_its_validation(tmp
         loop.do(Complete(job=job, fence=fence, outcome=outcome))
         assert (await (await client.get(path)).json())["steps"] == 80
         other = loop.selfplay()
-        assert "trains nothing" in await message(client, f"/jobs/{other}/curve", 404)
+        assert "is not a training job" in await message(client, f"/jobs/{other}/curve", 404)
 
     ask(answering(door), use)
 

@@ -50,7 +50,7 @@ def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
         ]  # fmt: skip
         assert waiting in loop.state.jobs.active
         error = await read(client, f"/models/{digest(3)}/gate", 404)
-        assert "its gauntlet is not over yet" in str(error)
+        assert "its gauntlet has not finished yet" in str(error)
 
     ask(answering(FakeDoor(loop)), use)
 
@@ -78,7 +78,9 @@ def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_els
     assert known["rows"] == filed["rows"]
 
     async def use_elsewhere(client: Client) -> None:
-        assert f"the result {stored.stem} is on no node that answers" in str(await read(client, path, 404))
+        assert (f"the result {stored.stem} is only on nodes that are not responding") in str(
+            await read(client, path, 404)
+        )
         empty.files[stored.stem] = ("gone", "b")
         empty.elsewhere["b", path] = filed
         assert await read(client, path) == filed

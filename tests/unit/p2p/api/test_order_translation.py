@@ -87,11 +87,11 @@ def test_answers_name_the_files_of_the_node_that_was_asked(tmp_path: Path, nets:
         translation = follower(pipeline)[1]["POST /admin/promote"]
         order = Request(**await told(translation, {"model_path": MINE, **HEX8}))
         sha256 = Path(order.model_path).stem
-        error = f"net {sha256[:16]} is not kept: /leader/incoming/{sha256}.pth: damaged"
+        error = f"net {sha256[:16]} was discarded: /leader/incoming/{sha256}.pth: damaged"
         result = PromotionResult(game=GAME, promoted=True, sha256=sha256, canonical_path="/of/the/leader")
         ticket = Ticket(number=1, request=order, error=error, result=result)
         answer = Ticket.model_validate_json(await translation.answer(ticket.model_dump_json().encode()))
-        assert answer.error == f"net {sha256[:16]} is not kept: {tmp_path / MINE}: damaged"
+        assert answer.error == f"net {sha256[:16]} was discarded: {tmp_path / MINE}: damaged"
         assert answer.result is not None
         assert (answer.result.canonical_path, answer.result.remark) == (None, NOT_HERE_YET)
 

@@ -40,6 +40,6 @@ def test_a_training_is_queued_before_it_is_due_and_only_once(tmp_path: Path):
                 assert isinstance(job.task, TrainingTask)
                 assert job.task.size == "micro"
                 again = await client.post("/admin/train", json=HEX8)
-                assert (again.status, "under way" in await again.text()) == (409, True)
+                assert (again.status, "in progress" in await again.text()) == (409, True)
 
     asyncio.run(run())

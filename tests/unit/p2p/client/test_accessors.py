@@ -153,7 +153,7 @@ def test_a_sync_as_a_step_says_what_was_wrong(node: RecordedNode):
     node.answers = {"POST /admin/sync": [answer, {**answer, "problems": ["no room"]}, {**answer, "done": False}]}
     results = [asyncio.run(p2p.client.trigger_data_sync("hex8", 2, iteration=1)) for _ in range(3)]
     assert [(it.success, it.error) for it in results] == [
-        (True, None), (False, "no room"), (False, "the node still fetches files"),
+        (True, None), (False, "no room"), (False, "the node is still fetching files"),
     ]  # fmt: skip
 
 
@@ -217,7 +217,7 @@ def test_thresholds_that_the_node_does_not_decide_by_are_refused_with_the_settin
     }
     assert RollbackManager(thresholds=RollbackThresholds()).should_rollback("square8_2p") == (False, "well")
     other = RollbackManager(thresholds=RollbackThresholds(elo_drop_threshold=80.0))
-    with pytest.raises(RulesError, match=r"the node decides with 50; set rollback\.elo_drop_threshold"):
+    with pytest.raises(RulesError, match=r"the node uses 50; set rollback\.elo_drop_threshold"):
         other.should_rollback("square8_2p")
 
 
@@ -273,7 +273,7 @@ def test_an_adapter_starts_its_daemon_when_it_is_down(node: RecordedNode):
     assert [it.path for it in node.asked] == ["/status", "/status", "/admin/daemons/DISTILLATION/start"]
     with pytest.raises(RulesError, match="unknown daemon 'EXTERNAL_SYNC'"):
         asyncio.run(get_daemon_adapter(DaemonType.EXTERNAL_SYNC).run())
-    with pytest.raises(RulesError, match="works on all nodes"):
+    with pytest.raises(RulesError, match="runs on all nodes"):
         get_daemon_adapter(DaemonType.AUTO_SYNC)
     assert {"running", "backoff"} <= UP
     assert not {"stopped", "failed", "done", "abandoned"} & UP
@@ -292,7 +292,7 @@ def test_loops_are_asked_for_by_the_documents_names(node: RecordedNode):
     [
         ((200, {"status": "ok"}), "healthy", ()),
         ((200, {"status": "ok", "degraded": ["CURRICULUM is failed"]}), "degraded", ("CURRICULUM is failed",)),
-        ((200, {"status": "halted"}), "degraded", ("halted: no job is started",)),
+        ((200, {"status": "halted"}), "degraded", ("halted: no jobs are started",)),
         ((503, {"status": "failing", "reasons": ["disk"], "degraded": ["x"]}), "unhealthy", ("disk", "x")),
     ],
 )
@@ -314,7 +314,7 @@ def test_of_other_nodes_it_is_known_what_gossip_tells(node: RecordedNode):
     checks = get_health_check_orchestrator()
     found = {name: asyncio.run(checks.check_node_health(name)) for name in ("n2", "n3", "n5", "n6", "n7")}
     assert {name: (it.status, it.reasons) for name, it in found.items()} == {
-        "n2": ("unknown", ("alive; ask it itself how it is",)),
+        "n2": ("unknown", ("alive; ask that node directly for its health",)),
         "n3": ("unhealthy", ("not alive", "silent for 60 s")),
         "n5": ("healthy", ()),
         "n6": ("degraded", ("paused",)),
@@ -338,7 +338,7 @@ def test_where_the_champion_is_and_waiting_for_it(node: RecordedNode, monkeypatc
     half["model_distribution"][A]["awaited"] = {"n2": {"share": 0.4, "problem": ""}}
     node.answers = {"GET /status": half}
     times = iter([0.0, 301.0])
-    with pytest.raises(TimeoutError, match=r"missing on n2 \(40% is there\)"):
+    with pytest.raises(TimeoutError, match=r"missing on n2 \(40% downloaded\)"):
         asyncio.run(
             p2p.client.wait_for_model_distribution("models/canonical_hex8_2p.pth", monotonic=lambda: next(times))
         )

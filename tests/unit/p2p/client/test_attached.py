@@ -49,7 +49,7 @@ def test_a_node_that_has_ended_is_not_spoken_to():
     client = node_http()
     detach(first)
     assert attached() is None
-    with pytest.raises(NodeUnreachable, match="has ended"):
+    with pytest.raises(NodeUnreachable, match="has stopped"):
         client.ask("GET", "/status")
 
 

@@ -209,7 +209,7 @@ def test_a_broken_stream_is_taken_up_with_growing_pauses_and_told_once(caplog: p
     follower = EventFollower(NodeHttp("http://127.0.0.1:1"), pause)
     follower._follow()
     assert pauses == [0.5, 1, 2, 4, 8, 16, 30, 30, 30]
-    assert caplog.text.count("has broken off") == 1
+    assert caplog.text.count("was interrupted") == 1
 
 
 def test_the_accessors_give_one_router_per_node(monkeypatch: pytest.MonkeyPatch):

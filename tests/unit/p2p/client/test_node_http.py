@@ -96,7 +96,7 @@ def test_what_is_this_machine():
 
 
 def test_no_node_names_the_url_and_what_to_do():
-    with pytest.raises(NodeUnreachable, match=r"no node answers at http://127\.0\.0\.1:1 .*RINGRIFT_P2P_URL"):
+    with pytest.raises(NodeUnreachable, match=r"no node is responding at http://127\.0\.0\.1:1 .*RINGRIFT_P2P_URL"):
         NodeHttp("http://127.0.0.1:1").get("/health", NodeAnswer)
 
 
@@ -145,7 +145,7 @@ def test_https_where_there_is_none_and_none_where_there_is_are_named(tmp_path: P
     with RecordedNode(tls=(certificate, key)) as node:
         with pytest.raises(NodeUnreachable, match=r"not trusted: self.?signed certificate; SSL_CERT_FILE"):
             NodeHttp(node.url).get("/health", NodeAnswer)
-        with pytest.raises(NodeUnreachable, match="perhaps it speaks https"):
+        with pytest.raises(NodeUnreachable, match="it may expect https"):
             NodeHttp(node.url.replace("https:", "http:")).get("/health", NodeAnswer)
 
 
@@ -157,7 +157,7 @@ def test_a_status_that_is_fine_is_an_answer():
 @pytest.mark.parametrize(
     ("content", "words"),
     [(it, "is not a RingRift node") for it in (b"", b"{", b"[]", b"\xff", b"[" * 100_000)]
-    + [(b'{"text": 5}', "answers something else")],
+    + [(b'{"text": 5}', "this version does not understand")],
 )
 def test_what_is_no_answer_to_the_question_is_said(content: bytes, words: str):
     with RecordedNode({"GET /x": content}) as node, pytest.raises(RingriftError, match=words):

@@ -57,27 +57,27 @@ def test_a_healthy_gpu_passes():
         (
             {"": {"programs": [{"pid": 7, "name": "blender", "memory_bytes": 5 * GB}], "load_before": 0.63}}, {},
             "programs", "blender (process 7) has 5.0 GB of its memory; it was 63% busy before this test",
-            "end the program",
+            "stop the program",
         ),
         (
             {"": {"memory_free_bytes": 60 * GB}}, {}, "programs",
-            "another program, which the driver does not name, uses it: 20.0 GB", "end the program",
+            "another program, which the driver does not name, is using 20.0 GB", "stop the program",
         ),
         (
             {"selfplay": {"jobs": 5, "busy_share": 0.5}, "": {"memory_free_bytes": 79 * GB}}, {}, "cause",
-            "its free memory (79.0 GB) is enough for 5 jobs, not for 16", "end what else uses its memory",
+            "its free memory (79.0 GB) is enough for 5 jobs, not for 16", "stop other programs that use its memory",
         ),
         (
             {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 15.0}}, {"size": "nano"}, "cause",
-            "16 cores are too few for this GPU: a net of the size nano needs about 43", "use more cores for each GPU",
+            "16 cores are too few for this GPU: a nano net needs about 43", "use more cores for each GPU",
         ),
         (
             {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0}}, {}, "cause",
-            "not clear: 16 jobs used only 3.0 cores while the GPU was 34% busy", "repeat the test with --json",
+            "cause unclear: 16 jobs used only 3.0 cores while the GPU was 34% busy", "repeat the test with --json",
         ),
         (
             {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0, "machine_busy_share": 0.99}}, {}, "cause",
-            "other programs use the cores: 16 jobs had only 3.0 of 16 cores", "end the other programs",
+            "other programs are using the cores: 16 jobs had only 3.0 of 16 cores", "stop the other programs",
         ),
         (
             {"training": {"busy_share": 0.22, "per_s": 10_000}}, {}, "training",
@@ -96,11 +96,11 @@ def test_a_healthy_gpu_passes():
         ({"net": {"differences": {"fp32": float("nan")}}}, {}, "net", "H100: wrong results", "do not use this GPU"),
         (
             {"": {"heat": {"celsius": 91, "slowed_share": 0.43}}}, {}, "heat",
-            "it reached 91 °C, and heat slowed it down for 43% of the time", "clean its fans",
+            "it reached 91 °C, and heat throttled it for 43% of the time", "clean its fans",
         ),
         (
-            {"selfplay": {"trouble": "a job computed elsewhere: it was granted GPU-a but is running on CPU cores"}}, {},
-            "selfplay", "a job computed elsewhere", "fix this first",
+            {"selfplay": {"trouble": "a job ran on another device: it was granted GPU-a but is running on CPU cores"}},
+            {}, "selfplay", "a job ran on another device", "fix this first",
         ),
         ({"training": {"trouble": "a job ended: no memory"}}, {}, "training", "a job ended: no memory", "fix this"),
     ],
@@ -126,7 +126,7 @@ def test_cores_that_do_not_divide_evenly_are_no_lack_of_memory():
 
 def test_without_a_reported_load_the_speed_of_the_net_alone_counts():
     lines = judged(found({"selfplay": {"busy_share": None, "per_s": 190_000, "cores_busy": 15.0}}))
-    assert lines[1].text.startswith("about 50% busy, by its speed, with 16 jobs: 190,000 positions/s")
+    assert lines[1].text.startswith("about 50% busy, judging by its speed, with 16 jobs: 190,000 positions/s")
     assert (lines[1].level, lines[2].check) == (Level.FAIL, "GPU 0 cause")
 
 

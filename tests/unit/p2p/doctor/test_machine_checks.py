@@ -63,8 +63,8 @@ def test_the_clock_is_kept_and_is_that_of_the_node(facts: dict[str, object], lev
         ({}, OK, "50.0 GB free"),
         ({"exists": False}, OK, "will be created"),
         ({"write_trouble": "/node: cannot be written"}, FAIL, "cannot be written"),
-        ({"free_bytes": 2 * GB - 1}, FAIL, "jobs need at least 2"),
-        ({"free_bytes": 3 * GB}, WARN, "jobs need at least 2"),
+        ({"free_bytes": 2 * GB - 1}, FAIL, "but jobs need at least 2"),
+        ({"free_bytes": 3 * GB}, WARN, "but jobs need at least 2"),
         ({"inodes_free": 9}, FAIL, "9 inodes"),
         ({"inodes_free": 40}, WARN, "40 inodes"),
         ({"inodes": 0, "inodes_free": 0}, OK, "free"),
@@ -107,7 +107,7 @@ def test_a_process_may_have_enough_files_open(soft: int, level: Level):
 
 @pytest.mark.parametrize(
     ("change", "level"),
-    [({}, OK), ({"python": (3, 11, 0)}, OK), ({"python": (3, 10, 9)}, FAIL), ({"trouble": "does not start"}, FAIL)],
+    [({}, OK), ({"python": (3, 11, 0)}, OK), ({"python": (3, 10, 9)}, FAIL), ({"trouble": "did not start"}, FAIL)],
 )
 def test_python_is_new_enough_and_starts(change: dict[str, object], level: Level):
     assert check_python(changed(LEARNER, change)).level is level

@@ -71,14 +71,14 @@ ADMIN = TokenFacts(name="admin", source="admin.token", chars=32)
     [
         (TokenFacts(name="admin"), HERE, OK, "only this machine"),
         (TokenFacts(name="admin"), EVERYWHERE, FAIL, "--admin-token-file"),
-        (TokenFacts(name="admin"), ListeningFacts(host="0.0.0.0", now=True), OK, "the node that works has one"),
+        (TokenFacts(name="admin"), ListeningFacts(host="0.0.0.0", now=True), OK, "the running node has one"),
         (TokenFacts(name="cluster"), EVERYWHERE, OK, "no other node can join"),
         (ADMIN, HERE, OK, "set"),
         (ADMIN, EVERYWHERE, WARN, "plain HTTP"),
         (ADMIN, ListeningFacts(host="0.0.0.0", tls=True), OK, "set"),
         (ADMIN.model_copy(update={"chars": 15}), HERE, FAIL, "at least 16"),
         (ADMIN.model_copy(update={"readable_by_others": True}), HERE, FAIL, "chmod 600"),
-        (ADMIN.model_copy(update={"trouble": "this file does not exist"}), HERE, FAIL, "make one"),
+        (ADMIN.model_copy(update={"trouble": "this file does not exist"}), HERE, FAIL, "create one"),
     ],
 )
 def test_a_token_is_there_where_it_must_be_and_nobody_else_has_it(
@@ -115,7 +115,7 @@ def test_the_node_that_runs_is_well(facts: dict[str, object] | None, level: Leve
         ({"used": True, "held": True}, OK, "in use by a running node"),
         ({"used": True, "damaged": ("snapshot-7: damaged",)}, WARN, "snapshot-7"),
         ({"used": True, "log_trouble": "log-1: damaged after record 5"}, FAIL, "record 5"),
-        ({"used": True, "trouble": "takes more than 120 s"}, FAIL, "120 s"),
+        ({"used": True, "trouble": "took more than 120 s"}, FAIL, "120 s"),
     ],
 )
 def test_the_log_can_be_read_back(facts: dict[str, object], level: Level, words: str):
@@ -133,8 +133,8 @@ SMALL = warn("models", ".tmp-1: an unfinished file", "repair() removes it")
         ({"used": False}, OK, "none yet"),
         ({"used": True, "faults": (SMALL, GRAVE)}, FAIL, "a.pth: is not what its name says, and 1 more"),
         ({"used": True, "faults": (SMALL,)}, WARN, ".tmp-1"),
-        ({"used": True, "not_installed": ("hex8_2p: the champion is aa, installed is none",)}, WARN, "hex8_2p"),
-        ({"used": True, "trouble": "takes more than 120 s"}, FAIL, "120 s"),
+        ({"used": True, "not_installed": ("hex8_2p: the champion is aa, but none is installed",)}, WARN, "hex8_2p"),
+        ({"used": True, "trouble": "took more than 120 s"}, FAIL, "120 s"),
     ],
 )
 def test_nets_are_what_they_are_called(facts: dict[str, object], level: Level, words: str):
@@ -149,7 +149,7 @@ def test_nets_are_what_they_are_called(facts: dict[str, object], level: Level, w
         ({"connects": True, "health": "ok", "ahead_s": -6.0}, WARN, "6 s behind"),
         ({"connects": True, "health": "ok", "ahead_s": 75.0}, FAIL, "75 s ahead"),
         ({"connects": True, "health": "failing"}, WARN, "failing"),
-        ({"connects": True, "trouble": "/health answers 404"}, FAIL, "did not answer like a node"),
+        ({"connects": True, "trouble": "/health answers 404"}, FAIL, "did not respond like a RingRift node"),
         ({"trouble": "Connection refused"}, FAIL, "Connection refused"),
     ],
 )

@@ -204,7 +204,7 @@ def test_a_damaged_log_and_a_damaged_net_are_found(tmp_path: Path):
     (paths.log / "log-00000000000000000005").write_bytes(b"what is this")
     (paths.models / "canonical_hex8_2p.pth").write_bytes(b"no net")
     found = folder(tmp_path, held=False)
-    assert "no log has record 1" in found.log_trouble
+    assert "no log file contains record 1" in found.log_trouble
     assert any(fault.level is Level.FAIL and "canonical_hex8_2p" in fault.text for fault in found.faults)
 
 
@@ -228,7 +228,7 @@ def test_a_lock_that_another_has_is_seen(tmp_path: Path):
 
 def test_a_node_that_does_not_say_where_it_listens_is_in_trouble(tmp_path: Path):
     found, apart_s = running_found(tmp_path)
-    assert "does not say where it listens" in found.trouble
+    assert "has not published its address" in found.trouble
     assert apart_s is None
 
 
@@ -301,10 +301,12 @@ def test_a_peer_that_answers_is_found_with_its_time():
         assert abs(found.ahead_s) < 5
         node.answers = {"GET /health": b"<html>"}
         (found,) = peers_found([address], lambda: NOW)
-        assert "says nothing of a node" in found.trouble
+        assert "not like a RingRift node" in found.trouble
     (found,) = peers_found([address], lambda: NOW)
     assert (found.connects, found.trouble) == (False, "Connection refused")
-    assert [it.trouble for it in peers_found(["[::1", "x:99999"], lambda: NOW)] == ["it is no HOST:PORT"] * 2
+    assert [it.trouble for it in peers_found(["[::1", "x:99999"], lambda: NOW)] == [
+        "it is not in the form HOST:PORT"
+    ] * 2
 
 
 def test_a_peer_behind_tls_that_does_not_fit_is_told_so(tmp_path: Path):
@@ -316,7 +318,7 @@ def test_a_peer_behind_tls_that_does_not_fit_is_told_so(tmp_path: Path):
         (found,) = peers_found([address], lambda: NOW, tls=client_context(files[0]))
         assert (found.health, found.trouble) == ("ok", "")
         (found,) = peers_found([address], lambda: NOW)
-        assert (found.connects, "perhaps it speaks https" in found.trouble) == (True, True)
+        assert (found.connects, "it may expect https" in found.trouble) == (True, True)
     with RecordedNode({"GET /health": {"error": {"message": "this port expects https"}}}) as node:
         (found,) = peers_found([node.url.removeprefix("http://")], lambda: NOW)
         assert found.trouble == "this port expects https"

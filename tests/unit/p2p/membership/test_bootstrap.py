@@ -263,13 +263,13 @@ def test_what_is_waited_for_is_said():
     node = blank("c:1", expect=2)
     node.step(0.0, TimePassed())
     node.step(0.1, Missed("c:1", "c:1 is down"))
-    found = "for 2 nodes that are in no cluster; there are 1: b"
+    found = "for 2 nodes that are not in a cluster yet; found 1: b"
     assert node.waits_for == f"{found}; {NOBODY_REACHED}; not reached: c:1 is down"
     node = blank("c:1", "d:1", expect=3)
     node.step(0.0, TimePassed())
     node.step(0.1, heard("d"))
     node.step(0.2, Missed("c:1", "c:1 is down"))
-    assert node.waits_for.endswith("there are 2: b, d; not reached: c:1 is down")
+    assert node.waits_for.endswith("found 2: b, d; not reached: c:1 is down")
     waiting = blank("c:1", adopted=X)
     waiting.step(0.0, TimePassed())
     assert "for p to found the cluster 1111" in waiting.waits_for

@@ -68,13 +68,13 @@ def test_where_there_is_a_log_or_was_one_it_stays(tmp_path: Path):
     folder = with_id(tmp_path)
     folder.log.mkdir()
     (folder.log / "1.log").touch()
-    with pytest.raises(RingriftError, match="its id stays"):
+    with pytest.raises(RingriftError, match="its id cannot be forgotten"):
         known(tmp_path)
 
 
 def test_where_the_log_is_lost_it_stays(tmp_path: Path):
     with_id(tmp_path, **{FACT: "d" * 32})
-    with pytest.raises(RingriftError, match="its id stays"):
+    with pytest.raises(RingriftError, match="its id cannot be forgotten"):
         known(tmp_path)
 
 

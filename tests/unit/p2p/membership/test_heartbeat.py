@@ -323,10 +323,10 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
             answer = HeartbeatAnswer.model_validate_json(await tell())
             assert (answer.wall, answer.known, answer.word.silent_s) == (WALL, known, {"u": 31.0})
             twins[0] = True
-            with pytest.raises(CallRefused, match="another process runs as w"):
+            with pytest.raises(CallRefused, match="another process is running as w"):
                 await tell()
             leading[0] = False
-            with pytest.raises(CallRefused, match="does not lead"):
+            with pytest.raises(CallRefused, match="is not the leader"):
                 await tell()
 
     asyncio.run(body())

@@ -35,7 +35,7 @@ def test_a_token_is_good_for_one_member(tmp_path: Path):
 
     cluster.do(record.model_copy(update={"session": 1_700_000_000_000, "cores": 4}))
     assert invitations(cluster.state).tokens == ()
-    with pytest.raises(RingriftError, match="has worked in this folder"):
+    with pytest.raises(RingriftError, match="has already used this folder"):
         accept(tmp_path, token)
     with leavable(tmp_path) as found:
         assert found.cluster_id == ID
@@ -45,6 +45,6 @@ def test_a_token_is_good_for_one_member(tmp_path: Path):
 @pytest.mark.parametrize("change", [lambda it: it[:-5], lambda it: "", lambda it: "rr1.e30", lambda it: f"{it}é"])
 def test_what_is_no_whole_token_changes_nothing(tmp_path: Path, change):
     _, token = invite(Commanded().state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
-    with pytest.raises(RingriftError, match="not a valid token of ringrift-p2p tokens create"):
+    with pytest.raises(RingriftError, match="not a valid token from `ringrift-p2p tokens create`"):
         accept(tmp_path / "new", change(token))
     assert not (tmp_path / "new").exists()

@@ -194,7 +194,7 @@ def test_what_passes_is_waited_for_and_what_does_not_ends_the_node_with_the_reas
         net.member("m")
         net.refusals = [Refusal("too_many_wishes", 503, "try again later"), Refusal("clock_off", 401, "60 s apart")]
         assert (await net.enter("a", "m:1")).kind is EntryKind.FOLLOWER
-        assert "for a member to let it in: m:1: try again later" in net.said
+        assert "for a member to admit it: m:1: try again later" in net.said
         net.refusals = [Refusal("other_key", 409, "another node is also called b: --node-id")]
         with pytest.raises(PeerError, match="--node-id"):
             await net.enter("b", "m:1")

@@ -89,15 +89,15 @@ def test_a_node_is_drained_once_its_jobs_have_ended_and_others_have_its_files():
     leader.cluster.do(Complete(job=job, fence=fence, outcome=training_outcome("f" * 64)))
     assert do(leader.orders.drain("b")).waits == ("the list of files on b cannot be fetched yet",)
     leader.files["b"] = (FILE,)
-    assert do(leader.orders.drain("b")).waits == ("other nodes copy 1 files that only it has (2.0 MB)",)
+    assert do(leader.orders.drain("b")).waits == ("other nodes are copying 1 files that only it has (2.0 MB)",)
     leader.files["b"] = ()
     last = do(leader.orders.drain("b"))
-    assert (last.done, last.text) == (True, "b is drained: its machine may be switched off")
+    assert (last.done, last.text) == (True, "b is drained: its machine can be switched off")
 
 
 def test_a_drained_voter_gives_its_vote_to_another_node_or_keeps_it():
     leader = Leader("abcd", "abc")
-    assert do(leader.orders.drain("b")).waits == ("d takes over its vote",)
+    assert do(leader.orders.drain("b")).waits == ("d is taking over its vote",)
     leader.policy()
     assert do(leader.orders.drain("b")).done
     assert leader.cluster.state.voters == ("a", "c", "d")
@@ -105,14 +105,14 @@ def test_a_drained_voter_gives_its_vote_to_another_node_or_keeps_it():
     kept = do(leader.orders.drain("b"))
     leader.policy()
     assert kept == do(leader.orders.drain("b"))
-    assert kept.text.endswith("it keeps its vote, so a and c must stay on meanwhile")
+    assert kept.text.endswith("it keeps its vote, so a and c must stay online in the meantime")
     assert leader.cluster.state.voters == ("a", "b", "c")
 
 
 def test_a_silent_node_keeps_what_only_it_has():
     leader = Leader("abc")
     leader.silent["b"] = "silent for 40 s"
-    assert do(leader.orders.drain("b")).waits == ("b is silent for 40 s: what only it has cannot be copied",)
+    assert do(leader.orders.drain("b")).waits == ("b is silent for 40 s: the files that only it has cannot be copied",)
 
 
 @pytest.mark.parametrize(("nodes", "left"), [("abcd", "acd"), ("abc", "ac")])
@@ -132,7 +132,7 @@ def test_a_voter_gives_up_its_vote_before_it_is_removed(nodes: str, left: str):
 def test_a_node_that_still_votes_is_not_forgotten():
     leader = Leader("abcd", "acd")
     leader.voting = {*"abcd"}
-    assert do(leader.orders.remove("b")).waits == ("b gives up its vote",)
+    assert do(leader.orders.remove("b")).waits == ("b is handing over its vote",)
     leader.voting = {*"acd"}
     assert do(leader.orders.remove("b")).done
 
@@ -143,8 +143,8 @@ def test_a_node_that_still_votes_is_not_forgotten():
     [
         ("ab", "", "", "a", "last_voter", "a is the last voter"),
         ("abc", "a", "", "a", "last_voter", "start more nodes first"),
-        ("abc", "abc", "b", "c", "no_majority", "because b is silent: start it or remove it first"),
-        ("ab", "", "", "gpu", "", "the cluster has no node gpu"),
+        ("abc", "abc", "b", "c", "no_majority", "because b is not responding: restart or remove the silent node first"),
+        ("ab", "", "", "gpu", "", "unknown node gpu"),
     ],
 )
 def test_what_would_end_the_cluster_is_refused(
@@ -172,7 +172,7 @@ def test_an_unknown_node_is_named_with_the_nearest():
     leader = Leader("a")
     for node in ("gpu-1", "laptop"):
         leader.cluster.join(node)
-    with pytest.raises(RequestError, match=r"no node laptpo; did you mean laptop\?") as refused:
+    with pytest.raises(RequestError, match=r"unknown node laptpo; did you mean laptop\?") as refused:
         do(leader.orders.pause("laptpo", None))
     assert refused.value.status == 404
 
@@ -189,10 +189,10 @@ def test_a_pause_is_told_to_the_node_itself():
 def test_a_node_that_cannot_be_told_is_paused_at_its_own_machine():
     leader = Leader("ab")
     leader.refusal = "down"
-    with pytest.raises(RequestError, match="type it on that machine: ringrift-p2p nodes pause b"):
+    with pytest.raises(RequestError, match="run this on that machine: ringrift-p2p nodes pause b"):
         do(leader.orders.pause("b", None))
     leader.refusal = "not_found"
-    with pytest.raises(RequestError, match="earlier version, which knows no pause: drain it"):
+    with pytest.raises(RequestError, match="earlier version, which cannot pause: drain it"):
         do(leader.orders.pause("b", None))
     assert do(leader.orders.resume("b")).done
 
@@ -207,7 +207,7 @@ def test_a_guest_is_removed_with_its_games_also_after_it_has_left():
     assert leader.withdrawn == [guest, guest]
 
 
-@pytest.mark.parametrize(("node", "why"), [("b", "only the games of guests"), ("guest.00000002", "has no node")])
+@pytest.mark.parametrize(("node", "why"), [("b", "only the games of guests"), ("guest.00000002", "unknown node")])
 def test_only_the_games_of_known_guests_can_be_deleted(node, why):
     leader = Leader("abc")
     with pytest.raises(RequestError, match=why):

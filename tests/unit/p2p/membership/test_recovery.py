@@ -102,7 +102,7 @@ def test_everything_in_the_log_counts_and_the_old_one_is_kept(tmp_path: Path):
         assert (found.node, found.version, found.uncertain, found.voters) == ("b", 42, 1, ("a", "b", "c"))
         text = "\n".join(found.lines())
         assert f"{GAME} {NET[:10]}" in text
-        assert "1 commands at the end were not known to be agreed on" in text
+        assert "the last 1 commands were not known to be committed" in text
         assert {path.name: path.read_bytes() for path in folder.group.iterdir() if path.name != "lock"} == {
             name: content for name, content in before.items() if name != "lock"
         }, "it was only read"
@@ -179,7 +179,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
         store.close()
     with recoverable(tmp_path) as found:
         assert (found.node, found.version, found.voters, found.copied) == ("b", 42, ("a",), True)
-        assert "rather recover that" in "\n".join(found.lines())
+        assert "recover that instead" in "\n".join(found.lines())
         done = recover(found, AT)
     assert done.kept.name == "copy.lost-20260131T120005Z"
     assert kind_of(folder, facts_of(folder)) is ConsensusMode.VOTER
@@ -226,7 +226,7 @@ def test_who_leaves_keeps_name_and_log_and_is_in_no_cluster(tmp_path: Path):
     facts = facts_of(folder)
     assert [facts.get(name) for name in (NAME_FACT, FACT, FOLLOWS_FACT, ADOPTED, CONTACTS)] == ["b", *[None] * 4]
     assert folder.key.read_text() == "key"
-    with pytest.raises(RingriftError, match="is in no cluster"), leavable(tmp_path):
+    with pytest.raises(RingriftError, match="is not in a cluster"), leavable(tmp_path):
         pass
 
 

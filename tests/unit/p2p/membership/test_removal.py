@@ -109,7 +109,7 @@ def test_one_of_the_present_voters_says_it_and_where_they_are():
     removal = others.removal()
     looks(others, removal)
     assert looks(others, removal, later_s=LONELY_S)
-    assert "b says that a, b, d vote" in removal.remark
+    assert "b reports that the voters are a, b, d" in removal.remark
     assert where[0] in others.merged_with
 
 
@@ -133,7 +133,7 @@ def test_where_a_former_voter_is_of_another_cluster_a_person_is_told_what_to_do(
     removal = others.removal()
     looks(others, removal)
     assert not looks(others, removal, later_s=LONELY_S)
-    assert removal.remark.startswith("another cluster at a:")
+    assert removal.remark.startswith("found another cluster at a:")
     assert "voters leave" in removal.remark
     others.codes.clear()
     assert not looks(others, removal, later_s=PAUSE_S)

@@ -40,12 +40,12 @@ def with_lies() -> Cluster:
         (cluster_of("ab"), "", (), ["start a node on another machine, or update the others"]),
         (cluster_of("ab"), "x", (), ["start a node on another machine, or update the others"]),
         (cluster_of("ab"), "b", (), []),
-        (with_lies(), "b", (), ["b has written what is not true, games is beyond 100,000,000,000: remove it"]),
+        (with_lies(), "b", (), ["b has reported implausible data, games is beyond 100,000,000,000: remove it"]),
         (cluster_of("abc", voters="abc"), "", (), []),
         (cluster_of("abc", voters="abc", spot="c"), "", (), []),
-        (cluster_of("abc", voters="abc", spot="bc"), "", (), ["taken away (b, c): start a node without --spot"]),
-        (cluster_of("ab", spot="a"), "b", (), ["taken away (a)"]),
-        (cluster_of("ab", hidden="a"), "b", (), ["a leads, and no other node reaches it directly"]),
+        (cluster_of("abc", voters="abc", spot="bc"), "", (), ["reclaimed (b, c): start a node without --spot"]),
+        (cluster_of("ab", spot="a"), "b", (), ["reclaimed (a)"]),
+        (cluster_of("ab", hidden="a"), "b", (), ["a is the leader, but no other node can reach it directly"]),
     ],
 )
 def test_the_leader_says_what_endangers_the_state_and_what_to_do(
@@ -69,5 +69,5 @@ def test_people_learn_early_that_there_will_be_no_room(monkeypatch):
     cluster.do(Join(node="j", session=1, cores=1))
     cluster.do(CountData(game=GAME, node="j", count=DataCount(games=1)))
     members, played = near_limits(cluster.state)
-    assert "room for 10: remove those that are gone" in members.sentence
+    assert "the maximum is 10: remove those that are gone" in members.sentence
     assert f"10 machines have played {GAME}" in played.text

@@ -20,7 +20,7 @@ def refused(network: Network, *addresses: str) -> None:
 
 
 def test_a_node_whose_key_answers_elsewhere_does_not_start():
-    with pytest.raises(RingriftError, match="/data is a copy: its node already runs at n2; for another node"):
+    with pytest.raises(RingriftError, match="/data is a copy: its node is already running at n2; to add another node"):
         refused(Network(n1="b", n2="a"), "n1", "n2")
 
 

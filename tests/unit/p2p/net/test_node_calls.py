@@ -79,7 +79,7 @@ def test_a_clock_that_is_off_is_learned_and_the_call_repeated(ahead_s: float):
 @pytest.mark.parametrize("ahead_s", [-OFFSET_MAX_S - 100, OFFSET_MAX_S + 100])
 def test_a_clock_that_is_too_far_off_is_not_followed(ahead_s: float):
     async def test(calls: NodeCalls) -> None:
-        with pytest.raises(CallRefused, match="s apart; set the one that is wrong"):
+        with pytest.raises(CallRefused, match="s; correct the wrong one"):
             await ask(calls)
 
     run(mesh(b=ahead_s), test)
@@ -147,7 +147,7 @@ def test_nobody_there_opens_the_circuit_and_a_refusal_does_not():
             with pytest.raises(Unreachable, match=NOBODY):
                 await ask(calls)
         assert breaker.circuit("b") is Circuit.OPEN
-        with pytest.raises(Unreachable, match=f"left alone for a while .*{NOBODY}"):
+        with pytest.raises(Unreachable, match=f"skipped for a while .*{NOBODY}"):
             await ask(calls)
 
     run(made, test, breaker)
@@ -368,10 +368,10 @@ def test_a_node_that_begins_a_new_life_is_asked_at_once_though_it_was_left_alone
         with pytest.raises(Unreachable):
             await ask(calls)
         made.addresses["b"] = there
-        with pytest.raises(Unreachable, match=f"left alone for a while .*{NOBODY}"):
+        with pytest.raises(Unreachable, match=f"skipped for a while .*{NOBODY}"):
             await ask(calls)
         calls.reset_breaker("c")
-        with pytest.raises(Unreachable, match=f"left alone for a while .*{NOBODY}"):
+        with pytest.raises(Unreachable, match=f"skipped for a while .*{NOBODY}"):
             await ask(calls)
         calls.reset_breaker("b")
         assert await ask(calls)

@@ -40,7 +40,7 @@ class Node:
         self.checks.publish_outdated = lambda node, why: self.published.append((node, why))
 
     async def ask(self, node: str, *_: object, **__: object) -> bytes:
-        raise self.answers.get(node, CallTimedOut(node, "no whole answer in 3 s"))
+        raise self.answers.get(node, CallTimedOut(node, "no complete response within 3 s"))
 
     def hear(self, *nodes: str, ahead_s: float = 0.0) -> None:
         for node in nodes:

@@ -170,7 +170,7 @@ def test_rented_machines_get_only_addresses_that_they_may_reach(address: str, re
 @pytest.mark.parametrize(
     ("voter", "own", "settings", "obstacle"),
     [
-        ("192.168.1.7:8770", "192.168.1.7:8770", {}, "no rented machine would reach this cluster at 192.168.1.7:8770"),
+        ("192.168.1.7:8770", "192.168.1.7:8770", {}, "no rented machine could reach this cluster at 192.168.1.7:8770"),
         ("8.8.4.4:8770", "192.168.1.7:8770", {}, "rented machines could not download RingRift from this node"),
         ("8.8.4.4:8770", "192.168.1.7:8770", {"rental": RentalSettings(source="https://example.org/a.tar")}, ""),
         (
