@@ -33,19 +33,21 @@ def _ladder(*rungs: tuple[float, int, int | None]) -> tuple[Level, ...]:
 LEVELS = {  # temperature, simulations and Elo, the weakest first
     "square8_2p": _ladder((1.8, 0, 1030), (0.95, 0, 1230), (0.3, 0, 1420), (0.0, 18, 1720)),
     "square8_3p": _ladder((2.2, 0, 960), (1.1, 0, 1140), (0.2, 0, 1350), (0.0, 20, 1540)),
+    "square8_4p": _ladder((2.4, 0, 1010), (1.1, 0, 1180), (0.2, 0, 1360), (0.0, 20, 1510)),
     "square19_2p": _ladder((1.2, 0, 1350), (0.75, 0, 1590), (0.3, 0, 1800), (0.0, 12, 1990)),
-    "square19_3p": _ladder((1.9, 0, 840), (1.0, 0, 1100), (0.45, 0, None), (0.0, 20, None)),
+    "square19_3p": _ladder((1.9, 0, 840), (1.0, 0, 1100), (0.45, 0, 1300), (0.0, 20, None)),
+    "square19_4p": _ladder((2.0, 0, 1020), (1.05, 0, 1160), (0.4, 0, 1260), (0.0, 20, None)),
     "hex8_2p": _ladder((1.7, 0, 1020), (0.9, 0, 1240), (0.3, 0, 1450), (0.0, 20, 1740)),
     "hex8_3p": _ladder((5.0, 0, 810), (1.15, 0, 1030), (0.2, 0, 1210), (0.0, 20, 1400)),
-    "hexagonal_2p": _ladder((1.2, 0, 900), (0.75, 0, 1140), (0.3, 0, 1410), (0.0, 20, None)),
-    "hexagonal_3p": _ladder((2.5, 0, None), (1.1, 0, None), (0.2, 0, None), (0.0, 20, None)),
+    "hex8_4p": _ladder((4.0, 0, None), (1.15, 0, None), (0.2, 0, None), (0.0, 20, None)),
+    "hexagonal_2p": _ladder((1.2, 0, 900), (0.75, 0, 1140), (0.3, 0, 1410), (0.0, 20, 1660)),
+    "hexagonal_3p": _ladder((2.5, 0, 950), (1.1, 0, 1100), (0.2, 0, 1270), (0.0, 20, None)),
+    "hexagonal_4p": _ladder((2.5, 0, None), (1.1, 0, None), (0.2, 0, None), (0.0, 20, None)),
 }
 
 
 def level_of(key: ConfigKey, name: str) -> Level:
-    """A level below the champion; RulesError if the game has no such level."""
-    if str(key) not in LEVELS:
-        raise RulesError(f"{key} has no levels below the champion; only {', '.join(LEVELS)} have them")
+    """A level below the champion; RulesError for another name."""
     if name not in NAMES:
         raise RulesError(f"unknown level {name!r}; choose {', '.join(NAMES)}")
     return LEVELS[str(key)][NAMES.index(name)]
