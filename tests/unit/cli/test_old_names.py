@@ -36,7 +36,7 @@ def test_without_a_name_all_deprecated_ones_are_told():
         ("BROADCAST", "MODEL_SYNC"),
         ("EPHEMERAL", "--spot"),
         ("node.conf", "the same"),
-        ("unretire", "joins again by itself"),
+        ("unretire", "rejoins automatically"),
         ("promotion_daemon.yaml", "--daemon"),
         ("JobManager", "managers.jobs.job_manager.JobManager"),
         ("get_daemon_status", "get_daemon_manager"),

@@ -347,7 +347,7 @@ def test_a_root_without_a_choice_is_refused(row, states):
 def test_a_slot_is_asked_about_only_after_it_has_begun(states):
     search = GumbelSearch(HEX8, 2, 2, SearchSettings())
     for call in (search.collect, search.roots):
-        with pytest.raises(RulesError, match="begun"):
+        with pytest.raises(RulesError, match="no search has been started"):
             call(np.array([0]))
     assert len(search.finished(np.arange(2))) == 0
     search.begin(np.array([0]), states[:1], np.array([4]), np.array([1]))
@@ -390,10 +390,10 @@ def test_a_judgement_of_another_size_is_refused(states):
         Evaluation(good.logits, good.values[:, :1]),
         Evaluation(good.logits[:, None], good.values),
     ):
-        with pytest.raises(RulesError, match="judgement"):
+        with pytest.raises(RulesError, match="evaluation"):
             search.feed(bad)
     search.feed(good)
-    with pytest.raises(RulesError, match="judgement"):
+    with pytest.raises(RulesError, match="evaluation"):
         search.feed(good)  # it was taken already
 
 
