@@ -140,7 +140,7 @@ async def _admit(gate: Gate, request: web.Request, peer: Peer, host: HostHeader)
     if shown is not None:
         request[GRANT] = shown
     stands = always if shown is None else shown.stands
-    admitted(request.transport, known=principal not in OUTSIDERS, stands=stands)
+    admitted(request.transport, known=principal not in OUTSIDERS, stands=stands, member=request.get(SENDER))
 
 
 def _host(gate: Gate, request: web.Request, peer: Peer) -> HostHeader:

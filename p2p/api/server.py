@@ -22,7 +22,7 @@ from p2p.api.event_stream import EventStreams
 from p2p.api.guard import Gate
 from p2p.api.node_api import node_app
 from p2p.api.request_metrics import RequestMetrics
-from p2p.net.connection_limits import Acceptor, TakeConnection, limited_runner
+from p2p.net.connection_limits import Acceptor, TakeConnection, allow_many_connections, limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.json_answer import Handlers
 from p2p.net.node_socket import make_socket_path, remove_record, write_record
@@ -30,7 +30,7 @@ from p2p.net.relays import Relays
 from ringrift_core.errors import StorageError
 
 CLOSE_S = 2.0  # for responses in progress at shutdown
-BACKLOG = 64
+BACKLOG = 1024  # all members connect to a new leader at the same time
 RESOLVE_S = 10.0  # to look up the name in node.host
 LIMITS = ConnectionLimits()
 ALIAS_LIMITS = ConnectionLimits(total=64, per_site=16)
@@ -50,6 +50,7 @@ class ServerParts:
     streams: EventStreams | None = None  # closed before the listeners
     take_voter: TakeConnection | None = None  # gets connections of other voters to the main port
     relays: Relays | None = None  # brings connections that others make through relays to the main port
+    members: Callable[[], int] = int  # the size of the cluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +126,7 @@ async def _own_port(
             ) from error
         note(f"{why}: set node.port; the loop works without it")
         return None
+    allow_many_connections()
     await stack.enter_async_context(_tcp(answering, listener, LIMITS, aliased=False))
     port: int = listener.getsockname()[1]
     public = "" if node.public_url is None else f"; its public address is {node.public_url}"
@@ -158,10 +160,11 @@ async def _tcp(
     gate = replace(answering.gate, public_url=None) if aliased else answering.gate  # local monitoring needs no token
     app = node_app(answering.handlers, gate, answering.metrics, aliased=aliased)
     runner = limited_runner(app, limits, gate.refusals)
-    take_voter = None if aliased else answering.take_voter
+    take_voter, members = (None, int) if aliased else (answering.take_voter, answering.members)
+    tls = answering.access.tls
     try:
         await runner.setup()
-        async with Acceptor(runner, listener, limits, gate.refusals, answering.access.tls, take_voter) as acceptor:
+        async with Acceptor(runner, listener, limits, gate.refusals, tls, take_voter, members) as acceptor:
             if answering.relays is not None and not aliased:
                 answering.relays.serve = acceptor.take_relayed
             yield

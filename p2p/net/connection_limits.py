@@ -18,6 +18,7 @@ The time for a request's body is limited in json_body.py. That of a handler is n
 
 import asyncio
 import logging
+import resource
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Coroutine
@@ -45,6 +46,7 @@ BACKSTOP = 2  # aiohttp's idle timeout, as a multiple of ours; ours must come fi
 TLS_CLOSE_S = 86_400.0  # asyncio's limit for closing TLS; long, since a slow client may still be reading
 UNSENT_BYTES = 1 << 17  # that the kernel buffers; with more, a slow client would look idle
 ACCEPT_PAUSE_S = 0.5  # after an error, such as no free file handles
+OPEN_FILES = 8192  # enough for the leader of a few thousand nodes
 REVOKED_S = 1.0  # between two checks whether credentials of open connections were revoked
 TLS = b"\x16"  # the first byte of a TLS connection (RFC 8446, 5.1)
 VOTER = b"\0"  # of the length of a voter's first message (p2p/consensus/channel.py)
@@ -86,15 +88,16 @@ class Acceptor:
         refusals: RefusalLog,
         tls: ssl.SSLContext | None = None,
         take_voter: TakeConnection | None = None,
+        members: Callable[[], int] = int,
     ) -> None:
-        """`take_voter` gets the connections of voters; None: they are closed."""
+        """`take_voter` gets the connections of voters; None: they are closed. `members` returns the cluster's size."""
         self._runner = runner
         self._listener = listener
         self._limits = limits
         self._refusals = refusals
         self._tls = tls
         self._take_voter = take_voter
-        self._places = ConnectionPlaces(limits)
+        self._places = ConnectionPlaces(limits, members)
         self._tasks = asyncio.TaskGroup()
         self._running: set[asyncio.Task[None]] = set()  # the accept loop, and connections that are being set up
 
@@ -158,19 +161,23 @@ class Acceptor:
         """Start a connection, if necessary in place of one that is idle."""
         place = Place(site_of(address))
         has_place, rival = self._places.take(place)
-        if rival is not None:
-            rival.end()
-            self._log_refusal("too_many_connections", 503, rival.site)
+        self._displace(rival)
         if has_place:
             connection.setblocking(False)  # noqa: FBT003 - a method of the library
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES)
             watched = WatchedConnection(server(), self._limits, self._refusals)
             watched.place = place
             watched.on_end, watched.on_idle = partial(self._places.leave, place), partial(self._places.rest, place)
+            watched.on_member = lambda member: self._displace(self._places.give_to(member, place))
             place.end = self._run(self._start(watched, connection, address)).cancel
         else:
             connection.close()
             self._log_refusal("too_many_connections", 503, address)
+
+    def _displace(self, rival: Place | None) -> None:
+        if rival is not None:
+            rival.end()
+            self._log_refusal("too_many_connections", 503, rival.site)
 
     async def _start(self, watched: "WatchedConnection", connection: SendingSocket, address: str) -> None:
         watched.sent_s = lambda: connection.sent_s
@@ -244,6 +251,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
         self.place = Place("")
         self.on_end: Callable[[], None] = lambda: None
         self.on_idle: Callable[[], None] = lambda: None  # a request was answered
+        self.on_member: Callable[[str], None] = lambda _member: None  # a member has signed a request
         self.sent_s: Callable[[], float] = lambda: 0.0  # when the client last accepted data, in the event loop's time
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -325,11 +333,26 @@ class WatchedConnection(asyncio.BufferedProtocol):
         self._transport.abort()
 
 
-def admitted(transport: asyncio.BaseTransport | None, *, known: bool, stands: Callable[[], bool]) -> None:
-    """Note who has sent the latest request of a connection: somebody of the cluster or not, and for how long."""
+def admitted(
+    transport: asyncio.BaseTransport | None, *, known: bool, stands: Callable[[], bool], member: str | None
+) -> None:
+    """Note who has sent the latest request of a connection: somebody of the cluster or not, and for how long.
+
+    `member` is the node that has signed it, if any.
+    """
     connection = None if transport is None else transport.get_protocol()
     if isinstance(connection, WatchedConnection):
         connection.place.known, connection.place.stands = known, stands
+        if member is not None:
+            connection.on_member(member)
+
+
+def allow_many_connections() -> None:
+    """Raise this process's limit of open files to OPEN_FILES, as far as the system allows; it is often 1,024."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, OPEN_FILES)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 class ClientFaults(logging.Filter):

@@ -1,13 +1,17 @@
 """ConnectionPlaces: decides which connections of a port keep their place when it is full. Pure.
 
-A new connection always gets a place as long as another one is idle. Strangers make room first, and of these the one
-that has been idle for the longest time. So strangers with many idle connections keep out nobody: neither members of the
-cluster, nor its people, nor local programs, nor whoever asks for `/health`.
+Every member of the cluster has places of its own, which nobody else can take. A connection moves there with its first
+signed request. All other connections share the remaining places.
+
+A new connection always gets a shared place as long as another one is idle. Strangers make room first, and of these the
+one that has been idle for the longest time. So strangers with many idle connections keep out nobody: neither members of
+the cluster, nor its people, nor local programs, nor whoever asks for `/health`.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from itertools import chain
 
 from p2p.net.principals import always
 
@@ -16,8 +20,9 @@ from p2p.net.principals import always
 class ConnectionLimits:
     """Connection caps and timeouts."""
 
-    total: int = 256
-    per_site: int = 32  # an IPv4 address, or 64 bits of an IPv6 address
+    total: int = 256  # shared places
+    per_site: int = 32  # shared places of an IPv4 address, or of 64 bits of an IPv6 address
+    per_member: int = 16  # a member opens up to 6 to each address of a node
     headers_s: float = 20.0  # from the start or the last byte sent, until all headers of the next request are there
     handshake_s: float = 10.0  # of TLS
     reader_s: float = 30.0  # how long a client may read nothing of a response that waits for it
@@ -33,26 +38,33 @@ class Place:
     known: bool = False  # the latest request came from somebody who may do more than look
     stands: Callable[[], bool] = always  # whether the credential of the latest request is still valid
     doubted: bool = False  # it was not valid at the latest check
+    member: str | None = None  # whose place it is; None: a shared one
 
 
 class ConnectionPlaces:
     """The places of all open connections of a port."""
 
-    def __init__(self, limits: ConnectionLimits) -> None:
+    def __init__(self, limits: ConnectionLimits, members: Callable[[], int] = int) -> None:
+        """`members` returns the size of the cluster."""
         self._limits = limits
-        self._places: dict[Place, None] = {}  # the one whose latest request is the oldest first
-        self._sites: Counter[str] = Counter()
+        self._members = members
+        # by member, None for the shared places; the connection whose latest request is the oldest comes first
+        self._places: defaultdict[str | None, dict[Place, None]] = defaultdict(dict)
+        self._sites: Counter[str] = Counter()  # shared places only
 
     def __len__(self) -> int:
-        return len(self._places)
+        return sum(map(len, self._places.values()))
 
     def take(self, place: Place) -> tuple[bool, Place | None]:
-        """Whether a new connection gets a place, and the connection that has to be closed for it, if any."""
-        rival = None
-        if self._sites[place.site] >= self._limits.per_site:
-            rival = _first_to_go(it for it in self._places if it.site == place.site)
-        elif len(self._places) >= self._limits.total:
-            rival = _first_to_go(self._places)
+        """Whether a new connection gets a shared place, and the connection that has to be closed for it, if any.
+
+        There is one more for each member, because all of them connect to a new leader at the same time.
+        """
+        shared, spare = self._places[None], self._members()
+        if self._sites[place.site] >= self._limits.per_site + spare:
+            rival = _first_to_go(it for it in shared if it.site == place.site)
+        elif len(shared) >= self._limits.total + spare:
+            rival = _first_to_go(shared)
         else:
             self._add(place)
             return True, None
@@ -61,19 +73,42 @@ class ConnectionPlaces:
             self._add(place)
         return rival is not None, rival
 
+    def give_to(self, member: str, place: Place) -> Place | None:
+        """Move a connection to the places of the member that uses it; returns a connection to close for it, if any.
+
+        It stays in its shared place if all places of the member are busy.
+        """
+        if place not in self._places[None]:
+            return None
+        rival = None
+        if len(self._places[member]) >= self._limits.per_member:
+            if (rival := _first_to_go(self._places[member])) is None:
+                return None
+            self.leave(rival)
+        self.leave(place)
+        place.member = member
+        self._add(place)
+        return rival
+
     def leave(self, place: Place) -> None:
         """Free the place of a connection that has ended; once is enough."""
-        if place in self._places:
-            del self._places[place]
+        places = self._places.get(place.member, {})
+        if place not in places:
+            return
+        del places[place]
+        if not places:
+            del self._places[place.member]
+        if place.member is None:
             self._sites[place.site] -= 1
             if not self._sites[place.site]:
                 del self._sites[place.site]
 
     def rest(self, place: Place) -> None:
         """Note that a connection is idle from now on."""
-        if place in self._places:
-            del self._places[place]
-            self._places[place] = None
+        places = self._places.get(place.member, {})
+        if place in places:
+            del places[place]
+            places[place] = None
 
     def revoked(self) -> list[Place]:
         """The connections to close because their credential was revoked before the previous call.
@@ -81,7 +116,7 @@ class ConnectionPlaces:
         In between a client still gets its answer, such as a node that learns in this way that it was removed.
         """
         found = []
-        for place in self._places:
+        for place in chain.from_iterable(self._places.values()):
             is_valid = place.stands()
             if place.doubted and not is_valid:
                 found.append(place)
@@ -89,8 +124,9 @@ class ConnectionPlaces:
         return found
 
     def _add(self, place: Place) -> None:
-        self._places[place] = None
-        self._sites[place.site] += 1
+        self._places[place.member][place] = None
+        if place.member is None:
+            self._sites[place.site] += 1
 
 
 def _first_to_go(places: Iterable[Place]) -> Place | None:

@@ -304,7 +304,10 @@ class NodeServer:
 
     def _server_parts(self, gate: Gate, metrics: RequestMetrics) -> ServerParts:
         handlers, link = self.handlers(gate, metrics), self._node.link
-        return ServerParts(handlers, self._access, gate, metrics, self._streams, link.take_voter, link.relays)
+        return ServerParts(
+            handlers, self._access, gate, metrics, self._streams, link.take_voter, link.relays,
+            members=lambda: len(self._pipeline.consensus.state.members),
+        )  # fmt: skip
 
     def gate(self) -> Gate:
         """Create the gate that checks requests: signed calls are accepted from members whose keys are in the state."""

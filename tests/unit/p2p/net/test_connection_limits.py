@@ -250,3 +250,26 @@ def test_a_connection_that_is_gone_is_left_alone():
     watched.request_ended()
     watched._end("slow_headers")
     assert not watched.started
+
+
+def test_members_behind_one_address_keep_their_connections_while_strangers_fill_the_port():
+    async def run() -> None:
+        async with guarded_node(limits=ConnectionLimits(total=2, per_site=2)) as node:
+
+            async def ask(connection: tuple[asyncio.StreamReader, asyncio.StreamWriter]) -> None:
+                signed = "".join(f"{name}: {value}\r\n" for name, value in node.envelope("GET", "/status").items())
+                connection[1].write(f"GET /status HTTP/1.1\r\nHost: localhost\r\n{signed}\r\n".encode())
+                assert (await connection[0].readuntil(b"}")).startswith(b"HTTP/1.1 200")
+
+            members = []
+            for _ in range(6):
+                members.append(await asyncio.open_connection("127.0.0.1", node.port))
+                await ask(members[-1])
+            strangers = [await asyncio.open_connection("127.0.0.1", node.port) for _ in range(10)]
+            assert await strangers[0][0].read() == b""
+            for connection in members:
+                await ask(connection)
+            for _, writer in (*members, *strangers):
+                writer.close()
+
+    asyncio.run(asyncio.wait_for(run(), 60))

@@ -51,3 +51,24 @@ def test_a_connection_ends_after_its_credential_but_gets_its_last_answer():
     valid[0] = False
     assert places.revoked() == []
     assert places.revoked() == [place]
+
+
+def test_a_thousand_members_behind_one_address_connect_at_once_and_strangers_displace_none_of_them():
+    places = ConnectionPlaces(ConnectionLimits(), members=lambda: 1000)
+    held = taken(places, *["nat"] * 1000)
+    assert [places.give_to(f"n{number}", it) for number, it in enumerate(held)] == [None] * 1000
+    strangers = taken(places, *["nat"] * 1032)
+    assert places.take(Place("nat")) == (True, strangers[0])
+    assert len(places) == 2032
+
+
+def test_a_member_with_all_its_connections_replaces_its_own():
+    places = ConnectionPlaces(ConnectionLimits(per_member=2))
+    other, first, second, third, fourth = taken(places, *"aaaaa")
+    first.known = first.busy = second.known = third.known = third.busy = True
+    for member, place in (("b", other), ("a", first), ("a", second), ("a", second)):
+        assert places.give_to(member, place) is None
+    assert places.give_to("a", third) is second
+    assert places.give_to("a", fourth) is None
+    assert (third.member, fourth.member) == ("a", None), "all of its own are busy, so it keeps a shared place"
+    assert len(places) == 4
