@@ -169,7 +169,9 @@ class Acceptor:
             watched.place = place
             watched.on_end, watched.on_idle = partial(self._places.leave, place), partial(self._places.rest, place)
             watched.on_member = lambda member: self._displace(self._places.give_to(member, place))
-            place.end = self._run(self._start(watched, connection, address)).cancel
+            starting = self._run(self._start(watched, connection, address))
+            starting.add_done_callback(lambda _: _close_unstarted(watched, connection))  # also if it never began
+            place.end = starting.cancel
         else:
             connection.close()
             self._log_refusal("too_many_connections", 503, address)
@@ -198,10 +200,6 @@ class Acceptor:
         except OSError:  # ssl.SSLError and TimeoutError are
             if self._tls is not None:
                 self._log_refusal("no_handshake", 400, address)
-        finally:
-            if not watched.started:
-                connection.close()
-                watched.on_end()
 
     def _tls_only(self, handle: RequestHandler) -> RequestHandler:
         """Make a handler refuse plain HTTP."""
@@ -220,6 +218,12 @@ class Acceptor:
 
     def _log_refusal(self, code: str, status: int, address: str) -> None:
         self._refusals.record(Refusal(code, status, code), EVERYTHING, EVERYTHING, address)
+
+
+def _close_unstarted(watched: "WatchedConnection", connection: socket.socket) -> None:
+    if not watched.started:
+        connection.close()
+        watched.on_end()
 
 
 async def first_byte(connection: socket.socket) -> bytes:

@@ -1,6 +1,7 @@
 """Connections: places, TLS, slow readers, the Unix socket; and an error of the block stays what it is."""
 
 import asyncio
+import gc
 import logging
 import socket
 import ssl
@@ -273,3 +274,23 @@ def test_members_behind_one_address_keep_their_connections_while_strangers_fill_
                 writer.close()
 
     asyncio.run(asyncio.wait_for(run(), 60))
+
+
+def test_connections_that_are_displaced_in_a_burst_are_closed_at_once():
+    """Not only when the garbage collector finds them."""
+
+    async def run() -> None:
+        async with guarded_node(limits=ConnectionLimits(total=2, per_site=2)) as node:
+            burst = [socket.create_connection(("127.0.0.1", node.port)) for _ in range(6)]
+            streams = [await asyncio.open_connection(sock=it) for it in burst]
+            try:
+                assert [await asyncio.wait_for(reader.read(), 10) for reader, _ in streams[:4]] == [b""] * 4
+            finally:
+                for _, writer in streams:
+                    writer.close()
+
+    gc.disable()
+    try:
+        asyncio.run(run())
+    finally:
+        gc.enable()
