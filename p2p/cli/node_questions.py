@@ -42,17 +42,16 @@ def status(
 def nodes(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
     """List the nodes of the cluster with their state, resources and GPUs, and why some are slower than expected."""
     from p2p.api.answers import NodesAnswer
-    from p2p.cli.node_view import causes_table, gpus_table, nodes_table
+    from p2p.cli.node_view import members_view
 
     content = answer(choose_node(url, data_dir), "/nodes")
     if as_json:
         typer.echo(content)
     else:
-        rows = read(NodesAnswer, content).nodes
-        console().print(nodes_table(rows))
-        for more in (gpus_table(rows), causes_table(rows)):
-            if more is not None:
-                console().print("", more)
+        first, *rest = members_view(read(NodesAnswer, content).nodes)
+        console().print(first)
+        for more in rest:
+            console().print("", more)
 
 
 def models(

@@ -1,7 +1,7 @@
 """Renders the answers of a node as tables and lines for a terminal."""
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
 from rich.table import Table
@@ -19,6 +19,7 @@ DIGEST_CHARS = 10
 GIB = 1 << 30
 MIB = 1 << 20
 PAYLOAD_CHARS_MAX = 200
+LISTED_MAX = 30  # nodes that get a line each
 CAUSES_MAX = 50  # lines; the dashboard has all
 WORDS_CHARS_MAX = 1000  # of a cell or a line
 
@@ -64,6 +65,29 @@ def nodes_table(nodes: Iterable[NodeRow]) -> Table:
         versions = ", ".join(f"{part} {str(value)[:DIGEST_CHARS]}" for part, value in node.versions or ())
         _add(table, name, state, node.cores, node.gpus, memory, node.session, versions or None)
     return table
+
+
+def groups_table(nodes: Iterable[NodeRow]) -> Table:
+    """Machines that are alike, a line for each group; the largest first."""
+    groups: dict[tuple[str, int, int], list[NodeRow]] = {}
+    for node in nodes:
+        groups.setdefault((node.hardware, node.cores, node.gpus), []).append(node)
+    table = _table("machines", "alive", "hardware", "cores each", "GPUs each", "games per hour")
+    for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda it: -len(it[1])):
+        games = f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
+        _add(table, len(group), sum(it.alive for it in group), hardware or UNKNOWN, cores, gpus, games)
+    return table
+
+
+def members_view(nodes: Sequence[NodeRow]) -> list[Table | str]:
+    """What `ringrift-p2p nodes` prints; of many nodes, those that stand out and then groups of alike machines."""
+    if len(nodes) <= LISTED_MAX:
+        return [it for it in (nodes_table(nodes), gpus_table(nodes), causes_table(nodes)) if it is not None]
+    odd = [it for it in nodes if not it.alive or it.draining or it.unfit or any(gpu.trouble for gpu in it.gpu_devices)]
+    shown = odd[:LISTED_MAX]
+    tables = (nodes_table(shown) if shown else None, gpus_table(shown), causes_table(nodes), groups_table(nodes))
+    summary = f"{len(nodes)} nodes; silent, draining or unable to work: {len(odd)}. Use --json for every node."
+    return [summary, *(it for it in tables if it is not None)]
 
 
 def gpus_table(nodes: Iterable[NodeRow]) -> Table | None:
