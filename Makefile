@@ -60,6 +60,7 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	RINGRIFT_TEST_SCALE=50 $(BIN)/python -m pytest tests/property/test_lying_member.py
 	$(BIN)/python -c 'from tests.property.hostile_bytes import soak; soak(1_000_000, seed=1)'
 	$(BIN)/python -m tests.sim.gossip_runs --seeds 1000
+	$(BIN)/python -m tests.sim.large_cluster 1000 16
 	$(BIN)/python -m tests.sim.gossip_runs --seeds 20 --nodes 1000 --scenario killed
 	$(BIN)/python -m tests.sim.rental_runs --seeds 1000
 	rm -rf $(OUT)/rented

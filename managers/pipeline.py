@@ -65,7 +65,7 @@ from managers.runtime.resource_watch import Resources, ResourceWatch
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_role import ClusterRole
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import Body
 from managers.state.jobs import Job, JobStatus
 from managers.state.leadership import Leadership
@@ -77,6 +77,7 @@ from ringrift_core.errors import RingriftError, StorageError
 
 PASS_S = 1.0  # between two passes of a controller while the state does not change
 PASS_LEAST_S = 0.05  # between two passes while it changes often
+TOGETHER_MAX = 128  # commands of a decision that the leader proposes at the same time
 REST_S = 5.0  # between two looks at the disk and the machine while no job runs here; also how long that must be so
 STEP_TIMEOUT_S = 120.0  # for one pass; disks are slow at times
 ROLLBACK_S = 5.0  # between two evaluations of the canary games; each costs some milliseconds
@@ -249,7 +250,7 @@ class Pipeline:
     @property
     def net_reports(self) -> NetReports:
         """What all nodes report of the champions' nets."""
-        installed = {**self._files.champions(), **self.membership.champions}
+        installed = {**self._files.champions(), **self.membership.champions(self.consensus.state)}
         own = {self.identity.node: self.installer.installed}
         return NetReports(installed | own, self._files.awaited(), self.silent)
 
@@ -313,9 +314,9 @@ class Pipeline:
 
     def _services(self) -> list[Service]:
         settings, splitter = self.settings, GauntletSplitter(self.settings, self.scheduler)
-        reliance = self.membership.reliance
+        reliance, populator = self.membership.reliance, QueuePopulator(settings, self.scheduler)
         controllers: Mapping[str, Decide] = {
-            "QUEUE_POPULATOR": QueuePopulator(settings, self.scheduler).decide,
+            "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self.unfit, self.machines),
             "TRAINING_COORDINATOR": self.training.decide,
             "FEEDBACK_LOOP": FeedbackLoopController(settings, self.evidence.is_refuted).decide,
             "SHADOW_TOURNAMENT": ShadowTournament(settings).decide,
@@ -411,15 +412,18 @@ class Pipeline:
     async def _carry_out(self, name: str, proposer: Proposer, decision: Decision) -> None:
         """Propose the commands of a decision; stops when the log cannot be written: the next pass decides anew."""
         self.local_status.waits[name] = decision.waits
-        for body in decision.bodies:
+        step = TOGETHER_MAX if self.leadership.leads else 1
+        for first in range(0, len(decision.bodies), step):
+            bodies = decision.bodies[first : first + step]
             try:
-                answer = await proposer.propose_once(body)
+                answers = await proposer.propose_together(bodies)
             except StorageError as error:
                 self._note_write_problem(str(error))
                 return
             self._note_write_problem("")
-            if not answer.accepted:
-                logger.info("%s: %s was refused: %s", name, body.kind, answer.reason)
+            for body, answer in zip(bodies, answers, strict=True):
+                if not answer.accepted:
+                    logger.info("%s: %s was refused: %s", name, body.kind, answer.reason)
 
     def _dispatch(self, dispatcher: Dispatcher, state: ClusterState, now: float) -> Decision:
         unfit = self.unfit
@@ -555,7 +559,8 @@ class Pipeline:
     def _on_applied(self, before: ClusterState, after: ClusterState, result: Result) -> None:
         self.journal.advance(after.seq)
         self.events.publish_transitions(before, after, result)
-        if result.accepted:
+        only_counts = [it.what for it in result.transitions] == [TransitionKind.DATA_COUNTED]
+        if result.accepted and not only_counts:  # counts come all the time, and can wait for the next pass
             self.wake_controllers()
 
     def _on_snapshot(self, _version: int, before: ClusterState, after: ClusterState) -> None:

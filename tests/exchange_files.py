@@ -40,7 +40,7 @@ def content_of(chunks: float, seed: int = 1) -> bytes:
     return random.Random(seed).randbytes(int(chunks * CHUNK_BYTES))
 
 
-def put_shard(folder: Path, content: bytes, *, hour: int = 0, rows: int = 10, game: str = GAME) -> Manifest:
+def put_shard(folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, game: str = GAME) -> Manifest:
     """A shard whose arrays are any bytes; its manifest names them."""
     head = ShardHead(
         config_key=ConfigKey.parse(game),

@@ -12,9 +12,11 @@ from dataclasses import asdict
 from config.schema import Settings
 from managers.cluster.leader_summary import LeaderSummary, summary_of
 from managers.cluster.machine_records import LACKS_MAX, MachineReport, NodeGpus
+from managers.cluster.observation import champions_digest
 from managers.cluster.reliance import Reliance
 from managers.cluster.sightings import NodeReport, Seen, Sightings, gpus_of
 from managers.cluster.silence import GossipReports, NoGossip, Silence
+from managers.cluster.size import is_large
 from managers.deciders.decision import Decision
 from managers.deciders.gauntlet_parts import Ahead
 from managers.deciders.job_reaper import expired_leases
@@ -126,10 +128,16 @@ class Membership:
         """Free memory, GPUs and running jobs of the others; only the leader knows them."""
         return self.sightings.machines() if self._leads() else {}
 
-    @property
-    def champions(self) -> Mapping[str, Mapping[str, str]]:
-        """Digests of the champions that the others have installed, by node and configuration; only the leader knows."""
-        return {node: it.report.champions for node, it in self.sightings.latest.items()} if self._leads() else {}
+    def champions(self, state: ClusterState) -> Mapping[str, Mapping[str, str]]:
+        """Digests of the champions that the others have installed, by node and configuration.
+
+        The leader knows them from heartbeats. Other nodes of a large cluster know by gossip who has all present ones.
+        """
+        if self._leads():
+            return {node: it.report.champions for node, it in self.sightings.latest.items()}
+        present = {it.game: it.champion for it in state.learners.values() if it.champion is not None}
+        digest, observed = champions_digest(present), self.gossip.observations() if is_large(state) else {}
+        return {node: present for node, it in observed.items() if it.champions == digest and node in state.members}
 
     def files_of(self, node: str) -> str:
         """A digest that changes with the files and champions of another node; "" if gossip does not tell."""

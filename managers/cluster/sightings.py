@@ -195,7 +195,7 @@ def gpus_of(found: Resources | None, granted: Mapping[str, tuple[int, ...]]) -> 
     """The GPUs of a node with the jobs that they were `granted` to, by job."""
     jobs: dict[int, list[str]] = {}
     for name, gpus in granted.items():
-        for gpu in gpus:
+        for gpu in dict.fromkeys(gpus):  # several processes of a team may share one
             jobs.setdefault(gpu, []).append(name)
     devices = () if found is None else found.gpus.devices[:GPUS_MAX]
     rows = (GpuRow(**asdict(it), jobs=tuple(jobs.get(it.index, ())[:GPU_JOBS_MAX])) for it in devices)

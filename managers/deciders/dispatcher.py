@@ -6,8 +6,8 @@ each free GPU slot while there are other cores. A job that ran out of memory on 
 enough, if there is one.
 
 Selfplay keeps a share of every node's cores, except against canaries, which are short, and against a training beside a
-gauntlet, since a training only comes after new games. A job that finds no free core takes that of the selfplay job that
-has run for the shortest time. That job is cancelled, not requeued: its games are on the disk and count, and which
+gauntlet, since a training only comes after new games. A job that finds no free core takes that of the smallest selfplay
+job, of equal ones the youngest. That job is cancelled, not requeued: its games are on the disk and count, and which
 configuration plays next is decided anew. A requeued job would start its time over with each interruption and never
 finish.
 """
@@ -22,15 +22,15 @@ from types import MappingProxyType
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, retry_text
 from managers.deciders.gpu_slots import gpu_slots
-from managers.deciders.job_memory import GB, exhausted_nodes, needed_bytes
+from managers.deciders.job_memory import GB, exhausted_nodes, job_bytes, needed_bytes
 from managers.deciders.node_selector import NodeSelector, nets_of
-from managers.deciders.room import NodeCapacity, Obstacle, Room
+from managers.deciders.room import NodeCapacity, Obstacle, Room, gpus_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.selfplay_teams import processes_of
 from managers.deciders.trust import Trust
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Cancel
-from managers.state.jobs import ASSIGNED, Job, JobStatus
-from managers.state.members import Member
+from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import GauntletTask, PartTask
 
 AGEING_S = 600.0  # a job that has waited so long has risen by AGEING, and no smaller job overtakes it any more
@@ -68,10 +68,11 @@ class Dispatcher:
         """
         if state.halt is not None:
             return Decision()
-        drained = (member for member in state.members.values() if member.draining)
-        bodies: list[Body] = [body for member in drained for body in _drained(member, state)]
+        bodies: list[Body] = list(_drained(state))
+        if not (queued := _in_turn(state, now)):
+            return Decision(tuple(bodies), tuple(_postponed(state, now)))
         places = self._places(state, unfit, machines)
-        for job in _in_turn(state, now):
+        for job in queued:
             bodies += places.place(job, now)
         return Decision(tuple(bodies), (*_postponed(state, now), *places.waits()))
 
@@ -98,16 +99,11 @@ class Dispatcher:
     def _rooms(
         self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, NodeCapacity]
     ) -> Mapping[str, Room]:
-        running: dict[str, list[Job]] = {}
-        for job in state.jobs.active.values():
-            if job.status in ASSIGNED and job.node is not None:
-                running.setdefault(job.node, []).append(job)
-        rooms = {}
+        running, rooms = state.jobs.by_node(), {}
         for node, member in state.members.items():
             if not selector.why_unfit(member):
                 machine, cores = machines.get(node), self._scheduler.cores_of_selfplay(member)
-                gpus = member.gpus if machine is None else min(member.gpus, machine.gpus)
-                slots = gpu_slots(member.cores, gpus, self._settings)
+                slots = gpu_slots(member.cores, gpus_of(member, machine), self._settings)
                 rooms[node] = Room.of(member, running.get(node, ()), cores, slots, machine)
         return rooms
 
@@ -147,7 +143,8 @@ class RoomTable:
         self._rooms = rooms
         self._exhausted = exhausted_nodes(state)
         self._nowhere: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
-        self._ways: dict[tuple[str, int, tuple[str, ...]], RoomQueue] = {}
+        self._ranked: dict[tuple[str, tuple[str, ...]], list[Room]] = {}  # for selfplay, by game and nets
+        self._ways: dict[tuple[str, tuple[str, ...], int], RoomQueue] = {}  # the same, and by cores
         # by game and kind: the first job that found no room, and its obstacles
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
         self._largest = sorted((room.memory_max_bytes, node) for node, room in rooms.items())[-2:]
@@ -212,7 +209,7 @@ class RoomTable:
         node = self._exhausted.get(job.id)
         if node is None or (job.kind == "selfplay" and now - job.not_before > AGEING_S):
             return None
-        enough = (it for most, it in self._largest if most >= needed_bytes(job.task))
+        enough = (it for most, it in self._largest if most >= job_bytes(job))
         return node if any(it != node for it in enough) else None
 
     def _best(self, job: Job, exhausted: str | None) -> Room | None:
@@ -231,10 +228,17 @@ class RoomTable:
 
     def _way(self, job: Job) -> RoomQueue:
         """The rooms for selfplay jobs like this one, ranked once at the start of the decision."""
-        key = (job.game, job.cores, nets_of(job.task))
+        work = (job.game, nets_of(job.task))
+        key = (*work, job.cores)
+        if work not in self._ranked:
+            ranked = self._selector.rank_nodes(
+                job, among=[node for node, it in self._rooms.items() if it.free_cores > 0]
+            )
+            self._ranked[work] = [self._rooms[it.node] for it in ranked]
         if key not in self._ways:
-            ranked = [self._rooms[it.node] for it in self._selector.rank_nodes(job) if it.node in self._rooms]
-            self._ways[key] = RoomQueue(deque((room, suited) for suited in (True, False) for room in ranked))
+            self._ways[key] = RoomQueue(
+                deque((room, suited) for suited in (True, False) for room in self._ranked[work])
+            )
         return self._ways[key]
 
 
@@ -249,9 +253,9 @@ def waits_for_node(obstacles: Mapping[str, str]) -> str:
 
 
 def _in_turn(state: ClusterState, now: float) -> list[Job]:
-    """The queued jobs that may begin, the next one first."""
+    """The queued jobs that may begin, the next one first; large teams go before small ones, which fit anywhere."""
     queued = [job for job in state.jobs.active.values() if job.status is JobStatus.QUEUED and job.not_before <= now]
-    return sorted(queued, key=lambda job: (-rank(job, now), job.queued_at))
+    return sorted(queued, key=lambda job: (-rank(job, now), -processes_of(job), job.queued_at))
 
 
 def _postponed(state: ClusterState, now: float) -> Iterator[Wait]:
@@ -269,9 +273,13 @@ def judge_of(job: Job, state: ClusterState) -> str | None:
     return None if whole is None else whole.node
 
 
-def _drained(member: Member, state: ClusterState) -> list[Body]:
-    jobs = (job for job in state.jobs.on(member.node) if job.kind == "selfplay")
-    return [Cancel(job=job.id, reason=f"{member.node} is draining") for job in jobs]
+def _drained(state: ClusterState) -> Iterator[Cancel]:
+    draining = [member.node for member in state.members.values() if member.draining]
+    running = state.jobs.by_node() if draining else {}
+    for node in draining:
+        for job in running.get(node, ()):
+            if job.kind == "selfplay":
+                yield Cancel(job=job.id, reason=f"{node} is draining")
 
 
 def rank(job: Job, now: float) -> float:

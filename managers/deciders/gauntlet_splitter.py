@@ -5,7 +5,7 @@ those that other nodes have played and plays the missing ones itself. So a part 
 when the judge no longer needs it.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, pause_after_failures
@@ -68,24 +68,25 @@ class GauntletSplitter:
 
     def _places(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
         """How many parts may be active: one per other node with room, at most `evaluation.split_max`."""
+        running = state.jobs.by_node()
         helpers = (
             it
             for it in state.members.values()
             if it.node != job.node
             and it.node not in unfit
             and not self._trust.refusal(it.node, "part")
-            and self._has_room(state, it)
+            and self._has_room(it, running.get(it.node, ()))
         )
         return min(self._settings.evaluation.split_max, sum(1 for _ in helpers))
 
-    def _has_room(self, state: ClusterState, member: Member) -> bool:
+    def _has_room(self, member: Member, running: Iterable[Job]) -> bool:
         """Whether a node has a core for a part beside its other jobs and the cores that are reserved for selfplay.
 
         Running selfplay and other parts do not count as jobs. A node without other jobs always has room.
         """
         if member.draining or not member.cores:
             return False
-        others = sum(job.cores for job in state.jobs.on(member.node) if job.kind not in {"selfplay", "part"})
+        others = sum(job.cores for job in running if job.kind not in {"selfplay", "part"})
         return not others or others + 1 <= member.cores - self._scheduler.cores_of_selfplay(member)
 
 

@@ -1,8 +1,9 @@
 """How much memory jobs need, and which nodes ran out of memory on a job; pure."""
 
 from managers.deciders.gpu_slots import uses_gpu
+from managers.deciders.selfplay_teams import processes_of
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import JobStatus
+from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import Task
 from ringrift_core.jobs.out_of_memory import is_out_of_memory
 
@@ -20,7 +21,7 @@ CLIENT = "jobs/"  # prefix of the client names with which JobManager proposes co
 
 
 def needed_bytes(task: Task, *, gpus: bool = False) -> int:
-    """Free memory that a node, with or without `gpus`, must have for a job.
+    """Free memory that a node, with or without `gpus`, must have for one process of a job.
 
     With less it swaps, or the system kills the job. Selfplay takes more where there is more (games_in_play.py).
     """
@@ -29,6 +30,11 @@ def needed_bytes(task: Task, *, gpus: bool = False) -> int:
         return LARGE_GAMES_BYTES if is_large else GAMES_BYTES
     needed = LARGE_TRAINING_BYTES if is_large and task.kind == "training" else NET_BYTES
     return needed + (CUDA_BYTES if gpus else 0)
+
+
+def job_bytes(job: Job, *, gpus: bool = False) -> int:
+    """The same for all processes of a job."""
+    return processes_of(job) * needed_bytes(job.task, gpus=gpus)
 
 
 def exhausted_nodes(state: ClusterState) -> dict[str, str]:

@@ -13,5 +13,6 @@ from managers.state.commands import Expire
 
 def expired_leases(state: ClusterState, silent: Collection[str]) -> Decision:
     """End the leases of the nodes that were silent for a whole one and have jobs."""
-    gone = (it for it in state.members.values() if it.node in silent and state.jobs.on(it.node))
+    working = state.jobs.by_node() if silent else {}
+    gone = (it for it in state.members.values() if it.node in silent and it.node in working)
     return Decision(tuple(Expire(node=it.node, session=it.session) for it in gone))

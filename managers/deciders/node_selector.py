@@ -6,7 +6,7 @@ failed), free (its share of free cores) and locality (how much of the job's game
 node that has not run such a job counts as fast; where the job computes on GPUs, one without a free GPU counts as slow.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from statistics import median
@@ -75,6 +75,7 @@ class NodeSelector:
         self._rates: dict[tuple[str, str], dict[str, list[float]]] = {}  # by kind of work and game, then by node
         self._helped: dict[str, int] = {}  # by gauntlet: games that other nodes have played
         self._makers: dict[str, str] = {}  # by digest of a net: the node that trained it
+        self._games: dict[str, int] = {}  # by configuration: the games of all nodes
         self._busy: dict[str, int] = {}  # by node: cores of jobs other than selfplay
         for job in state.jobs.active.values():
             if job.node is not None and job.kind != "selfplay":
@@ -93,17 +94,18 @@ class NodeSelector:
         job: Job,
         taken: Mapping[str, int] = MappingProxyType({}),
         with_gpu: Collection[str] | None = None,
+        among: Iterable[str] | None = None,
     ) -> tuple[Ranked, ...]:
-        """All members, ranked for a job, the best first.
+        """All members, or those `among` some, ranked for a job, the best first.
 
         `taken` are further busy cores by node, beyond those of its jobs in the state. `with_gpu` are the nodes that
         have a GPU free for the job; None: all that have one.
         """
         slow = self._slow(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
-        refusals = self.refusals(job)
+        refusals, members = self.refusals(job), self._state.members
         ranked = [
-            self._rank(member, job, taken.get(member.node, 0), slow, refusals.get(member.node, ""))
-            for member in self._state.members.values()
+            self._rank(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""))
+            for node in (members if among is None else among)
         ]
         return tuple(sorted(ranked, key=lambda it: (it.unfit != "", -it.score, it.node)))
 
@@ -184,7 +186,9 @@ class NodeSelector:
         """The share of a training's games, or of another job's nets, that the node has made itself."""
         if isinstance(job.task, TrainingTask):
             learner = self._state.learner(job.game)
-            return learner.data[node].games / max(1, learner.total.games) if node in learner.data else 0.0
+            if job.game not in self._games:
+                self._games[job.game] = learner.total.games
+            return learner.data[node].games / max(1, self._games[job.game]) if node in learner.data else 0.0
         nets = [self._makers.get(net) for net in nets_of(job.task)]
         return sum(maker == node for maker in nets) / len(nets) if nets else 1.0
 

@@ -1,15 +1,23 @@
-"""QueuePopulator: keeps a selfplay job for every free core, each with the net that should play now.
+"""QueuePopulator: keeps every free core busy with selfplay, each job with the net that should play now.
 
 Selfplay jobs run until they are cancelled: when their time is over and another configuration is behind its share, when
 the first net is there, or when another job needs the core. Their node gives them each new net while they run. Nodes of
 older versions do not, so a job also ends when its first net has been outdated for long.
+
+In a large cluster a job has many cores (selfplay_teams.py). Such a team is made for the room that a machine has now; if
+that room is gone before the team gets there, it is cancelled.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, pause_after_failures
+from managers.deciders.dispatcher import NOBODY, UNHEARD
+from managers.deciders.job_memory import needed_bytes
+from managers.deciders.room import NodeCapacity, gpus_of, memory_left
 from managers.deciders.selfplay_scheduler import SelfplayScheduler, ShareBalance
+from managers.deciders.selfplay_teams import processes_of, team_size, teams_for
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.jobs import QUEUED_MAX, Job, JobStatus
@@ -19,6 +27,8 @@ SELFPLAY_PRIORITY = 50
 OUTDATED_JOBS = 4  # times the length of a job, after which one ends that was queued with another net
 SURPLUS_MAX = 64  # waiting jobs that stay although no core is free for them: nodes that are away come back
 PASS_MAX = 1000  # jobs that one pass queues, and surplus ones that it ends; the next pass follows at once
+ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for trainings, gauntlets and canaries
+TEAM_WAIT_S = 30.0  # for a team to find room
 BOOTSTRAPPED = "the heuristic has played its games; the first training is next"
 
 
@@ -29,8 +39,17 @@ class QueuePopulator:
         self._settings = settings
         self._scheduler = scheduler
 
-    def decide(self, state: ClusterState, now: float) -> Decision:
-        """Selfplay jobs to cancel and to queue, and why configurations get none."""
+    def decide(
+        self,
+        state: ClusterState,
+        now: float,
+        unfit: Mapping[str, str] = NOBODY,
+        machines: Mapping[str, NodeCapacity] = UNHEARD,
+    ) -> Decision:
+        """Selfplay jobs to cancel and to queue, and why configurations get none.
+
+        `unfit` and `machines` are as for the Dispatcher; teams are made to fit them.
+        """
         if state.halt is not None:
             return Decision()
         waits = tuple(self._paused(state, now))
@@ -40,21 +59,41 @@ class QueuePopulator:
         gone = {body.job for body in ended}
         draining = {member.node for member in state.members.values() if member.draining}
         kept = [job for job in _selfplay(state) if job.id not in gone and job.node not in draining]
-        missing = self.target_jobs(state) - sum(job.cores for job in kept)
-        missing = min(missing, QUEUED_MAX - len(state.jobs.active))  # the state takes no more
+        if (size := team_size(state)) == 1:
+            missing = self.target_jobs(state) - sum(job.cores for job in kept)
+            wanted, surplus = [1] * min(missing, PASS_MAX), _surplus(kept, -missing)
+        else:
+            teams = Counter(self._teams(state, size, unfit, machines))
+            teams.subtract(job.cores for job in kept if job.status is JobStatus.QUEUED)
+            wanted, surplus = sorted(teams.elements(), reverse=True), _surplus(kept, -teams.total())
         for name in gone:
             turns = self._without(turns, state.jobs.active[name], now)
-        return Decision((*ended, *_surplus(kept, -missing), *self._queued(state, turns, resting, missing)), waits)
+        room = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
+        return Decision((*ended, *surplus, *self._queued(state, turns, resting, wanted[:room])), waits)
 
     def target_jobs(self, state: ClusterState) -> int:
-        """How many selfplay jobs there should be: the cores that no other job has, at least those kept for selfplay."""
-        wanted = 0
+        """How many cores should play selfplay: those that no other job has, at least those kept for selfplay."""
+        wanted, running = 0, state.jobs.by_node()
         for member in state.members.values():
             if member.draining or not member.is_real:
                 continue
-            others = sum(job.cores for job in state.jobs.on(member.node) if job.kind != "selfplay")
+            others = sum(job.cores for job in running.get(member.node, ()) if job.kind != "selfplay")
             wanted += max(member.cores - others, self._scheduler.cores_of_selfplay(member))
         return wanted
+
+    def _teams(
+        self, state: ClusterState, size: int, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
+    ) -> Iterator[int]:
+        """The cores of each job that the machines have cores and memory for now, whichever configuration it plays."""
+        tasks = [self._scheduler.selfplay_task(state, game) for game in self._settings.games]
+        needed = {gpus: max(needed_bytes(task, gpus=gpus) for task in tasks) for gpus in (False, True)}
+        running = state.jobs.by_node()
+        for node, member in state.members.items():
+            jobs, machine = running.get(node, ()), machines.get(node)
+            free = member.cores - sum(job.cores for job in jobs)
+            if free > 0 and node not in unfit and member.is_real and not member.draining:
+                gpus = gpus_of(member, machine) > 0
+                yield from teams_for(int(min(free, memory_left(member, jobs, machine, gpus=gpus) / needed[gpus])), size)
 
     def _paused(self, state: ClusterState, now: float) -> Iterator[Wait]:
         """Configurations that get no job now, and why."""
@@ -71,27 +110,30 @@ class QueuePopulator:
     def _ended(
         self, state: ClusterState, turns: ShareBalance, resting: Collection[str], now: float
     ) -> Iterator[Cancel]:
-        sims = {game: self._scheduler.sims(state, game) for game in self._settings.games}
+        games, scheduler = self._settings.games, self._scheduler
+        sims = {game: scheduler.sims(state, game) for game in games}
+        models = {game: scheduler.model_of(state, game) for game in games}
+        bootstrapped = {game for game in games if scheduler.bootstrapped(state, game, now)}
         for job in _selfplay(state):
             assert isinstance(job.task, SelfplayTask)
-            if job.game not in self._settings.games:
+            if job.game not in games:
                 yield Cancel(job=job.id, reason=f"{job.game} is no longer trained")
-            elif self._outdated(job, job.task.model, state, now):
+            elif job.task.model != models[job.game] and self._outdated(job, job.task.model, now):
                 yield Cancel(job=job.id, reason="another net is current")
             elif self._searches_otherwise(job, job.task, sims[job.game], now):
                 yield Cancel(job=job.id, reason=f"selfplay uses {sims[job.game]} simulations now")
-            elif self._scheduler.bootstrapped(state, job.game, now):
+            elif job.game in bootstrapped:
                 yield Cancel(job=job.id, reason=BOOTSTRAPPED)
             elif self._overdue(job, turns, resting, now):
                 yield Cancel(job=job.id, reason="its time is over and another configuration waits")
+            elif _finds_no_room(job, now):
+                yield Cancel(job=job.id, reason=f"no node has room for {job.cores} selfplay processes")
 
-    def _outdated(self, job: Job, model: str, state: ClusterState, now: float) -> bool:
-        """Whether a job should end because it was queued with another net than the current one.
+    def _outdated(self, job: Job, model: str, now: float) -> bool:
+        """Whether a job that was queued with another net than the current one should end.
 
         The state does not tell whether its node has given it the current one.
         """
-        if model == self._scheduler.model_of(state, job.game):
-            return False
         is_late = self._played_s(job, now) >= OUTDATED_JOBS * self._job_s
         return model in NET_FREE_EVALUATORS or job.started_at is None or is_late
 
@@ -110,7 +152,7 @@ class QueuePopulator:
     def _overdue(self, job: Job, turns: ShareBalance, resting: Collection[str], now: float) -> bool:
         if self._played_s(job, now) < self._job_s:
             return False
-        return self._without(turns, job, now).next(resting) not in {None, job.game}
+        return len(turns.shares) > 1 and self._without(turns, job, now).next(resting) not in {None, job.game}
 
     def _without(self, turns: ShareBalance, job: Job, now: float) -> ShareBalance:
         """The turns without the core-seconds of a job."""
@@ -119,11 +161,11 @@ class QueuePopulator:
         return turns.with_more(job.game, -self._scheduler.core_seconds(job, now))
 
     def _queued(
-        self, state: ClusterState, turns: ShareBalance, resting: Collection[str], missing: int
+        self, state: ClusterState, turns: ShareBalance, resting: Collection[str], wanted: Iterable[int]
     ) -> Iterator[Enqueue]:
-        """Commands for the missing jobs; each choice counts the jobs before it as queued."""
+        """Commands for jobs with so many cores each; each choice counts the jobs before it as queued."""
         tasks: dict[str, SelfplayTask] = {}
-        for _ in range(min(missing, PASS_MAX)):
+        for cores in wanted:
             game = turns.next(resting)
             if game is None:
                 break
@@ -132,9 +174,10 @@ class QueuePopulator:
             yield Enqueue(
                 task=tasks[game],
                 priority=SELFPLAY_PRIORITY,
+                cores=cores,
                 attempts_max=self._settings.jobs.attempts_max,
             )
-            turns = turns.with_more(game, 60 * self._settings.selfplay.minutes_per_job)
+            turns = turns.with_more(game, cores * self._job_s)
 
 
 def _surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:
@@ -143,6 +186,11 @@ def _surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:
         waiting = [job for job in kept if job.status is JobStatus.QUEUED]
         for job in waiting[-surplus:][:PASS_MAX]:
             yield Cancel(job=job.id, reason="there are fewer cores than jobs")
+
+
+def _finds_no_room(job: Job, now: float) -> bool:
+    is_waiting_team = job.status is JobStatus.QUEUED and processes_of(job) > 1
+    return is_waiting_team and now - max(job.queued_at, job.not_before) > TEAM_WAIT_S
 
 
 def _selfplay(state: ClusterState) -> list[Job]:

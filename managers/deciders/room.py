@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from enum import Enum
 
 from managers.deciders.gpu_slots import uses_gpu
-from managers.deciders.job_memory import GB, needed_bytes
+from managers.deciders.job_memory import GB, job_bytes
+from managers.deciders.selfplay_teams import processes_of
 from managers.state.commands import Assign, Body, Cancel
 from managers.state.jobs import Job
 from managers.state.members import Member
@@ -48,7 +49,7 @@ class Room:
     judging_cores: int  # those of them that gauntlets have: a training does not wait for these
     other_cores_max: int  # limit of `other_cores`: the rest is kept for selfplay
     slots: int  # of GPUs, taken or not
-    on_gpu: dict[str, str]  # the jobs that have a slot, with their kinds
+    on_gpu: dict[str, Job]  # the jobs that have a slot for each of their processes, by name
     memory_bytes: float  # for further jobs
     selfplay: list[Job]  # may be cancelled to make room, the last one first
     memory_max_bytes: float  # for jobs, when none runs
@@ -61,9 +62,9 @@ class Room:
     ) -> "Room":
         """The room of a node that has the `running` jobs and GPUs with so many `slots`.
 
-        The selfplay job that has run for the shortest time is the first to be cancelled, those on a GPU are the last.
+        The smallest selfplay job is the first to be cancelled, and of equal ones the youngest; those on a GPU are last.
         """
-        on_gpu = {job.id: job.kind for job in gpu_jobs(running, slots, machine)}
+        on_gpu = {job.id: job for job in gpu_jobs(running, slots, machine)}
         free_bytes = memory_left(member, running, machine, gpus=slots > 0)
         return cls(
             member,
@@ -75,9 +76,10 @@ class Room:
             on_gpu=on_gpu,
             memory_bytes=free_bytes,
             selfplay=sorted(
-                (job for job in running if job.kind == "selfplay"), key=lambda it: (it.id not in on_gpu, began(it))
+                (job for job in running if job.kind == "selfplay"),
+                key=lambda it: (it.id not in on_gpu, -it.cores, began(it)),
             ),
-            memory_max_bytes=free_bytes + sum(needed_bytes(job.task, gpus=slots > 0) for job in running),
+            memory_max_bytes=free_bytes + sum(job_bytes(job, gpus=slots > 0) for job in running),
         )
 
     def cores(self, job: Job) -> int:
@@ -86,7 +88,7 @@ class Room:
 
     def needs(self, job: Job) -> int:
         """The memory that a job needs here."""
-        return needed_bytes(job.task, gpus=self.slots > 0)
+        return job_bytes(job, gpus=self.slots > 0)
 
     def fits(self, job: Job) -> bool:
         """Whether a job can begin here, if need be after selfplay jobs were cancelled for it."""
@@ -95,6 +97,8 @@ class Room:
     def obstacle(self, job: Job) -> Obstacle | None:
         """Why a job cannot begin here; None when it can."""
         cores, free, free_bytes = self.cores(job), self.free_cores, self.memory_bytes
+        if processes_of(job) > self.member.cores:  # a team is made for a larger machine
+            return Obstacle.CORES
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
                 return Obstacle.KEPT
@@ -125,9 +129,9 @@ class Room:
     def suits(self, job: Job) -> bool:
         """Whether a job finds a GPU slot here or, if it needs none, leaves a free core for each free GPU slot."""
         if not uses_gpu(job.task):
-            return self.free_cores - self.cores(job) >= self.slots - len(self.on_gpu)
-        counted = [kind for kind in self.on_gpu.values() if job.kind == "selfplay" or kind != "selfplay"]
-        return len(counted) < self.slots
+            return self.free_cores - self.cores(job) >= self.slots - sum(map(processes_of, self.on_gpu.values()))
+        counted = [it for it in self.on_gpu.values() if job.kind == "selfplay" or it.kind != "selfplay"]
+        return sum(map(processes_of, counted)) < self.slots
 
     def assign(self, job: Job) -> list[Body]:
         """Give a job its room; the commands for it: selfplay jobs to cancel, then the assignment."""
@@ -139,13 +143,18 @@ class Room:
             self.memory_bytes += self.needs(victim)
             self.on_gpu.pop(victim.id, None)
         if uses_gpu(job.task) and self.suits(job):
-            self.on_gpu[job.id] = job.kind
+            self.on_gpu[job.id] = job
         self.free_cores -= cores
         self.memory_bytes -= needed
         self.assigned_cores += cores
         self.other_cores += cores if job.kind != "selfplay" else 0
         self.judging_cores += cores if job.kind in JUDGING else 0
         return [*bodies, Assign(job=job.id, node=self.member.node, session=self.member.session)]
+
+
+def gpus_of(member: Member, machine: NodeCapacity | None) -> int:
+    """The GPUs that jobs may use on a node; until its first heartbeat the member record counts."""
+    return member.gpus if machine is None else min(member.gpus, machine.gpus)
 
 
 def began(job: Job) -> float:
@@ -171,8 +180,8 @@ def memory_left(member: Member, running: Collection[Job], machine: NodeCapacity 
     """
     left = math.inf
     if member.memory_bytes:
-        left = member.memory_bytes - sum(needed_bytes(job.task, gpus=gpus) for job in running)
+        left = member.memory_bytes - sum(job_bytes(job, gpus=gpus) for job in running)
     if machine is not None:
-        new = (needed_bytes(job.task, gpus=gpus) for job in running if job.id not in machine.jobs)
+        new = (job_bytes(job, gpus=gpus) for job in running if job.id not in machine.jobs)
         left = min(left, machine.memory_free_bytes - sum(new))
     return left

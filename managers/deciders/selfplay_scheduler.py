@@ -120,9 +120,8 @@ class SelfplayScheduler:
     def received(self, state: ClusterState, now: float) -> Mapping[str, float]:
         """Core-seconds of selfplay per configuration within `memory_s`, with those that active jobs will take."""
         found = dict.fromkeys(self._settings.games, 0.0)
-        lately = takewhile(
-            lambda job: now - (job.ended_at or 0.0) <= self.memory_s, reversed(state.jobs.finished.values())
-        )
+        memory_s = self.memory_s
+        lately = takewhile(lambda job: now - (job.ended_at or 0.0) <= memory_s, reversed(state.jobs.finished.values()))
         for job in (*state.jobs.active.values(), *lately):
             if job.kind == "selfplay" and job.game in found:
                 found[job.game] += self.core_seconds(job, now)

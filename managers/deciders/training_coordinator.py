@@ -67,8 +67,9 @@ class TrainingCoordinator:
         played = selfplay.bootstrap == "heuristic" and learner.total.games >= selfplay.bootstrap_games
         if not played or learner.current is not None or self._settings.games != (game,):
             return 1
+        running = state.jobs.by_node()
         idle = [
-            member.cores - sum(job.cores for job in state.jobs.on(member.node) if job.kind != "selfplay")
+            member.cores - sum(job.cores for job in running.get(member.node, ()) if job.kind != "selfplay")
             for member in state.members.values()
         ]
         return min(max([1, *idle]), THREADS_MAX)

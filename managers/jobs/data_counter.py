@@ -16,6 +16,7 @@ from pathlib import Path
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait
 from managers.runtime.node_folder import NodeFolder
+from managers.state.apply import SEED_BITS, seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CountData
 from managers.state.learners import DataCount, Learner
@@ -30,6 +31,9 @@ SETTLED_NS = 2_000_000_000  # after its last change a folder is scanned once mor
 SCANNED_MAX = 1000  # new shards in one pass, so that none takes too long where the index was lost
 # Between two reports of a guest. Voters refuse them, because others count for it, but those of earlier releases do not.
 GUEST_S = 60.0
+# Every node applies every report, so the nodes of a larger cluster report less often.
+COUNTS_PER_S = 2.0  # of all nodes together
+UNPACED_MAX = 5  # members; up to this size every count is reported at once
 INCOMING_AGE_S = 86_400.0  # without a change, before an unfinished download is deleted
 
 
@@ -41,6 +45,12 @@ def all_announced(_game: str) -> Set[str] | None:
 def no_guests(_game: str) -> Mapping[str, DataCount]:
     """What guests have made of a configuration, as far as this node counts it: nothing."""
     return {}
+
+
+def count_pause_s(state: ClusterState, node: str) -> float:
+    """How long a node waits after it has reported a count; it varies, so that nodes do not report in waves."""
+    share = seed_of(node, state.seq) / (1 << SEED_BITS)
+    return 2 * share * max(0, len(state.members) - UNPACED_MAX) / COUNTS_PER_S
 
 
 class MissingShards(StateRecord):
@@ -87,18 +97,22 @@ class DataCounter:
         self.announced = announced
         self.missing = missing
         self.guests = guests
-        self._told_at = -GUEST_S  # when this node, a guest, last reported counts of its own
+        self._next_at = 0.0  # when this node may report again, in monotonic seconds
         self._counted: dict[str, _Counted] = {}  # folders that have not changed between two scans, by configuration
 
     def decide(self, state: ClusterState) -> Decision:
         """The counts that have grown beyond the state's, and waits for games that cannot be counted yet."""
         learners = [state.learner(game) for game in self._settings.games]
         own = sum(map(self._decide, learners), Decision())
+        least_s = GUEST_S
         if not is_guest(self._settings.node.node_id):
-            return own + Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))
-        if own.bodies and time.monotonic() < self._told_at + GUEST_S:
+            own += Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))
+            least_s = 0.0
+        if time.monotonic() < self._next_at:
             return Decision(waits=own.waits)
-        self._told_at = time.monotonic() if own.bodies else self._told_at
+        if own.bodies:
+            pause_s = len(own.bodies) * count_pause_s(state, self._settings.node.node_id)
+            self._next_at = time.monotonic() + max(least_s, pause_s)
         return own
 
     def _guests_of(self, state: ClusterState, learner: Learner) -> Iterator[CountData]:

@@ -3,8 +3,8 @@
 Level-triggered: on every state change it starts assigned jobs that do not run and stops jobs that it should no longer
 run (released, cancelled, assigned anew, halted). Each running job has one task, which reads its reports and proposes
 its outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of
-its configuration (next_nets.py). A restart of the node begins with a sweep that ends leftover processes; training and
-gauntlets then go on from their folders.
+its configuration (next_nets.py), and runs one process on each of its cores (team.py). A restart of the node begins with
+a sweep that ends leftover processes; training and gauntlets then go on from their folders.
 """
 
 import asyncio
@@ -25,6 +25,7 @@ from managers.jobs.job_spec import spec_of
 from managers.jobs.memory_share import memory_share
 from managers.jobs.next_nets import GivenNet, NextNets, given_net, lead_to
 from managers.jobs.play_process import recorded_bytes_max
+from managers.jobs.team import PROCESS, SEPARATOR, Team, team_of
 from managers.runtime.hindrance import Hindrance, hindrance_of
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
@@ -75,10 +76,10 @@ class ActiveJob:
     ended: bool = False  # its process has ended, and its outcome is being proposed
     stopping: str = ""  # why it is being stopped: it is then given back, and its outcome does not count
     progress: dict[str, object] = field(default_factory=dict)  # its latest report of each kind, merged
-    gpus: tuple[int, ...] = ()  # the devices that it was granted: their numbers in NVML's order
-    gpu_name: str = ""  # what CUDA calls them: their UUIDs
-    given: GivenNet | None = None  # the net of selfplay that can change it
-    device: str = ""  # where its net has computed, as the job reports it: "cpu" or a device's UUID; "" before that
+    gpus: tuple[int, ...] = ()  # the devices that each of its processes was granted: their numbers in NVML's order
+    gpu_name: str = ""  # what CUDA calls those of its first process: their UUIDs
+    given: tuple[GivenNet, ...] = ()  # the net of each selfplay process that can change it
+    device: str = ""  # where its first process reports that its net has computed: "cpu" or a UUID; "" before that
 
     @property
     def gpu(self) -> int | None:
@@ -219,12 +220,13 @@ class JobManager:
         """Remove the folders of ended jobs but for the latest ones; blocks on the disk, so call it in a thread."""
         if not self._folder.jobs.exists():
             return ()
+        jobs = {path: path.name.partition(SEPARATOR)[0] for path in self._folder.jobs.iterdir()}
         ended = [
-            path for path in self._folder.jobs.iterdir()
-            if path.name not in state.jobs.active and path.name not in self._running and not path.name.startswith(OWN)
+            path for path, job in jobs.items()
+            if job not in state.jobs.active and job not in self._running and not job.startswith(OWN)
         ]  # fmt: skip
         order = {name: number for number, name in enumerate(state.jobs.finished)}
-        ended.sort(key=lambda path: order.get(path.name, -1))
+        ended.sort(key=lambda path: order.get(jobs[path], -1))
         removed = ended[: max(0, len(ended) - FOLDERS_KEPT)]
         for path in removed:
             shutil.rmtree(path, ignore_errors=True)
@@ -254,7 +256,7 @@ class JobManager:
                 self._running[name] = ActiveJob(
                     job, cores, task, stopping=self.pause
                 )  # in a pause it is only given back
-        given = [it.given for it in self._running.values() if it.given is not None and not it.stopping]
+        given = [net for it in self._running.values() if not it.stopping for net in it.given]
         self._next_nets.update(state, given, group)
 
     async def close(self, state: ClusterState, trouble: Callable[[], str] = lambda: "") -> None:
@@ -310,7 +312,7 @@ class JobManager:
             try:
                 if not await self._fetch_inputs(running):
                     return
-                running.child = child = await self._launcher.start(await self._order(running))
+                running.child = child = await self._start(running)
             except (LaunchError, StorageError) as error:
                 await self._handle_machine_failure(proposer, job, str(error))
                 return
@@ -324,10 +326,10 @@ class JobManager:
             done = await self._read_reports(running, child, proposer)
             ending = await child.wait()
             running.ended = True
-            self.gpus.give_back(name)
+            self._free_gpus(running)
             await self._propose_outcome(running, ending, done, proposer)
         finally:
-            self.gpus.give_back(name)
+            self._free_gpus(running)
             if running.stopping and job.id in self._running:
                 with suppress(RingriftError):
                     await self._give_back(running, proposer)
@@ -346,18 +348,34 @@ class JobManager:
         running.fetching.result()
         return True
 
-    async def _order(self, running: ActiveJob) -> Order:
-        job, cores = running.job, running.cores
+    async def _start(self, running: ActiveJob) -> Child:
+        """Start the processes of a job: all of them, or none."""
+        job, cores, children = running.job, running.cores, list[Child]()
         if cores < job.cores:
             logger.warning("job %s asks for %d cores; it gets the %d of this node", job.id, job.cores, cores)
-        if uses_gpu(job.task):
-            granted = self.gpus.take(job.id, job.kind, devices_of(job.task))
-            running.gpus, running.gpu_name = tuple(gpu.index for gpu in granted), names_of(granted)
-            for gpu in granted:
-                logger.info("job %s gets GPU %d (%s, %s)", job.id, gpu.index, gpu.name, name_of(gpu))
-        order = await self.host.order(job, cores, running.gpu_name)
-        running.given = given_net(job, self._folder)
+        try:
+            for process in team_of(job, cores):
+                children.append(await self._launcher.start(await self._order(running, process)))
+        except BaseException:
+            await asyncio.gather(*(child.stop(0.0) for child in children))
+            raise
+        return children[0] if len(children) == 1 else Team(children, self.stop_s)
+
+    async def _order(self, running: ActiveJob, process: Job) -> Order:
+        granted = self.gpus.take(process.id, process.kind, devices_of(process.task)) if uses_gpu(process.task) else ()
+        running.gpus += tuple(gpu.index for gpu in granted)
+        if process.id == running.job.id:
+            running.gpu_name = names_of(granted)
+        for gpu in granted:
+            logger.info("job %s gets GPU %d (%s, %s)", process.id, gpu.index, gpu.name, name_of(gpu))
+        order = await self.host.order(process, process.cores, names_of(granted))
+        if (given := given_net(process, self._folder)) is not None:
+            running.given += (given,)
         return order
+
+    def _free_gpus(self, running: ActiveJob) -> None:
+        for process in team_of(running.job, running.cores):
+            self.gpus.give_back(process.id)
 
     async def _read_reports(self, running: ActiveJob, child: Child, proposer: Proposer) -> Report | None:
         """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
@@ -365,8 +383,10 @@ class JobManager:
         job = running.job
         async for report in child.reports():
             running.progress.update(report)
-            running.device = device_in(report) or running.device
-            self.gpus.check_report(job.id, report)
+            process = str(report[PROCESS]) if isinstance(child, Team) else job.id
+            if process == job.id:
+                running.device = device_in(report) or running.device
+            self.gpus.check_report(process, report)
             if report.get("event") == "done":
                 done = report
             elif report.get("event") == "qualified" and not running.stopping:

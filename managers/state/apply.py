@@ -18,7 +18,7 @@ from managers.state import members as people
 from managers.state.cluster_state import ClusterState, LatestAnswer, Result, StateTransition, TransitionKind
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner
-from managers.state.record import CommandRefused
+from managers.state.record import CommandRefused, with_newest
 from managers.state.tally import counted
 from managers.state.tasks import (
     CanaryOutcome,
@@ -96,7 +96,8 @@ def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, Re
         _log.exception("command %s of %s broke the reducer; it changes nothing", command.body.kind, command.client)
         change.state, result = state, _refusal(state, "a fault of ours: see the log")
     answer = LatestAnswer(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
-    return change.state.model_copy(update={"answered": _remembered(state.answered, command.client, answer)}), result
+    answered = with_newest(state.answered, command.client, answer, CLIENTS_MAX)
+    return change.state.model_copy(update={"answered": answered}), result
 
 
 def _check_epoch(state: ClusterState, epoch: int | None) -> None:
@@ -106,15 +107,6 @@ def _check_epoch(state: ClusterState, epoch: int | None) -> None:
 
 def _refusal(state: ClusterState, reason: str) -> Result:
     return Result(accepted=False, seq=state.seq, reason=reason)
-
-
-def _remembered(answered: Mapping[str, LatestAnswer], client: str, answer: LatestAnswer) -> dict[str, LatestAnswer]:
-    """Store a client's latest answer; beyond CLIENTS_MAX the least recently active client is forgotten."""
-    kept = {name: it for name, it in answered.items() if name != client}
-    for name in list(kept)[: max(0, len(kept) + 1 - CLIENTS_MAX)]:
-        del kept[name]
-    kept[client] = answer
-    return kept
 
 
 # ---- jobs ----

@@ -86,7 +86,7 @@ def are_real(record: BaseModel, names: Iterable[str]) -> bool:
 def total_of(values: Iterable[int], name: str) -> int:
     """The sum of counts of one name, at most COUNT_MAX; a count beyond its bound is left out."""
     most = BOUNDS.get(name, math.inf)
-    return min(COUNT_MAX, sum(it for it in values if it <= most))
+    return min(COUNT_MAX, sum([it for it in values if it <= most]))  # a list is faster, and every decider asks
 
 
 @cache

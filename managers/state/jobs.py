@@ -5,12 +5,11 @@ from an outdated assignment and are refused. A job returns to the queue in three
 loss of its node is counted as a loss, a release costs nothing.
 """
 
-from collections.abc import Mapping
 from enum import StrEnum
 
 from pydantic import Field
 
-from managers.state.record import CommandRefused, Count, Name, StateRecord, Text, Time
+from managers.state.record import CommandRefused, Count, Name, StateRecord, Text, Time, with_newest
 from managers.state.tasks import GauntletOutcome, GauntletTask, JobOutcome, PartTask, SelfplayTask, Task, TrainingTask
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
@@ -89,6 +88,14 @@ class Jobs(StateRecord):
     def on(self, node: str) -> tuple[Job, ...]:
         """The jobs that are assigned to a node."""
         return tuple(job for job in self.active.values() if job.node == node and job.status in ASSIGNED)
+
+    def by_node(self) -> dict[str, list[Job]]:
+        """The assigned jobs of all nodes that have any, found in one pass."""
+        found: dict[str, list[Job]] = {}
+        for job in self.active.values():
+            if job.node is not None and job.status in ASSIGNED:
+                found.setdefault(job.node, []).append(job)
+        return found
 
 
 def enqueue(jobs: Jobs, job: Job) -> Jobs:
@@ -208,16 +215,10 @@ def _with(jobs: Jobs, job: Job, **changes: object) -> Jobs:
 
 def _end(jobs: Jobs, job: Job, status: JobStatus, now: float, **changes: object) -> Jobs:
     ended = job.model_copy(update={"status": status, "ended_at": now, **changes})
-    active = {name: other for name, other in jobs.active.items() if name != job.id}
-    return jobs.model_copy(update={"active": active, "finished": _newest(jobs.finished, ended)})
-
-
-def _newest(finished: Mapping[str, Job], ended: Job) -> dict[str, Job]:
-    """Add an ended job and forget the oldest ones beyond FINISHED_MAX."""
-    kept = {**finished, ended.id: ended}
-    for name in list(kept)[: max(0, len(kept) - FINISHED_MAX)]:
-        del kept[name]
-    return kept
+    active = jobs.active.copy()
+    del active[job.id]
+    finished = with_newest(jobs.finished, job.id, ended, FINISHED_MAX)
+    return jobs.model_copy(update={"active": active, "finished": finished})
 
 
 def training_of(jobs: Jobs, game: str) -> TrainingTask | None:

@@ -182,10 +182,10 @@ class Learner(StateRecord):
         """The data of all nodes, without counts that no node reaches: an older version may have let them in."""
         counts = self.data.values()
         return DataCount(
-            games=total_of((it.games for it in counts), "games"),
-            rows=total_of((it.rows for it in counts), "rows"),
-            evaluations=total_of((it.evaluations for it in counts), "evaluations"),
-            newest_at=max((it.newest_at for it in counts), default=0.0),
+            games=total_of([it.games for it in counts], "games"),
+            rows=total_of([it.rows for it in counts], "rows"),
+            evaluations=total_of([it.evaluations for it in counts], "evaluations"),
+            newest_at=max([it.newest_at for it in counts], default=0.0),
         )
 
     @property

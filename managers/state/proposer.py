@@ -5,7 +5,7 @@ A retried command keeps its sequence number, so it takes effect only once even i
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, encode
@@ -60,10 +60,27 @@ class Proposer:
     async def propose_once(self, body: Body) -> Result:
         """Propose a command without retries; StorageError when it cannot be written, so the caller can decide anew."""
         async with self._turn:
-            try:
-                return await self._consensus.propose(self._next(body), PROPOSE_S)
-            except (BusyError, TimeoutError) as error:
-                raise StorageError(f"{body.kind} cannot be written: {error_text(error)}") from error
+            return await self._once(body.kind, self._next(body))
+
+    async def propose_together(self, bodies: Sequence[Body]) -> list[Result]:
+        """Like `propose_once`, but without waiting for each answer, so that the commands share writes to the disk.
+
+        A command that is overtaken by a later one is refused. Use it only on the leader, where that is rare, and for
+        decisions that the next pass repeats.
+        """
+        async with self._turn:
+            asked = [self._once(body.kind, self._next(body)) for body in bodies]
+            answers = await asyncio.gather(*asked, return_exceptions=True)
+        for answer in answers:
+            if isinstance(answer, BaseException):
+                raise answer
+        return [answer for answer in answers if isinstance(answer, Result)]
+
+    async def _once(self, kind: str, content: bytes) -> Result:
+        try:
+            return await self._consensus.propose(content, PROPOSE_S)
+        except (BusyError, TimeoutError) as error:
+            raise StorageError(f"{kind} cannot be written: {error_text(error)}") from error
 
     def _next(self, body: Body) -> bytes:
         self._sequence += 1

@@ -1,6 +1,6 @@
 """The base class and the field types of all records in the replicated state and its commands."""
 
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
@@ -9,6 +9,8 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 
 TEXT_MAX = 1000  # characters of a reason; every node stores the state, so it holds no tracebacks
+
+T = TypeVar("T")
 
 
 class StateRecord(BaseModel):
@@ -33,6 +35,16 @@ def known_game(value: str) -> str:
 def shortened(text: str) -> str:
     """Cut a text to TEXT_MAX characters."""
     return text if len(text) <= TEXT_MAX else f"{text[: TEXT_MAX - 1]}…"
+
+
+def with_newest(table: dict[str, T], name: str, row: T, rows_max: int) -> dict[str, T]:
+    """A copy of a table with a row at its end, and without the oldest rows beyond `rows_max`."""
+    kept = table.copy()  # many times faster than a comprehension, and every node does this for every command
+    kept.pop(name, None)
+    kept[name] = row
+    while len(kept) > rows_max:
+        del kept[next(iter(kept))]
+    return kept
 
 
 Game = Annotated[str, AfterValidator(known_game)]  # config key

@@ -12,6 +12,7 @@ It keeps a copy of the state on the disk, for the case that the voters are lost,
 import asyncio
 import logging
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -71,6 +72,8 @@ class FollowTiming:
     slack_s: float = 5.0  # for its answer beyond that
     dump_s: float = 60.0  # for a further part of a snapshot
     least_s: float = 0.1  # between two requests: a voter accepts 34 calls per second from a node
+    polls_per_s: float = 100.0  # of all followers together, as long as each can ask every `most_s`
+    most_s: float = 5.0
     pause_min_s: float = 0.2  # after all voters have failed; doubles
     pause_max_s: float = 5.0
     begin_s: float = 15.0  # for the first state, or the next part of it
@@ -123,6 +126,8 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         self._loaded = asyncio.Event()
         self._serving = False
         self._waiting = 0
+        self._awaited = 0  # the version that includes the latest command of this node
+        self._hurry = asyncio.Event()  # set when that version rises
         self._renews = False
         self.outdated = OutdatedNodes()
         self._limit: asyncio.Timeout | None = None  # deadline for the first state
@@ -171,6 +176,8 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         try:
             async with asyncio.timeout(timeout_s):
                 proposed = await self._placed(body, asyncio.get_running_loop().time() + timeout_s)
+                self._awaited = proposed.version
+                self._hurry.set()
                 while self._version < proposed.version:
                     await self.changed(proposed.version - 1, timeout_s)
                 return proposed.result
@@ -270,10 +277,21 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             voter, asked_s = voters[self._reach.turn % len(voters)], loop.time()
             if await self._follow(voter):
                 pause_s, failed = timing.pause_min_s, 0
-                await asyncio.sleep(max(0.0, timing.least_s - (loop.time() - asked_s)))
+                await self._rest(asked_s)
             else:
                 self._reach.turn += 1
                 failed += 1
+
+    async def _rest(self, asked_s: float) -> None:
+        """Wait before the next request: longer in a large cluster, unless a command of this node is not applied yet."""
+        timing, time = self._timing, asyncio.get_running_loop().time
+        await asyncio.sleep(max(0.0, asked_s + timing.least_s - time()))
+        due_s = asked_s + min(timing.most_s, len(self._state.members) / timing.polls_per_s)
+        if time() < due_s and self._version >= self._awaited:
+            self._hurry.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(due_s):
+                    await self._hurry.wait()
 
     async def _follow(self, voter: str) -> bool:
         """Request news from a voter and apply it; False when that fails."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from config.schema import Settings
 from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.size import is_large
 from managers.deciders.trust import is_vouched
 from managers.pipeline import Pipeline, SharedFiles
 from managers.promotion.net_intake import NetIntake
@@ -69,6 +70,8 @@ class ExchangeContext:
         members, silent = self.state().members, frozenset(self.silent())
         others = (it.node for it in members.values() if it.node not in silent and not is_invitation(it))
         nodes = frozenset(others) | {self.node}
+        # Nodes that tell everybody of their files by gossip are of an older version, and copy as in a small cluster.
+        on_ring = (node for node in nodes if not self.digest_of(node)) if is_large(self.state()) else ()
         known = [members[node] for node in nodes if node in members]
         return LivingNodes(
             self.node,
@@ -76,6 +79,7 @@ class ExchangeContext:
             spot=frozenset(it.node for it in known if it.spot or is_guest(it.node)),
             draining=frozenset(it.node for it in known if it.draining),
             guests=frozenset(filter(is_guest, nodes)),
+            on_ring=frozenset(on_ring),
         )
 
     def others(self) -> frozenset[str]:

@@ -60,7 +60,7 @@ class Handover:
         mine = {ref.sha256 for ref in (await self._catalogue.contents()).refs} | frozenset(self._unneeded())
         wanted = list[tuple[Ref, list[str]]]()
         for kind in (it for it in KINDS if it != "shard"):
-            places = self._peers.holders_by_digest(kind)
+            places = self._peers.holders_by_digest(kind, among=alive.neighbours)
             at_risk = {sha256: found for sha256, found in places.items() if leaving.issuperset(_nodes(found))}
             wanted += ((ref, _nodes(places[ref.sha256])) for ref in wanted_here(at_risk, mine, alive))
         wanted.sort(key=lambda it: it[0].sha256 in self._failed)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from managers.cluster.size import is_large
 from managers.deciders.trust import maker_of
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
@@ -40,6 +41,7 @@ from ringrift_core.training.shard_choice import ShardChoice
 
 READY_S = 1800.0  # for all inputs of a job
 REFRESH_S = 5.0  # for the manifests of the other nodes
+REFRESH_EACH_S = 0.05  # more for each of them
 AT_ONCE = 4
 
 logger = logging.getLogger(__name__)
@@ -73,7 +75,7 @@ class ExchangeInputs:
         try:
             async with asyncio.timeout(READY_S):
                 for sha256 in () if is_alone else nets_of(job.task):
-                    await self.net(job.game, sha256)
+                    await self._net_of(job, sha256)
                 if isinstance(job.task, TrainingTask):
                     await self._runs.bring(job)
                     if not (await self._continues(job) or is_alone):
@@ -87,8 +89,19 @@ class ExchangeInputs:
         """Fetch a net that is not here, first from `holder`; FetchError when no node sends it."""
         if await asyncio.to_thread(local_path, self._folder, sha256, "net", game) is not None:
             return
-        holders = net_holders(sha256, holder or maker_of(self._state(), game, sha256), self._peers, self._others())
+        state = self._state()
+        holders = net_holders(sha256, holder or maker_of(state, game, sha256), state, self._peers, self._others())
         await self._fetcher.fetch(sha256, "net", game, holders)
+
+    async def _net_of(self, job: Job, sha256: str) -> None:
+        """Fetch a net of a job; in a large cluster, ask all nodes who has it if the usual ones do not."""
+        try:
+            await self.net(job.game, sha256)
+        except FetchError:
+            if job.kind == "selfplay" or not is_large(self._state()):  # all nodes play, and must not all ask
+                raise
+            await self._refresh()
+            await self.net(job.game, sha256)
 
     async def _continues(self, job: Job) -> bool:
         """Fetch the shards in the window of a run that has begun; False if none has, or one is lost.
@@ -130,7 +143,7 @@ class ExchangeInputs:
     async def _refresh(self) -> None:
         """Ask the other nodes what they hold; a slow one does not delay a training: its last manifest is used."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(REFRESH_S):
+            async with asyncio.timeout(REFRESH_S + REFRESH_EACH_S * len(self._others())):
                 await self._peers.refresh()
 
     async def _fetch_shards(self, game: str, wanted: Iterable[str]) -> list[str]:

@@ -17,6 +17,7 @@ from itertools import chain
 from time import monotonic
 
 from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.size import is_large
 from managers.deciders.promotion_controller import promotable
 from managers.deciders.trust import maker_of
 from managers.runtime.every import every
@@ -94,9 +95,10 @@ class ModelKeeper:
         return self.passes.end(await self._fetch_missing())
 
     async def _fetch_missing(self) -> int:
-        state, others = self._state(), self._others()
+        state = self._state()
         if state is self._complete and self.passes.started % REST_PASSES:
             return 0
+        others = self._others()
         missing = await asyncio.to_thread(self._missing, state)
         nets = {it.name for it in missing if it.kind == "net"}
         self._refused_since = {net: at for net, at in self._refused_since.items() if net in nets}
@@ -139,9 +141,10 @@ class ModelKeeper:
 
     def _missing(self, state: ClusterState) -> list[MissingFile]:
         wanted = missing_files(state)
-        leader = state.roles.get(LEADER)
-        if leader is not None and leader.node == self._node:
+        if _leader_of(state) == self._node:
             wanted = chain(wanted, files_of_leader(state, self._folder))
+        elif is_large(state) and self._node not in state.voters:  # it cannot be the next leader
+            wanted = (file for file in wanted if file.kind == "net")
         return [file for file in dict.fromkeys(wanted) if not self._is_here(file)]
 
     def _is_here(self, file: MissingFile) -> bool:
@@ -154,8 +157,7 @@ class ModelKeeper:
     async def _fetch(self, file: MissingFile, others: frozenset[str]) -> bool:
         try:
             if file.kind == "net":
-                holders = net_holders(file.name, file.maker, self._peers, others)
-                await self._fetcher.fetch(file.name, "net", file.game, holders)
+                await self._net(file, others)
             else:
                 await self._result(file, others)
         except (FetchError, StorageError) as error:
@@ -169,12 +171,21 @@ class ModelKeeper:
         logger.info("MODEL_SYNC: %s %s of %s came from another node", file.kind, file.name[:16], file.game)
         return True
 
+    async def _net(self, file: MissingFile, others: frozenset[str]) -> None:
+        """Fetch a net; after a failure the leader asks all nodes who has it, so that others can get it from there."""
+        state = self._state()
+        if file in self._problems and _leader_of(state) == self._node:
+            await self._peers.refresh()
+        holders = net_holders(file.name, file.maker, state, self._peers, others)
+        await self._fetcher.fetch(file.name, "net", file.game, holders)
+
     async def _result(self, file: MissingFile, others: frozenset[str]) -> None:
         """Fetch a gauntlet or a match."""
         found = self._peers.find_by_stem(file.kind, file.game, file.name)
-        if found is None:
-            await self._peers.refresh()
-            found = self._peers.find_by_stem(file.kind, file.game, file.name)
+        for asked in (others & {file.maker}, others):
+            if found is None:
+                await self._peers.refresh(asked)
+                found = self._peers.find_by_stem(file.kind, file.game, file.name)
         if found is None:
             raise FetchError(f"{file.kind} {file.name} of {file.game} is on none of {', '.join(sorted(others))}")
         ref, holders = found
@@ -211,10 +222,20 @@ def champions_of(state: ClusterState) -> dict[str, str]:
     return {it.game: it.champion for it in state.learners.values() if it.champion is not None}
 
 
-def net_holders(sha256: str, maker: str | None, peers: PeerManifests, others: frozenset[str]) -> list[str]:
-    """Return the nodes to ask for a net: its maker, those that report holding it, then all others."""
-    holders = [maker, *peers.holders(sha256)]
-    return [node for node in dict.fromkeys([*holders, *sorted(others)]) if node is not None and node in others]
+def net_holders(
+    sha256: str, maker: str | None, state: ClusterState, peers: PeerManifests, others: frozenset[str]
+) -> list[str]:
+    """Return the nodes to ask for a net: its maker, the leader, and those that report holding it.
+
+    The leader has the nets that people submit, and fetches the current ones. In a small cluster all others follow.
+    """
+    holders = [maker, _leader_of(state), *peers.holders(sha256), *(() if is_large(state) else sorted(others))]
+    return [node for node in dict.fromkeys(holders) if node is not None and node in others]
+
+
+def _leader_of(state: ClusterState) -> str | None:
+    leadership = state.roles.get(LEADER)
+    return None if leadership is None else leadership.node
 
 
 def _judge_of(state: ClusterState, stem: str) -> str | None:

@@ -4,6 +4,9 @@ A node whose files are unchanged answers with its root digest alone, else with w
 is known, gives the reported root, nothing more is requested; otherwise the whole list is, page by page. The reports
 only serve as hints where to ask for a file.
 
+A node reads the lists of its neighbours all the time; in a small cluster these are all others. It reads further lists
+only when it needs them, as for a training, and forgets them when it has not needed them for a while.
+
 Lists are bounded, for each node and for all together: of a longer one the newest files are known. Guests may list
 fewer, since other nodes copy what they make.
 """
@@ -25,6 +28,7 @@ PAGE_BYTES_MAX = 1000 * PAGE_MAX
 ASKED_MAX = 8  # nodes at once
 SILENT_MAX = 64  # silent nodes whose last manifest is kept
 TRUSTED_PASSES = 60  # requests that are left out in a row while gossip tells nothing new of a node's files
+UNUSED_PASSES = 240  # after which the lists of nodes that are not neighbours are forgotten
 RESTING_PASSES = 12  # in which a node is not asked that took too long for its list
 MISFITS_MAX = 3  # whole lists of a node in a row that do not fit; after that it is read only every TRUSTED_PASSES
 
@@ -103,21 +107,42 @@ class PeerManifests:
         self._skipped: dict[str, int] = {}
         self._misfits: dict[str, tuple[int, int]] = {}  # whole lists in a row that did not fit, and passes since then
         self._resting: dict[str, int] = {}  # passes in which a slow node is not asked
+        self._alike: dict[ListBounds, set[str]] = {}  # the other nodes by their bounds, as of the last refresh
+        self._neighbours: Collection[str] = ()  # as of the last pass
+        self._unused = 0  # passes since further lists were read
         self._slots = asyncio.Semaphore(ASKED_MAX)
         self.version = 0  # grows whenever the files or the set of nodes change
 
-    async def refresh(self) -> None:
-        """Ask all other nodes for changes; the manifest of one that does not answer is kept."""
+    async def follow(self, neighbours: Collection[str]) -> None:
+        """Ask the neighbours for changes; call it in every pass."""
+        self._unused += 1
+        await self._refresh(neighbours)
+        self._neighbours = neighbours
+        if self._unused > UNUSED_PASSES:
+            self._manifests = {node: it for node, it in self._manifests.items() if node in neighbours}
+
+    async def refresh(self, nodes: Collection[str] | None = None) -> None:
+        """Ask some nodes for changes, by default all others; the manifest of one that does not answer is kept."""
+        self._unused = 0
+        await self._refresh(nodes)
+
+    async def _refresh(self, nodes: Collection[str] | None) -> None:
         others, before = frozenset(self._others()), self._manifests.copy()
         for silent in self._manifests.keys() - others:
-            self._silent[silent] = self._manifests.pop(silent)
+            last = self._manifests.pop(silent)
+            if silent in self._neighbours:  # only of these it is known where the copies are
+                self._silent[silent] = last
         self._silent = {node: it for node, it in self._silent.items() if node not in others}
         while len(self._silent) > SILENT_MAX or _files_in(self._silent.values()) > OWN.all_max:
             del self._silent[next(iter(self._silent))]
         self._digests = {node: it for node, it in self._digests.items() if node in others}
         self._misfits = {node: it for node, it in self._misfits.items() if node in others}
+        self._alike = {bounds: {it for it in others if _bounds(it) is bounds} for bounds in (OWN, OF_GUESTS)}
+        asked = others if nodes is None else others.intersection(nodes)
         async with asyncio.TaskGroup() as group:
-            for node in others:
+            for node in sorted(
+                asked, key=lambda it: it in self._manifests
+            ):  # unknown lists first, in case of a timeout
                 group.create_task(self._ask(node))
         if before.keys() != self._manifests.keys() or any(
             self._manifests[it].refs is not before[it].refs for it in before
@@ -146,10 +171,12 @@ class PeerManifests:
         """Return the nodes that report holding a file whose digest begins with `stem`."""
         return tuple(dict.fromkeys(node for node, ref in self._refs() if ref.sha256.startswith(stem)))
 
-    def holders_by_digest(self, kind: Kind, game: str | None = None) -> dict[str, list[tuple[str, Ref]]]:
-        """Return the files of a kind with the nodes that hold them, guests last, by digest."""
+    def holders_by_digest(
+        self, kind: Kind, game: str | None = None, among: Collection[str] | None = None
+    ) -> dict[str, list[tuple[str, Ref]]]:
+        """Return the files of a kind with the nodes that hold them, guests last, by digest; `among` some nodes only."""
         found: dict[str, list[tuple[str, Ref]]] = {}
-        for node, ref in self._refs():
+        for node, ref in self._refs(among):
             if ref.kind == kind and game in {None, ref.game}:
                 found.setdefault(ref.sha256, []).append((node, ref))
         return found
@@ -161,10 +188,10 @@ class PeerManifests:
                 return ref, (node, *(other for other in self.holders(ref.sha256) if other != node))
         return None
 
-    def _refs(self) -> Iterator[tuple[str, Ref]]:
+    def _refs(self, among: Collection[str] | None = None) -> Iterator[tuple[str, Ref]]:
         manifests = tuple(self._manifests.items())  # a copy, since other threads may ask, too
         for node, known in sorted(manifests, key=lambda it: is_guest(it[0])):
-            for ref in known.refs.values():
+            for ref in known.refs.values() if among is None or node in among else ():
                 yield node, ref
 
     async def _ask(self, node: str) -> None:
@@ -198,7 +225,7 @@ class PeerManifests:
     def _files_max(self, node: str) -> int:
         """How many files of a node are remembered."""
         bounds = _bounds(node)
-        alike = {name for name in self._others() if _bounds(name) is bounds} - {node}
+        alike = self._alike.get(bounds, set()) - {node}
         known = _files_in(it for name, it in self._manifests.items() if name in alike)
         return min(bounds.files_max, max(bounds.all_max - known, bounds.all_max // (len(alike) + 1)))
 

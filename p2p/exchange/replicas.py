@@ -7,13 +7,17 @@ only what it held. What a node makes on one day goes to the same node, which so 
 Where there are nodes that are not spot instances, one of them is chosen. Copies on a draining node do not count,
 because its machine may soon be switched off. What guests say that they hold counts only where there are too few other
 nodes. Of a shard that only guests hold one node takes the first copy, reads the games, and counts them.
+
+In a large cluster no node knows what all others hold. There the keeper of each holder takes the next copy (ring.py).
 """
 
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from p2p.exchange.refs import Ref
+from p2p.exchange.ring import Ring
 
 REPLICAS = 2
 DAY_S = 86_400
@@ -22,7 +26,7 @@ DAY_S = 86_400
 Holders = Mapping[str, Sequence[tuple[str, Ref]]]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class LivingNodes:
     """The living nodes, this one included, and those of them that are spot instances or draining."""
 
@@ -31,8 +35,22 @@ class LivingNodes:
     spot: frozenset[str] = frozenset()
     draining: frozenset[str] = frozenset()
     guests: frozenset[str] = frozenset()
+    on_ring: frozenset[str] = frozenset()  # those that copy by the ring; none in a small cluster
 
-    @property
+    @cached_property
+    def ring(self) -> Ring | None:
+        """The ring of a large cluster; None in a small one, and while too few nodes know of rings."""
+        able = self.keeping & self.on_ring
+        return Ring(self.nodes, (able - self.guests, able), self.spot) if len(able) >= REPLICAS else None
+
+    @cached_property
+    def neighbours(self) -> frozenset[str]:
+        """The other nodes whose lists of files this one reads all the time."""
+        if self.ring is None:
+            return self.nodes - {self.me}
+        return self.ring.neighbours(self.me, is_draining=self.me in self.draining)
+
+    @cached_property
     def keeping(self) -> frozenset[str]:
         """The nodes whose copies count: those that are not draining, or all if every node is."""
         return self.nodes - self.draining or self.nodes
@@ -42,7 +60,7 @@ class LivingNodes:
         """The number of nodes that should hold a shard."""
         return min(REPLICAS, len(self.keeping))
 
-    @property
+    @cached_property
     def trusted(self) -> frozenset[str]:
         """Those of them that are not guests."""
         return self.keeping - self.guests
@@ -60,7 +78,7 @@ class LivingNodes:
         return len(there & counting) >= min(REPLICAS, len(counting)) and self._steady(there)
 
     def _steady(self, chosen: frozenset[str]) -> bool:
-        return bool(chosen - self.spot) or not self.keeping - self.spot
+        return bool(chosen - self.spot) or self.keeping <= self.spot
 
 
 def keepers(key: str, makers: Collection[str], alive: LivingNodes) -> tuple[str, ...]:
@@ -87,6 +105,10 @@ def takers(ref: Ref, places: Sequence[tuple[str, Ref]], alive: LivingNodes) -> t
 
     Of a shard that only guests hold one other node takes the first copy.
     """
+    if alive.ring is not None:
+        found = alive.ring.keepers_of(node for node, _ in places)
+        is_unread = alive.guests.issuperset(node for node, _ in places)
+        return tuple(found - alive.guests if is_unread and alive.trusted else found)
     makers = [node for node, it in places if it.own]
     if own := [node for node in makers if node not in alive.guests]:
         key = f"{min(own)} {ref.at // DAY_S}"

@@ -1,7 +1,7 @@
 """SHARD_SYNC: copies new shards to a second node within seconds, so that no data is lost with one node.
 
-Strategy EPHEMERAL: every few seconds a node asks the others what they hold and fetches the shards that it should keep
-(replicas.py), newest first. The same answers show which of its own shards are announced: stored on enough nodes. A
+Strategy EPHEMERAL: every few seconds a node asks its neighbours what they hold and fetches the shards that it should
+keep (replicas.py), newest first. The same answers show which of its own shards are announced: stored on enough nodes. A
 shard that was announced once stays so. Shards that only guests hold are read first (shard_source.py).
 """
 
@@ -100,7 +100,7 @@ class ShardKeeper:
         alive = self._alive()
         if len(alive.nodes) == 1 and not await asyncio.to_thread(lambda: self._announced.begun):
             return 0
-        await self._peers.refresh()
+        await self._peers.follow(alive.neighbours)
         await asyncio.to_thread(self._source.withdrawn.restore)
         contents, withdrawn = await self._catalogue.contents(), self._source.withdrawn
         seen = contents, self._peers.version, alive, frozenset(self._members()), withdrawn.known
@@ -110,7 +110,7 @@ class ShardKeeper:
             logger.warning("SHARD_SYNC: deleting %d shards of guests whose games are no longer used", len(unused))
             await asyncio.to_thread(delete_shards, self._folder, unused)
         mine = [ref for ref in contents.of("shard", None) if ref.guest not in withdrawn]
-        holders = await asyncio.to_thread(self._holders)
+        holders = await asyncio.to_thread(self._holders, alive)
         await asyncio.to_thread(self._note_announced, mine, holders, alive)
         there = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in mine)}
         silent, self._replaced = self._peers.files_of_silent(self._members()), self._merged(mine, holders, alive)
@@ -138,15 +138,18 @@ class ShardKeeper:
 
     def planned(self) -> Iterator[PlannedFile]:
         """Yield the shards that the next passes will fetch, as of the last look at other nodes."""
-        mine, holders = self._catalogue.read_contents().of("shard", None), self._holders()
         alive = self._alive()
+        mine, holders = self._catalogue.read_contents().of("shard", None), self._holders(alive)
         fetch, _ = self._affordable(mine, self._wanted(mine, holders, alive), holders, alive)
         for ref in fetch:
             nodes = tuple(node for node, _ in holders[ref.sha256])
             yield PlannedFile(kind="shard", game=ref.game, name=ref.sha256, size_bytes=ref.size_bytes, nodes=nodes)
 
-    def _holders(self) -> Holders:
-        return self._source.in_use(self._peers.holders_by_digest("shard"))
+    def _holders(self, alive: LivingNodes) -> Holders:
+        holders = self._source.in_use(self._peers.holders_by_digest("shard", among=alive.neighbours))
+        if alive.ring is None:
+            return holders
+        return self._source.without_counted(holders, alive.guests & alive.ring.kept_by({alive.me}))
 
     def _believed(self, holders: Holders) -> Holders:
         """The same without what guests say that are left alone."""

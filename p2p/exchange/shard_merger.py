@@ -71,7 +71,8 @@ class ShardMerger:
         """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""
         mine = (await self._catalogue.contents()).of("shard", None)
         before = self._clock() - AGE_S
-        merged = merged_shards(mine, self._peers.holders_by_digest("shard"), self._alive())
+        alive = self._alive()
+        merged = merged_shards(mine, self._peers.holders_by_digest("shard", among=alive.neighbours), alive)
         there = {stem for ref, _ in merged if ref.sha256 not in self._parts.false for stem in ref.parts}
         for game in sorted({ref.game for ref in mine}):
             own = [ref for ref in mine if ref.game == game and ref.own]

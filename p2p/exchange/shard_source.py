@@ -65,6 +65,7 @@ class ShardSource:
         self._fetch_net = fetch_net
         self._compared: dict[str, Comparison] = defaultdict(Comparison)  # the games of each guest with second searches
         self._until: dict[str, float] = {}  # when each guest that is left alone is asked again
+        self._counted_until: dict[str, dict[str, float]] = {}  # by guest and configuration; see `without_counted`
         self._games = games
         self.withdrawn = withdrawn
         self.false_merges: set[str] = set()  # merged shards that lack games of shards that they name
@@ -81,6 +82,24 @@ class ShardSource:
             return holders
         makers = ((sha256, self._maker_of(places)) for sha256, places in holders.items())
         return {sha256: holders[sha256] for sha256, maker in makers if maker not in self.withdrawn}
+
+    def without_counted(self, holders: Holders, guests: Collection[str]) -> Holders:
+        """The same without the shards that only one of `guests` lists, and that counted before this node kept it.
+
+        In a large cluster the node that has counted them may no longer be a neighbour, and they must not count twice.
+        """
+        learners = self._state().learners.values()
+        self._counted_until = counted = {
+            guest: self._counted_until[guest]
+            if guest in self._counted_until
+            else {it.game: it.data[guest].newest_at for it in learners if guest in it.data}
+            for guest in guests
+        }
+
+        def has_counted(node: str, ref: Ref) -> bool:
+            return node in counted and ref.at <= counted[node].get(ref.game, -1)
+
+        return {sha256: places for sha256, places in holders.items() if not has_counted(*places[0])}  # guests come last
 
     def _maker_of(self, places: Sequence[tuple[str, Ref]]) -> str | None:
         """The guest that made a shard, if one did."""

@@ -290,7 +290,8 @@ def observation(status: Status, record: Record) -> Observation:
         addresses=about.addresses,
         health=about.health.name.lower(),
         cause=about.cause,
-        files=(about.manifest + about.champions).hex(),
+        files=(about.manifest + about.champions).hex() if about.manifest else "",
+        champions=about.champions,
     )
 
 

@@ -1,15 +1,15 @@
 """OwnDescription: what a node says of itself by gossip."""
 
-from collections.abc import Callable, Mapping
-from hashlib import blake2b
+from collections.abc import Callable
 
+from managers.cluster.observation import champions_digest
+from managers.cluster.size import is_large
 from managers.cluster.versions import PROTOCOL, PROTOCOL_OLDEST
 from managers.pipeline import Pipeline
 from managers.runtime.health import health_of
 from p2p.gossip.member import ADDRESSES_MAX, Description, Health, Reach
 
 ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, because each one travels to all members
-CHAMPIONS_BYTES = 16
 
 
 class OwnDescription:
@@ -36,7 +36,7 @@ class OwnDescription:
             health=health,
             cause=cause,
             manifest=self._manifest(),
-            champions=_digest(pipeline.installer.installed),
+            champions=champions_digest(pipeline.installer.installed),
             tag="draining" if member is not None and member.draining else "",
         )
 
@@ -52,13 +52,10 @@ class OwnDescription:
         return (Health.DEGRADED, "services") if found.degraded else (Health.OK, "")
 
     def _manifest(self) -> bytes:
+        """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""
+        if is_large(self._pipeline.consensus.state):
+            return b""
         root, now = bytes.fromhex(self._root()), self._monotonic()
         if root != self._sent and now - self._sent_at >= ROOT_CHANGE_S * len(self._pipeline.consensus.state.members):
             self._sent, self._sent_at = root, now
         return self._sent
-
-
-def _digest(champions: Mapping[str, str]) -> bytes:
-    """One digest of all champions that are installed here; empty where there are none."""
-    text = "\n".join(f"{game} {sha256}" for game, sha256 in sorted(champions.items()))
-    return blake2b(text.encode(), digest_size=CHAMPIONS_BYTES).digest() if text else b""

@@ -200,7 +200,7 @@ def test_what_one_guest_says_of_the_games_of_another_does_not_keep_them_from_cou
     run(tmp_path, test, ("n1", "n2", GUEST, OTHER))
 
 
-def lying(listed: Callable[..., Holders], *which: str) -> Holders:
+def lying(listed: Callable[..., Holders], *which: str, **_among: object) -> Holders:
     """What nodes list, and a guest that says something else of each shard."""
     return {
         sha256: sorted([(GUEST, places[0][1].model_copy(update={"rows": 9, "own": True})), *places], key=is_listed_last)

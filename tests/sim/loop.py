@@ -11,6 +11,7 @@ replays everything.
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
+from time import process_time
 
 import numpy as np
 
@@ -23,6 +24,7 @@ from managers.deciders.job_reaper import expired_leases
 from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.rollback_manager import RollbackManager
+from managers.deciders.room import NodeCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
@@ -71,6 +73,8 @@ class Plan:
     gpus: Mapping[str, int] = field(default_factory=dict)  # by name; none where nothing is said
     memory_bytes: Mapping[str, int] = field(default_factory=dict)  # the same; 0: the node does not say
     machines: AnyMachines = field(default_factory=AnyMachines)
+    write_s: tuple[float, float] = (0.01, 0.3)  # the least and the most that a command takes
+    wake_s: float = WAKE_S
 
 
 class Loop:
@@ -86,6 +90,7 @@ class Loop:
         self.checks = Checks(plan.settings, self.world)
         self.t = 0.0
         self.waits: dict[str, tuple[Wait, ...]] = {}
+        self.slowest_s: dict[str, float] = {}  # CPU time of the slowest decision, by decider
         self.history: list[tuple[float, Command, Result]] = []
         self._ahead_s = 0.0  # of the loop's clock, after jumps
         self._events: list[tuple[float, int, Callable[[], None]]] = []
@@ -236,7 +241,7 @@ class Client:
         self._sequence += 1
         command = Command(client=self._name, sequence=self._sequence, at=self._sim.now(), body=self._queue[0][0])
         content = encode(command)
-        self._sim.after(float(self._sim.rng.uniform(0.01, 0.3)), lambda: self._arrive(content))
+        self._sim.after(float(self._sim.rng.uniform(*self._sim.plan.write_s)), lambda: self._arrive(content))
 
     def _arrive(self, content: bytes) -> None:
         sim, rng = self._sim, self._sim.rng
@@ -267,6 +272,7 @@ class Control:
         self._sim = sim
         self._life = 0
         self._due: dict[str, float] = {}
+        self._machines: Mapping[str, NodeCapacity] = {}  # as their heartbeats say
         self._settled: dict[str, tuple[object, float]] = {}
         self.restart()
 
@@ -277,11 +283,12 @@ class Control:
         for client in getattr(self, "_clients", {}).values():
             client.ended = True
         scheduler = SelfplayScheduler(settings)
+        populator = QueuePopulator(settings, scheduler)
         self._silence = Silence(standstill_s=2 * LOOK_S)
         self._dispatcher = Dispatcher(settings, scheduler)
         self._rollback = RollbackManager(settings)
         self._deciders: dict[str, Decide] = {
-            "QUEUE_POPULATOR": QueuePopulator(settings, scheduler).decide,
+            "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self._silent(state), self._machines),
             "TRAINING_COORDINATOR": TrainingCoordinator(settings).decide,
             "FEEDBACK_LOOP": FeedbackLoopController(settings).decide,
             "SHADOW_TOURNAMENT": ShadowTournament(settings).decide,
@@ -294,13 +301,14 @@ class Control:
             self._deciders.pop(name, None)
         self._clients = {name: Client(sim, f"{name}/{self._life}") for name in self._deciders}
         for name in self._deciders:
-            self._look_by(name, self._life, float(sim.rng.uniform(0, WAKE_S)))
+            self._look_by(name, self._life, float(sim.rng.uniform(0, sim.plan.wake_s)))
 
     def wake(self) -> None:
         """Something has changed: everybody looks soon, at a pace of its own."""
+        wake_s = self._sim.plan.wake_s
         for name in self._deciders:
-            if self._due[name] > self._sim.t + WAKE_S:
-                self._look_by(name, self._life, float(self._sim.rng.uniform(0.05, WAKE_S)))
+            if self._due[name] > self._sim.t + wake_s:
+                self._look_by(name, self._life, float(self._sim.rng.uniform(0.05, wake_s)))
 
     def _look_by(self, name: str, life: int, delay_s: float) -> None:
         due = self._due[name] = self._sim.t + delay_s
@@ -312,14 +320,17 @@ class Control:
         self._look_by(name, life, LOOK_S)
         if self._clients[name].busy:
             return
+        if name in {"QUEUE_POPULATOR", "DISPATCHER"}:
+            self._machines = {node.name: node.machine() for node in self._sim.nodes.values() if node.reachable}
+        began = process_time()
         decision = self._deciders[name](self._sim.state, self._sim.now())
+        self._sim.slowest_s[name] = max(self._sim.slowest_s.get(name, 0.0), process_time() - began)
         self._sim.waits[name] = decision.waits
         for body in decision.bodies:
             self._clients[name].propose(body)
 
     def _dispatch(self, state: ClusterState, now: float) -> Decision:
-        machines = {node.name: node.machine() for node in self._sim.nodes.values() if node.reachable}
-        return self._dispatcher.decide(state, now, self._silent(state), machines)
+        return self._dispatcher.decide(state, now, self._silent(state), self._machines)
 
     def _silent(self, state: ClusterState) -> dict[str, str]:
         found = self._silence.longer_than(self._sim.settings.jobs.lease_seconds, state, self._sim.t)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from config.schema import Settings
-from managers.deciders.job_memory import needed_bytes
+from managers.deciders.job_memory import job_bytes
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import Assign, Body, Command, Complete, Enqueue, Promote, RollBack
@@ -62,7 +62,7 @@ class Checks:
                 assert after.learner(body.game).champion == body.to
                 assert body.expected in after.learner(body.game).blocked
             case Assign():
-                self._cores(after)
+                self._cores(after, body.node)
             case _:
                 pass
 
@@ -106,20 +106,19 @@ class Checks:
         assert len(state.jobs.active) <= bound, f"{len(state.jobs.active)} jobs wait or run, {bound} would be many"
         self.queue_max = max(self.queue_max, len(state.jobs.active))
 
-    def _cores(self, state: ClusterState) -> None:
-        scheduler = SelfplayScheduler(self.settings)
-        for member in state.members.values():
-            mine = state.jobs.on(member.node)
-            taken = {job.id: min(job.cores, member.cores) for job in mine}
-            assert sum(taken.values()) <= member.cores, f"{member.node} has {member.cores} cores: {taken}"
-            needed = sum(needed_bytes(job.task, gpus=member.gpus > 0) for job in mine)
-            assert needed <= (member.memory_bytes or needed), f"{member.node} has too little memory for {list(taken)}"
-            others_max = member.cores - scheduler.cores_of_selfplay(member)
-            for kinds in ({"training"}, {"gauntlet", "part"}):  # each leaves selfplay its share, not both together
-                others = [job for job in mine if job.kind in kinds]
-                assert len(others) <= 1 or sum(taken[job.id] for job in others) <= others_max, (
-                    f"selfplay lost its share of {member.node}: {taken}"
-                )
+    def _cores(self, state: ClusterState, node: str) -> None:
+        scheduler, member = SelfplayScheduler(self.settings), state.members[node]
+        mine = state.jobs.on(member.node)
+        taken = {job.id: min(job.cores, member.cores) for job in mine}
+        assert sum(taken.values()) <= member.cores, f"{member.node} has {member.cores} cores: {taken}"
+        needed = sum(job_bytes(job, gpus=member.gpus > 0) for job in mine)
+        assert needed <= (member.memory_bytes or needed), f"{member.node} has too little memory for {list(taken)}"
+        others_max = member.cores - scheduler.cores_of_selfplay(member)
+        for kinds in ({"training"}, {"gauntlet", "part"}):  # each leaves selfplay its share, not both together
+            others = [job for job in mine if job.kind in kinds]
+            assert len(others) <= 1 or sum(taken[job.id] for job in others) <= others_max, (
+                f"selfplay lost its share of {member.node}: {taken}"
+            )
 
     def _learner(self, before: Learner, after: Learner) -> None:
         assert after.champion not in after.blocked, "a blocked champion"

@@ -5,8 +5,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from managers.deciders.gpu_slots import slots_per_device, uses_gpu
-from managers.deciders.job_memory import GB, needed_bytes
+from managers.deciders.job_memory import GB, job_bytes
 from managers.deciders.room import NodeCapacity
+from managers.jobs.data_counter import count_pause_s
 from managers.jobs.gpu_grants import GpuGrants
 from managers.runtime.gpu_probe import Gpu
 from managers.state.cluster_state import Result
@@ -96,7 +97,7 @@ class FakeNode:
     def machine(self) -> NodeCapacity:
         """What it says of itself with its heartbeats."""
         gpus = self.sim.plan.gpus.get(self.name, 0)
-        taken = sum(needed_bytes(it.job.task, gpus=gpus > 0) for it in self.running.values())
+        taken = sum(job_bytes(it.job, gpus=gpus > 0) for it in self.running.values())
         return NodeCapacity(
             memory_free_bytes=(self.sim.plan.memory_bytes.get(self.name) or PLENTY) - taken,
             gpus=gpus,
@@ -283,7 +284,7 @@ class FakeNode:
         """Tell what is on the disk, as the data counter does."""
         if session != self.session or not self.up:
             return
-        self.sim.after(COUNT_S, lambda: self._count(session))
+        self.sim.after(max(COUNT_S, count_pause_s(self.sim.state, self.name)), lambda: self._count(session))
         for attempt in self.running.values():
             self._play(attempt)
         counter = self._counter

@@ -1,7 +1,9 @@
 """Games and rows of a node's folders, counted; unfinished files beside them, removed."""
 
 import os
+import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -140,3 +142,20 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder)
     cluster.node("guest.ffffffff")
     cluster.do(CountData(game=GAME, node="guest.ffffffff", count=DataCount(games=1)))
     assert [len(own.decide(Cluster().state).bodies) for _ in range(3)] == [1, 0, 0]
+
+
+@pytest.mark.parametrize(("members", "is_paced"), [(data_counter.UNPACED_MAX, False), (200, True)])
+def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
+    folder: NodeFolder, monkeypatch: pytest.MonkeyPatch, members: int, is_paced: bool
+):
+    settings, cluster, now = settings_of(GAME), Cluster(), [1000.0]
+    monkeypatch.setattr(data_counter, "time", SimpleNamespace(monotonic=lambda: now[0], time_ns=time.time_ns))
+    for name in (settings.node.node_id, *(f"n{number}" for number in range(1, members))):
+        cluster.node(name)
+    counter = DataCounter(settings, folder)
+    put_shard(folder.shards(GAME), b"one")
+    cluster.do(*counter.decide(cluster.state).bodies)
+    put_shard(folder.shards(GAME), b"two")
+    assert bool(counter.decide(cluster.state).bodies) != is_paced
+    now[0] += 2 * members / data_counter.COUNTS_PER_S
+    assert counter.decide(cluster.state).bodies

@@ -187,3 +187,29 @@ def test_who_gives_up_waiting_lets_the_next_one_go():
 
     assert run_virtual(main()).accepted
     assert [command.sequence for command in disk.commands] == [1, 1, 1, 2]
+
+
+class SharedWrites(Disk):
+    """Takes any number of commands at once."""
+
+    async def propose(self, body: bytes, timeout_s: float) -> Result:
+        self.asked.append((asyncio.get_running_loop().time(), body))
+        await asyncio.sleep(self.delay_s)
+        if self.troubles and (trouble := self.troubles.pop(0)) is not None:
+            raise trouble
+        self.state, result = self.machine.apply(self.state, body)
+        return result
+
+
+def test_commands_that_are_proposed_together_do_not_wait_for_each_other_and_keep_their_order():
+    disk = SharedWrites()
+    answers = run_virtual(proposer(disk).propose_together([HALT, RESUME, RESUME, HALT]))
+    assert [it.accepted for it in answers] == [True, True, False, True]
+    slow = SharedWrites(delay_s=1.0)
+    run_virtual(proposer(slow).propose_together([HALT, RESUME, HALT]))
+    assert slow.pauses_s == [0, 0]
+
+
+def test_one_command_that_cannot_be_written_fails_all_that_were_proposed_with_it():
+    with pytest.raises(StorageError, match="resume cannot be written: too many"):
+        run_virtual(proposer(SharedWrites(None, BusyError("too many"))).propose_together([HALT, RESUME, HALT]))

@@ -481,3 +481,17 @@ def test_a_dump_that_comes_later_is_told_as_a_jump():
             assert jumps == [(version, 1, 1 + SMALL.records_max + 2)]
 
     asyncio.run(run())
+
+
+def test_a_follower_in_a_large_cluster_asks_seldom_but_does_not_wait_for_its_own_commands():
+    async def run() -> None:
+        async with voters("v1") as found:
+            await found.do(joining(0))
+            async with following(found, replace(TIMING, polls_per_s=1e-4, most_s=3600.0)) as follower:
+                for number in range(1, 20):
+                    await found.do(joining(number))
+                assert found.asked == ["v1 /cluster/watch"]
+                assert (await follower.propose(command(joining(20)), SOON_S)).accepted
+                assert len(follower.state.members) == 21
+
+    asyncio.run(run())

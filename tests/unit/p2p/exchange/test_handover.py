@@ -40,7 +40,7 @@ class Files:
     def champions(self) -> dict[str, dict[str, str]]:
         return {node: {} for node in self.files if node != "b"}
 
-    def holders_by_digest(self, kind: Kind) -> dict[str, list[tuple[str, Ref]]]:
+    def holders_by_digest(self, kind: Kind, among: object = None) -> dict[str, list[tuple[str, Ref]]]:
         places: dict[str, list[tuple[str, Ref]]] = {}
         for node, held in self.files.items():
             for it in held:

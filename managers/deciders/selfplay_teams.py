@@ -1,0 +1,29 @@
+"""Teams: in a large cluster one selfplay job fills many cores of a machine, with one process on each. Pure.
+
+Every node applies every command about every job. With a job for each core, a large cluster would do little else, and
+selfplay would fill the queue. So there are about JOBS_WANTED selfplay jobs at most, or one for each machine.
+"""
+
+from managers.state.cluster_state import ClusterState
+from managers.state.jobs import Job
+from managers.state.tasks import SelfplayTask
+
+JOBS_WANTED = 1024  # up to this many cores, each has a job of its own
+TEAM_MAX = 64  # processes of one job
+
+
+def team_size(state: ClusterState) -> int:
+    """The most cores that a new selfplay job gets."""
+    cores = sum(it.cores for it in state.members.values() if it.is_real and not it.draining)
+    return min(TEAM_MAX, max(1, -(-cores // JOBS_WANTED)))
+
+
+def teams_for(cores: int, size: int) -> list[int]:
+    """The cores of each job that fills so many free cores of a machine; none has more than `size`."""
+    whole, rest = divmod(max(0, cores), size)
+    return [size] * whole + ([rest] if rest else [])
+
+
+def processes_of(job: Job) -> int:
+    """How many processes a job runs: one for each core if it is selfplay without a number of games, else one."""
+    return job.cores if job.cores > 1 and isinstance(job.task, SelfplayTask) and not job.task.games else 1

@@ -1,0 +1,44 @@
+"""Ring: which node keeps the copies of which in a large cluster, and whose lists of files each node reads. Pure.
+
+The living nodes stand on a ring, in the order of the digests of their names. The keeper of a node is the next suitable
+one. It copies every file of that node that has too few copies. So a node reads about three lists, whatever the size of
+the cluster: that of its keeper, those of the nodes that it keeps, and those of the nodes that these keep. The last ones
+tell it which files of its neighbours are second copies already.
+"""
+
+import hashlib
+from bisect import bisect_right
+from collections.abc import Collection, Iterable
+
+
+class Ring:
+    """The keepers of all living nodes; every node computes the same ones."""
+
+    def __init__(self, nodes: Iterable[str], choices: Iterable[Collection[str]], spot: Collection[str]) -> None:
+        """`choices` are the nodes that may be keepers, the preferred ones first; a later set is used only if needed.
+
+        The keeper of a `spot` node is not one itself, where possible.
+        """
+        places = {node: hashlib.sha256(node.encode()).digest() for node in nodes}
+        rings = [sorted((places[node], node) for node in choice) for choice in choices]
+        steady = [it for it in rings[0] if it[1] not in spot]
+        self._keepers: dict[str, str] = {}
+        for node, place in places.items():
+            for ring in [steady, *rings] if node in spot else rings:
+                if ring and (keeper := ring[bisect_right(ring, (place, node)) % len(ring)][1]) != node:
+                    self._keepers[node] = keeper
+                    break
+
+    def keepers_of(self, nodes: Iterable[str]) -> set[str]:
+        """The nodes that keep the copies of some others."""
+        return {self._keepers[node] for node in nodes if node in self._keepers}
+
+    def kept_by(self, keepers: Collection[str]) -> set[str]:
+        """The nodes whose copies some others keep."""
+        return {node for node, keeper in self._keepers.items() if keeper in keepers}
+
+    def neighbours(self, node: str, *, is_draining: bool = False) -> frozenset[str]:
+        """The nodes whose lists a node reads; a draining one also looks for the second copy, as its own is leaving."""
+        kept, keepers = self.kept_by({node}), self.keepers_of([node])
+        further = self.keepers_of(keepers) if is_draining else ()
+        return frozenset({*kept, *self.kept_by(kept), *keepers, *further} - {node})

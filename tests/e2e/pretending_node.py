@@ -1,0 +1,85 @@
+"""A node as `python -m p2p` whose jobs compute nothing, so that a hundred of them fit on one machine.
+
+Each process of a job is a task that writes a shard of random bytes every SHARD_S, and reports as selfplay does.
+"""
+
+import asyncio
+import json
+import os
+import secrets
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Self
+
+from managers.state.ports import EndCause, Ending, Leftover, Order, Report, Usage
+from p2p.cli.node import main
+from p2p.node import orchestrator
+from tests.exchange_files import NOON, put_shard
+
+SHARD_S = 8  # four such jobs write as many files as a machine with a GPU
+SHARD_BYTES = 4000
+SHARD_GAMES = 2  # as `put_shard` says
+
+
+class Pretender:
+    """In place of the process of a job."""
+
+    def __init__(self, order: Order) -> None:
+        self.name, self.pid = order.name, os.getpid()
+        self._out = Path(json.loads(order.spec)["out"]) if order.kind == "selfplay" else None
+        self._stopped = asyncio.Event()
+
+    async def reports(self) -> AsyncIterator[Report]:
+        """A report every second, until it is stopped."""
+        seconds, games = secrets.randbelow(SHARD_S), 0
+        while not self._stopped.is_set():
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._stopped.wait(), 1.0)
+            seconds += 1
+            if self._out is not None and seconds % SHARD_S == 0:
+                hour = (datetime.now(UTC) - NOON) // timedelta(seconds=1) / 3600
+                made = await asyncio.to_thread(put_shard, self._out, os.urandom(SHARD_BYTES), hour=hour)
+                games += SHARD_GAMES
+                yield {"event": "shard", "name": f"{made.stem}.npz"}
+            yield {"event": "progress", "games": games}
+
+    async def wait(self) -> Ending:
+        """It ends only when it is stopped."""
+        await self._stopped.wait()
+        return Ending(EndCause.STOPPED, 0, None, "", 0.0)
+
+    async def stop(self, _grace_s: float) -> None:
+        """End at once."""
+        self._stopped.set()
+
+    def usage(self) -> Usage:
+        """Nothing."""
+        return Usage(0, 0.0, 0.0)
+
+
+class PretendingLauncher:
+    """In place of LocalLauncher."""
+
+    def __init__(self, *_arguments: object, **_options: object) -> None:
+        """Whatever LocalLauncher is given."""
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        """Nothing is left."""
+
+    async def start(self, order: Order) -> Pretender:
+        """Start nothing."""
+        return Pretender(order)
+
+    async def sweep(self) -> list[Leftover]:
+        """Nothing was left."""
+        return []
+
+
+if __name__ == "__main__":
+    setattr(orchestrator, "LocalLauncher", PretendingLauncher)  # noqa: B010 - mypy refuses to assign to a class
+    main()

@@ -1,0 +1,113 @@
+"""What the replicated state costs after a month of many machines, when all its tables are full.
+
+`python -m tests.sim.month_state MACHINES` prints a JSON line; times are CPU milliseconds, the best of three.
+"""
+
+import argparse
+import json
+from collections.abc import Callable
+from time import process_time
+
+from managers.deciders.dispatcher import Dispatcher
+from managers.deciders.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.queue_populator import QueuePopulator
+from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.report.status import Sight, status_of
+from managers.report.status_records import encode_status
+from managers.state.apply import CLIENTS_MAX
+from managers.state.cluster_state import ClusterState, LatestAnswer, Result
+from managers.state.commands import Cancel, Command, encode
+from managers.state.jobs import FINISHED_MAX, Job, Jobs, JobStatus
+from managers.state.learners import NETS_MAX, DataCount, Learner, NetRecord, NetStatus, Reign
+from managers.state.machine import StateMachine
+from managers.state.members import Member
+from tests.commanded import digest
+from tests.unit.managers.deciding import GAME, selfplay, settings_of
+
+NOW = 1.79e9
+CORES = 16
+JOB_S = 2400.0  # of selfplay whose net has changed meanwhile
+
+
+def month_state(machines: int) -> ClusterState:
+    """One team plays on each machine."""
+    names, current = [f"gpu-{number:04d}" for number in range(machines)], digest(NETS_MAX)
+
+    def job(number: int, ended_at: float | None) -> tuple[str, Job]:
+        name, began = f"selfplay-{GAME}-{10**7 + number}", NOW - 60 if ended_at is None else ended_at - JOB_S
+        return name, Job(
+            id=name, task=selfplay(model=current), priority=50, cores=CORES, attempts_max=3, fence=number, session=1,
+            status=JobStatus.RUNNING if ended_at is None else JobStatus.CANCELLED, node=names[number % machines],
+            queued_at=began, started_at=began, ended_at=ended_at, reason="another net is current" * bool(ended_at),
+        )  # fmt: skip
+
+    nets = {
+        digest(number): NetRecord(
+            sha256=digest(number), size_bytes=10**7, version=number, parent=digest(number - 1), job=None,
+            samples_total=76_800 * number, evaluations=0,
+            at=NOW - 300 * (NETS_MAX - number), status=NetStatus.NOT_PASSED if number % 10 else NetStatus.PROMOTED,
+        )
+        for number in range(1, NETS_MAX + 1)
+    }  # fmt: skip
+    champions = [it for it in nets.values() if it.status is NetStatus.PROMOTED]
+    reigns = [
+        Reign(sha256=it.sha256, seq=it.version, at=it.at, kind="gate", replaced=None, evidence=None, reason="passed")
+        for it in champions
+    ]
+    data = dict.fromkeys(names, DataCount(games=10**7, rows=6 * 10**8, newest_at=NOW))
+    answer = LatestAnswer(sequence=2, result=Result(accepted=True, seq=10**7))
+    return ClusterState(
+        seq=10**8,
+        now=NOW,
+        members={
+            it: Member(node=it, session=1, cores=CORES, gpus=1, memory_bytes=1 << 36, joined_at=0) for it in names
+        },
+        jobs=Jobs(
+            active=dict(job(FINISHED_MAX + it, None) for it in range(machines)),
+            finished=dict(job(it, NOW - (FINISHED_MAX - it) * JOB_S / machines) for it in range(FINISHED_MAX)),
+        ),
+        learners={GAME: Learner(game=GAME, nets=nets, current=current, reigns=tuple(reigns), data=data)},
+        answered={f"gpu-0000/1790000000000/jobs/selfplay-{GAME}-{it}/1": answer for it in range(CLIENTS_MAX)},
+    )
+
+
+def cpu_ms(work: Callable[[], object]) -> float:
+    """The least CPU time of three runs."""
+    times = []
+    for _ in range(3):
+        began = process_time()
+        work()
+        times.append(process_time() - began)
+    return round(1000 * min(times), 1)
+
+
+def main() -> None:
+    """Run it."""
+    parser = argparse.ArgumentParser(prog="python -m tests.sim.month_state")
+    parser.add_argument("machines", type=int)
+    state, machine, settings = month_state(parser.parse_args().machines), StateMachine(), settings_of()
+    snapshot, scheduler = machine.dump(state), SelfplayScheduler(settings)
+    cancel = Cancel(job=next(iter(state.jobs.active)), reason="a person")
+    command = encode(Command(client="a", sequence=1, at=NOW, body=cancel))
+    training = TrainingCoordinator(settings)
+    queued = machine.apply(
+        state, encode(Command(client="a", sequence=1, at=NOW, body=training.decide(state, NOW).bodies[0]))
+    )[0]
+    found = {
+        "load": lambda: machine.load(snapshot),
+        "dump": lambda: machine.dump(state),
+        "cancel": lambda: machine.apply(state, command),
+        "status": lambda: encode_status(status_of(Sight(state, settings, NOW, (GAME,), running=True))),
+        "populator": lambda: QueuePopulator(settings, scheduler).decide(state, NOW),
+        "training": lambda: training.decide(state, NOW),
+        "feedback": lambda: FeedbackLoopController(settings).decide(state, NOW),
+        "dispatcher": lambda: Dispatcher(settings, scheduler).decide(queued, NOW),
+    }
+    print(
+        json.dumps({"snapshot_mb": round(len(snapshot) / 1e6, 1), **{it: cpu_ms(work) for it, work in found.items()}})
+    )
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,44 @@
+"""The ring: every node has a suitable keeper, and reads few lists however many nodes there are."""
+
+import pytest
+
+from p2p.exchange.replicas import LivingNodes
+
+NODES = frozenset(f"n{number}" for number in range(1000))
+SOME = frozenset(sorted(NODES)[::10])
+
+
+def keepers(**kinds: frozenset[str]) -> dict[str, str]:
+    ring = LivingNodes("n0", NODES, **{"on_ring": NODES, **kinds}).ring
+    return {node: keeper for node in NODES for keeper in ring.keepers_of([node])}
+
+
+def test_each_of_a_thousand_nodes_keeps_one_other_and_reads_three_lists():
+    found = keepers()
+    assert set(found) == set(found.values()) == NODES
+    assert all(node != keeper for node, keeper in found.items())
+    assert {len(LivingNodes(node, NODES, on_ring=NODES).neighbours) for node in sorted(SOME)[:10]} == {3}
+
+
+@pytest.mark.parametrize("kinds", [{"draining": SOME}, {"guests": SOME, "spot": SOME}, {"on_ring": NODES - SOME}])
+def test_draining_nodes_guests_and_older_versions_have_a_keeper_but_are_none(kinds):
+    found = keepers(**kinds)
+    assert set(found) == NODES
+    assert SOME.isdisjoint(found.values())
+
+
+def test_the_keeper_of_a_spot_node_is_a_steady_one():
+    found = keepers(spot=NODES - SOME)
+    assert {found[node] for node in NODES - SOME} <= SOME
+    assert set(keepers(spot=NODES)) == NODES
+
+
+def test_a_guest_keeps_the_copies_of_the_only_other_node():
+    guests = NODES - {"n0"}
+    found = keepers(guests=guests, spot=guests)
+    assert found.pop("n0") in guests
+    assert set(found.values()) == {"n0"}
+
+
+def test_the_first_upgraded_node_still_reads_all_lists():
+    assert LivingNodes("n0", NODES, on_ring=frozenset({"n0"})).neighbours == NODES - {"n0"}
