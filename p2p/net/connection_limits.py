@@ -338,7 +338,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
 
 
 def admitted(
-    transport: asyncio.BaseTransport | None, *, known: bool, stands: Callable[[], bool], member: str | None
+    transport: asyncio.BaseTransport | None, *, known: bool, stands: Callable[[], bool], member: str | None = None
 ) -> None:
     """Note who has sent the latest request of a connection: somebody of the cluster or not, and for how long.
 
