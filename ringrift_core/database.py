@@ -97,7 +97,7 @@ class Database:
 
     def _open(self) -> sqlite3.Connection:
         if self.path.stat().st_size == 0:
-            raise StorageError(f"{self.path}: is empty, which a valid index never is; {self._form.damaged}")
+            raise StorageError(f"{self.path}: is empty, so it is damaged; {self._form.damaged}")
         uri = f"file:{quote(str(self.path))}?mode=rw"
         connection = connect(uri)
         try:

@@ -1,7 +1,7 @@
 """Membership: what this node knows about the other members now.
 
-Everything that the managers and the status ask about other nodes they ask here. Every node knows by gossip who is
-there. Details of machines and jobs come with heartbeats to the leader, and the other nodes hear a summary of them. The
+The managers and the status get everything about other nodes from here. Every node knows through gossip who is online.
+Details of machines and jobs come with heartbeats to the leader, and the other nodes hear a summary of them. The
 replicated state says who the members are.
 """
 
@@ -75,7 +75,7 @@ class Membership:
                 ago_s = 0.0 if member.node == leader or summary is None else summary.silent_s.get(member.node, 0.0)
                 self._silence.heard(member.node, member.session, at - ago_s)
 
-    # ---- who is there ----
+    # ---- who is online ----
 
     def silent_s(self, state: ClusterState, at: float) -> dict[str, float]:
         """Other nodes that were not heard for a whole lease, and for how long."""
@@ -97,7 +97,7 @@ class Membership:
         return found
 
     def is_replaced(self, member: Member, session: int) -> bool:
-        """Whether a later process of a member, as the leader knows it, is gone, while this `session` of it goes on."""
+        """Whether a later process of a member, as the leader knows it, is gone, while this `session` is alive."""
         return member.session > session and member.node in self._summary.silent_s
 
     def expired(self, state: ClusterState, at: float, accused: Mapping[str, str] | None = None) -> Decision:
@@ -172,7 +172,7 @@ class Membership:
         return self._made
 
     def job_progress(self, state: ClusterState) -> Mapping[str, JobProgress]:
-        """How jobs go on, here and elsewhere, as last heard."""
+        """The progress of jobs, here and elsewhere, as last reported."""
         own, others = self.own_progress(), self.sightings.words(state) if self._leads() else self._summary.jobs
         return own | {job: progress for job, progress in others.items() if job not in own}
 
@@ -188,7 +188,7 @@ class Membership:
     # ---- this node's jobs ----
 
     def own_progress(self) -> dict[str, JobProgress]:
-        """How the jobs of this node go on."""
+        """The progress of this node's jobs."""
         usage = self._jobs.usage()
         return {
             name: progress_of(it.job.kind, it.progress, usage[name].silent_s if name in usage else None, self._hang_s)

@@ -9,7 +9,7 @@ CHAMPIONS_BYTES = 16
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """The latest record of a member, and whether it is there."""
+    """The latest record of a member, and whether it is online."""
 
     session: int  # in which it has signed the record
     is_heard: bool  # False: it is suspected, dead, or has left

@@ -1,7 +1,7 @@
 """Sightings: what the leader last heard of each node. Pure: times are arguments.
 
-A node tells with every heartbeat how it is; only the latest word of its latest session counts. The leader's own word is
-not here: it knows itself.
+A node reports its health with every heartbeat; only the latest report of its latest session counts. The leader's own
+report is not kept here.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -44,7 +44,7 @@ Seconds = Annotated[float, Field(ge=-SECONDS_MAX, le=SECONDS_MAX)]
 
 
 class RunningJob(StateRecord):
-    """A job that a node runs."""
+    """A job that a node is running."""
 
     job: Name
     fence: Count
@@ -110,7 +110,7 @@ class Sightings:
         return MappingProxyType(self._latest)
 
     def heard(self, node: str, report: NodeReport, at: float) -> bool:
-        """Take a report; False for one of a session that is over, or where there are too many nodes."""
+        """Accept a report; False if its session has ended, or if there are too many nodes."""
         known = self._latest.get(node)
         if known is not None and known.report.session > report.session:
             return False

@@ -8,7 +8,7 @@ enough, if there is one.
 Selfplay keeps a share of every node's cores, except against canaries, which are short, and against a training beside a
 gauntlet, since a training only comes after new games. A job that finds no free core takes that of the smallest selfplay
 job, of equal ones the youngest. That job is cancelled, not requeued: its games are on the disk and count, and which
-configuration plays next is decided anew. A requeued job would start its time over with each interruption and never
+configuration plays next is decided again. A requeued job would start its time over with each interruption and never
 finish.
 """
 
@@ -33,11 +33,11 @@ from managers.state.commands import Body, Cancel
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import GauntletTask, PartTask
 
-AGEING_S = 600.0  # a job that has waited so long has risen by AGEING, and no smaller job overtakes it any more
+AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
 AGEING = 10
 FILLERS = frozenset({"selfplay", "part"})  # use spare cores only, so that they wait for some is normal and not reported
 NODES_MAX = 5  # nodes that a reason names
-ROOM = "has room; the dispatcher looks every second"
+ROOM = "has room; the job starts within a second"
 NOBODY: Mapping[str, str] = MappingProxyType({})
 UNHEARD: Mapping[str, NodeCapacity] = MappingProxyType({})
 
@@ -176,7 +176,10 @@ class RoomTable:
                 room for room in self._rooms.values() if room.free_cores > 0 and room.obstacle(job) is Obstacle.MEMORY
             )
             if most < needed:
-                why = f"{node} has the most for jobs, {most / GB:.2f}: start a node with more, or free some there"
+                why = (
+                    f"{node} has the most memory for jobs ({most / GB:.2f} GB): free some there, or start a node "
+                    "with more"
+                )
             elif room := next(short, None):
                 left = f"{room.free_cores} free cores and {max(0.0, room.memory_bytes) / GB:.2f} left"
                 needed = room.needs(job)
@@ -195,7 +198,7 @@ class RoomTable:
         found |= {node: why for node, why in self._selector.refusals(job).items() if node in self._rooms}
         for node, why in (
             (self._barred(job, now), "ran out of memory on this job, so another node tries first"),
-            (judge_of(job, self._state), "judges that gauntlet itself"),
+            (judge_of(job, self._state), "is running that gauntlet itself"),
         ):
             if node is not None and node in self._rooms:
                 found[node] = why
@@ -247,9 +250,9 @@ def _open(room: Room, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item
 
 
 def waits_for_node(obstacles: Mapping[str, str]) -> str:
-    """What a queued job waits for, as a text made of the obstacles on each node."""
+    """What a queued job is waiting for, as a text that lists the obstacles on each node."""
     reasons = [f"{node}: {why or ROOM}" for node, why in islice(obstacles.items(), NODES_MAX)]
-    return f"waits for a node ({'; '.join(reasons) or 'none has joined'})"
+    return f"waiting for a node ({'; '.join(reasons) or 'none has joined'})"
 
 
 def _in_turn(state: ClusterState, now: float) -> list[Job]:

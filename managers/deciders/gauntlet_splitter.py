@@ -106,6 +106,6 @@ def _useless(job: Job, parts: tuple[Job, ...], ahead: tuple[AheadChunk, ...] | N
     """
     for part in parts:
         if part.status in ASSIGNED and part.node == job.node:
-            yield Cancel(job=part.id, reason=f"{job.node} judges this gauntlet itself")
+            yield Cancel(job=part.id, reason=f"{job.node} is running this gauntlet itself")
         elif part.status in {JobStatus.QUEUED, *ASSIGNED} and ahead is not None and chunk_of(part) not in ahead:
             yield Cancel(job=part.id, reason="no longer needed by its gauntlet")

@@ -1,8 +1,8 @@
 """QueuePopulator: keeps every free core busy with selfplay, each job with the net that should play now.
 
-Selfplay jobs run until they are cancelled: when their time is over and another configuration is behind its share, when
-the first net is there, or when another job needs the core. Their node gives them each new net while they run. Nodes of
-older versions do not, so a job also ends when its first net has been outdated for long.
+Selfplay jobs run until they are cancelled: when their time is up and another configuration is behind its share, when
+the first net is ready, or when another job needs the core. Their node gives them each new net while they run. Nodes of
+older versions do not, so a job also ends when its first net has been outdated for a long time.
 
 In a large cluster a job has many cores (selfplay_teams.py). Such a team is made for the room that a machine has now; if
 that room is gone before the team gets there, it is cancelled.
@@ -29,7 +29,7 @@ SURPLUS_MAX = 64  # waiting jobs that stay although no core is free for them: no
 PASS_MAX = 1000  # jobs that one pass queues, and surplus ones that it ends; the next pass follows at once
 ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for trainings, gauntlets and canaries
 TEAM_WAIT_S = 30.0  # for a team to find room
-BOOTSTRAPPED = "the heuristic has played its games; the first training is next"
+BOOTSTRAPPED = "enough first games have been played; training comes next"
 
 
 class QueuePopulator:
@@ -119,13 +119,13 @@ class QueuePopulator:
             if job.game not in games:
                 yield Cancel(job=job.id, reason=f"{job.game} is no longer trained")
             elif job.task.model != models[job.game] and self._outdated(job, job.task.model, now):
-                yield Cancel(job=job.id, reason="another net is current")
+                yield Cancel(job=job.id, reason="selfplay has switched to another net")
             elif self._searches_otherwise(job, job.task, sims[job.game], now):
                 yield Cancel(job=job.id, reason=f"selfplay uses {sims[job.game]} simulations now")
             elif job.game in bootstrapped:
                 yield Cancel(job=job.id, reason=BOOTSTRAPPED)
             elif self._overdue(job, turns, resting, now):
-                yield Cancel(job=job.id, reason="its time is over and another configuration waits")
+                yield Cancel(job=job.id, reason="stopped after its time slot, to give another game a turn")
             elif _finds_no_room(job, now):
                 yield Cancel(job=job.id, reason=f"no node has room for {job.cores} selfplay processes")
 
@@ -138,7 +138,7 @@ class QueuePopulator:
         return model in NET_FREE_EVALUATORS or job.started_at is None or is_late
 
     def _searches_otherwise(self, job: Job, task: SelfplayTask, sims: int, now: float) -> bool:
-        """Whether the time of a job with a net is over, and the next one would search more or less deeply."""
+        """Whether the time of a job with a net is up, and the next one would search more or less deeply."""
         return task.model not in NET_FREE_EVALUATORS and task.sims != sims and self._played_s(job, now) >= self._job_s
 
     @property

@@ -19,8 +19,8 @@ NOT_BEGUN = 1e12  # unix seconds: later than any job has begun
 class Obstacle(Enum):
     """Why a job cannot begin on a node."""
 
-    KEPT = "its cores are kept for a job that has waited longer"
-    SHARE = "selfplay keeps the other cores (selfplay.minimum_share_of_cores)"
+    KEPT = "its cores are reserved for a job that has waited longer"
+    SHARE = "the other cores are reserved for selfplay (selfplay.minimum_share_of_cores)"
     CORES = "too few cores"
     MEMORY = "too little memory"
 

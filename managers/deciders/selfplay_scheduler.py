@@ -39,7 +39,7 @@ class JobTargets:
 
 @dataclass(frozen=True, slots=True)
 class ShareBalance:
-    """The share that each configuration should have, and the core-seconds that it has had lately."""
+    """The share that each configuration should have, and the core-seconds that it has had recently."""
 
     shares: Mapping[str, float]
     received: Mapping[str, float]

@@ -22,7 +22,7 @@ from ringrift_core.training.window_size import window_rows
 
 TRAINING_PRIORITY = 70
 GAUNTLET_PRIORITY = 80
-LATER_RATE = 0.5  # of the first run's learning rate, in runs that go on from a net
+LATER_RATE = 0.5  # of the first run's learning rate, in runs that continue from a net
 THREADS_MAX = 256  # of a run, as its spec allows
 STEPS_MAX = (1 << 31) - 1  # the same
 
@@ -149,8 +149,8 @@ class TrainingCoordinator:
         hours, newest = self._settings.training.max_age_hours, state.learner(game).total.newest_at
         if hours and newest and now - newest > 3600 * hours:
             return (
-                f"the newest games are {(now - newest) / 3600:.0f} hours old, training.max_age_hours allows {hours:g}: "
-                "new ones come first"
+                f"the newest games are {(now - newest) / 3600:.0f} hours old, but training.max_age_hours allows "
+                f"{hours:g}: waiting for new games"
             )
         try:
             self.training_task(state, game)
@@ -173,17 +173,17 @@ class TrainingCoordinator:
             return f"{own.id} is queued" if own.status is JobStatus.QUEUED else "a training run is in progress"
         count = len(running) + others
         full = count >= self._settings.training.max_concurrent_jobs
-        return f"{count} trainings of other games are in progress" if full else None
+        return f"{count} training runs of other games are in progress" if full else None
 
     def _not_due(self, state: ClusterState, game: str, now: float) -> str | None:
         learner = state.learner(game)
         if self._judges_each and any(net.status is NetStatus.CANDIDATE for net in learner.nets.values()):
-            return "the last candidate is being judged"
+            return "the latest candidate is being tested"
         least, since = self.games_wanted(learner)
         if since < least:
             return f"{since} of {least} new games"
         if (rest_s := self._pace.next_run_at(state, game) - now) > 0:
-            return f"the next run may begin in {rest_s:.0f} s"
+            return f"the next run can start in {rest_s:.0f} s"
         return self.lack_of_rows(state, game, now)
 
     @property

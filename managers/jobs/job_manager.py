@@ -1,10 +1,10 @@
 """JobManager: runs exactly the jobs that the state assigns to this node.
 
 Level-triggered: on every state change it starts assigned jobs that do not run and stops jobs that it should no longer
-run (released, cancelled, assigned anew, halted). Each running job has one task, which reads its reports and proposes
+run (released, cancelled, reassigned, halted). Each running job has one task, which reads its reports and proposes
 its outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of
 its configuration (next_nets.py), and runs one process on each of its cores (team.py). A restart of the node begins with
-a sweep that ends leftover processes; training and gauntlets then go on from their folders.
+a sweep that ends leftover processes; training and gauntlets then resume from their folders.
 """
 
 import asyncio
@@ -410,7 +410,7 @@ class JobManager:
             return
         answer = await proposer.propose(body)
         if not answer.accepted:
-            logger.info("gauntlet %s: the candidate does not become the current net: %s", job.id, answer.reason)
+            logger.info("gauntlet %s: the candidate will not be used for selfplay: %s", job.id, answer.reason)
 
     async def _propose_outcome(
         self, running: ActiveJob, ending: Ending, done: Report | None, proposer: Proposer

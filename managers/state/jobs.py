@@ -156,7 +156,7 @@ def complete(jobs: Jobs, job: str, fence: int, outcome: JobOutcome, now: float) 
 
 
 def fail(jobs: Jobs, job: str, fence: int, reason: str, now: float, *, retry_at: float | None) -> Jobs:
-    """Count a failed attempt; the job waits for the next from `retry_at` on, or ends (None, or no attempt is left)."""
+    """Count a failed attempt; the job is retried from `retry_at` on, or ends if that is None or no attempt is left."""
     known = assigned_job(jobs, job, fence)
     attempts = known.attempts + 1
     if retry_at is None or attempts >= known.attempts_max:

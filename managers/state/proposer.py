@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, encode
 from managers.state.ports import BusyError, Consensus
+from managers.state.reason_text import reason_text
 from ringrift_core.errors import StorageError
 
 PROPOSE_S = 30.0  # for one try; a disk that takes longer is considered broken
@@ -45,11 +46,11 @@ class Proposer:
             pause_s = PAUSE_FIRST_S
             while True:
                 try:
-                    return await self._consensus.propose(content, PROPOSE_S)
+                    return await self._send(content)
                 except (StorageError, BusyError, TimeoutError) as error:
                     if pause_s == PAUSE_FIRST_S:
                         logger.warning(
-                            "%s of %s cannot be written: %s; it is tried again",
+                            "%s of %s cannot be written: %s; retrying",
                             body.kind,
                             self._client,
                             error_text(error),
@@ -58,7 +59,7 @@ class Proposer:
                 pause_s = min(2 * pause_s, PAUSE_MAX_S)
 
     async def propose_once(self, body: Body) -> Result:
-        """Propose a command without retries; StorageError when it cannot be written, so the caller can decide anew."""
+        """Propose a command without retries; StorageError when it cannot be written, so the caller can decide again."""
         async with self._turn:
             return await self._once(body.kind, self._next(body))
 
@@ -78,9 +79,13 @@ class Proposer:
 
     async def _once(self, kind: str, content: bytes) -> Result:
         try:
-            return await self._consensus.propose(content, PROPOSE_S)
+            return await self._send(content)
         except (BusyError, TimeoutError) as error:
             raise StorageError(f"{kind} cannot be written: {error_text(error)}") from error
+
+    async def _send(self, content: bytes) -> Result:
+        result = await self._consensus.propose(content, PROPOSE_S)
+        return result if result.accepted else result.model_copy(update={"reason": reason_text(result.reason)})
 
     def _next(self, body: Body) -> bytes:
         self._sequence += 1

@@ -169,7 +169,7 @@ def _route(request: web.Request) -> Route:
     methods = methods_at(path)
     if route is None and methods:
         allow = {"Allow": ",".join(methods)}
-        raise _refused("method_not_allowed", 405, f"this path takes {', '.join(methods)}", allow)
+        raise _refused("method_not_allowed", 405, f"this path accepts only {', '.join(methods)}", allow)
     raise _refused("not_found", 404, NO_PATH)
 
 
@@ -188,7 +188,7 @@ async def _grant(gate: Gate, request: web.Request, route: Route, page: PageOrigi
     if cookie is None or route.principals == EVERYBODY:
         return None
     if page is PageOrigin.FOREIGN:
-        raise _refused("foreign_page", 401, "the session is for pages of this node only", CHALLENGE)
+        raise _refused("foreign_page", 401, "the session is valid only for this node's own pages", CHALLENGE)
     grant = gate.sessions.grant_of(cookie, gate.monotonic())
     if grant is None:
         refusal = Refusal("session_over", 401, "the session has ended; start a new one with POST /session")
@@ -212,7 +212,7 @@ async def _by_bearer(gate: Gate, peer: Peer, route: Route, token: str | None) ->
 
 async def _by_envelope(gate: Gate, request: web.Request, route: Route, header: str) -> Grant:
     if gate.verifier is None:
-        raise _refused("unknown_sender", 401, "this node is in no cluster", CHALLENGE)
+        raise _refused("unknown_sender", 401, "this node is not in a cluster", CHALLENGE)
     content = await _read(gate, request, route)
     call = Call.of(request.method, request.raw_path, content)
     epoch = gate.epoch() if route.forwarded else 0  # an old epoch is refused only on the leader's routes
@@ -228,7 +228,7 @@ async def by_token(gate: Gate, token: str | None) -> Grant:
     principal = None if token is None else gate.credentials.principal_of(token)
     grant = None if token is None else await gate.cluster.grant_of(token) if principal is None else Grant(principal)
     if grant is None:
-        raise _refused("wrong_token", 401, "the token is not one of this node's", CHALLENGE)
+        raise _refused("wrong_token", 401, "this node does not accept the token", CHALLENGE)
     return grant
 
 

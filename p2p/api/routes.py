@@ -166,8 +166,9 @@ GAME_ROUTES = (
     get("/models/{sha256}/against/{other}", "positions that decided the gauntlet of a net against another one",
         play.AgainstAnswer),
     get("/play/players", "who can play a configuration on this node", play.PlayersAnswer, READERS, GAME),
-    Route("POST", "/play", READERS, "begin a game on this node, also from a position of a recorded one; `who` is "
-          "`person`, `champion`, `expert`, a digest, a built-in player or a level such as `level:beginner`",
+    Route("POST", "/play", READERS, "start a game on this node, optionally from a position of a recorded one; `who` is "
+          "`person`, `champion`, "
+    "`expert`, a digest, a built-in player or a level such as `level:beginner`",
           play.PlayState, PlayForm),
     get("/play/{id}", "a game in progress; repeat the request while `thinking` is true", play.PlayState, READERS,
         PLIES),
@@ -322,7 +323,7 @@ ROUTES = (
           Command, queries=BEHIND, body_bytes_max=COMMAND_BYTES_MAX),
     *GAME_ROUTES,
     *MOVE_ROUTES,
-    get("/champions/{sha256}", "the file of a present champion, for `ringrift serve --follow`", None, READERS),
+    get("/champions/{sha256}", "the file of a current champion, for `ringrift serve --follow`", None, READERS),
 )  # fmt: skip
 
 

@@ -69,7 +69,7 @@ async def listening(
     """Serve HTTP until the block ends; `note` gets a message for each port: its URL, or why it is not open.
 
     With `must_listen`, the main port must open: StorageError if it cannot, and `node.port` 0 picks a free one. Without
-    it, the node goes on if the port cannot be opened, and `node.port` 0 opens none.
+    it, the node continues if the port cannot be opened, and `node.port` 0 opens none.
     """
     folder = node.data_dir.absolute()
     path = await asyncio.to_thread(make_socket_path, folder)
@@ -113,7 +113,10 @@ async def _own_port(
 ) -> int | None:
     """Open the main port, which serves all routes; None if it is not opened."""
     if node.port == 0 and not must_listen:
-        note("node.port is 0: everything but health, status and metrics is asked through the socket of the folder")
+        note(
+            "node.port is 0: everything except health, status and metrics is served only on the socket in the "
+            "data folder"
+        )
         return None
     try:
         listener = await bound(node.host, node.port)
@@ -180,7 +183,7 @@ async def bound(host: str, port: int) -> socket.socket:
         async with asyncio.timeout(RESOLVE_S):
             found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except TimeoutError:
-        raise OSError(0, f"the name {host} is not resolved in {RESOLVE_S:g} s") from None
+        raise OSError(0, f"the name {host} was not resolved within {RESOLVE_S:g} s") from None
     family, _, _, _, address = found[0]
     return socket.create_server(address[:2], family=family, backlog=BACKLOG)
 
@@ -188,7 +191,7 @@ async def bound(host: str, port: int) -> socket.socket:
 def why_not_bound(error: OSError) -> str:
     """A short reason why a socket could not be opened; asyncio and socket sometimes add more to `strerror`."""
     known = os.strerror(error.errno) if error.errno is not None and error.errno > 0 else ""
-    return known or error.strerror or str(error) or "it is taken"
+    return known or error.strerror or str(error) or "it is already in use"
 
 
 def _address(host: str, port: int) -> str:

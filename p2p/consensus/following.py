@@ -148,7 +148,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             return ""
         missed = [f"{node} ({why})" for node, why in self._reach.missed.items()]
         shown = ", ".join(missed[:NAMED_MAX]) or ", ".join(self.voters[:NAMED_MAX]) or "none is known"
-        return f"no voter has answered for {silent_s:.0f} s: {shown}"
+        return f"no voter has responded for {silent_s:.0f} s: {shown}"
 
     @property
     def voters(self) -> tuple[str, ...]:
@@ -169,9 +169,9 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         if not self._serving:
             raise StorageError("this node no longer follows the voters")
         if len(body) > COMMAND_BYTES_MAX:
-            raise RulesError(f"a command of {len(body)} bytes; {COMMAND_BYTES_MAX} are the most")
+            raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {COMMAND_BYTES_MAX}")
         if self._waiting >= WAITING_MAX:
-            raise BusyError(f"{self._waiting} commands wait for an answer of the voters; try again")
+            raise BusyError(f"{self._waiting} commands are waiting for the voters to respond; try again")
         self._waiting += 1
         try:
             async with asyncio.timeout(timeout_s):
@@ -206,8 +206,10 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
                 busy += error.code == BUSY
                 missed.append(str(error))
             except (CallError, ValidationError) as error:
-                missed.append(str(error) if isinstance(error, CallError) else f"{voter}: its answer is no result")
-        text = f"no voter has taken it, as far as is known: {'; '.join(missed[:NAMED_MAX])}"
+                missed.append(
+                    str(error) if isinstance(error, CallError) else f"{voter}: its response is not a valid result"
+                )
+        text = f"no voter is known to have accepted it: {'; '.join(missed[:NAMED_MAX])}"
         raise BusyError(text) if busy == len(missed) else StorageError(text)
 
     async def _propose_to(self, voter: str, body: bytes, left_s: float) -> Proposed:
@@ -216,7 +218,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         return Proposed.model_validate_json(content)
 
     def leave_voter(self, node: str) -> None:
-        """Ask another voter for news if `node` is the one that is asked now: it does not answer others.
+        """Ask another voter for news if `node` is the one currently being followed: it is not responding to others.
 
         A voter without news is silent for `wait_s` anyhow, so one that has vanished would be noticed late.
         """
@@ -224,7 +226,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             self._poll[1].reschedule(asyncio.get_running_loop().time())
 
     def renew(self) -> None:
-        """Load the state anew with the next request, because it is not that of the voters."""
+        """Reload the state with the next request, because it differs from that of the voters."""
         self._renews = True
         self.outdated.note(self._node, Outdated.OVERRULED)
 
@@ -244,7 +246,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             await leave_group(self._tasks, None)
             if isinstance(error, TimeoutError):
                 missed = "; ".join(f"{node}: {why}" for node, why in self._reach.missed.items()) or "nobody is known"
-                raise NoVoterError(f"no voter tells the state of the cluster: {missed}") from None
+                raise NoVoterError(f"no voter is sending the cluster's state: {missed}") from None
             raise
         self._serving = True
         if self._copy is not None:
@@ -313,7 +315,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             self._note_failure(voter, str(error))
             return False
         except TimeoutError:  # by `leave_voter`
-            self._note_failure(voter, "it does not answer")
+            self._note_failure(voter, "it is not responding")
             return False
         self._reach = _Reach(asyncio.get_running_loop().time(), turn=self._reach.turn)
         self._loaded.set()
@@ -342,7 +344,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
     async def _replace(self, voter: str, piece: DumpPiece) -> None:
         """Fetch the remaining parts of a snapshot and load it; ValueError when it is older than the state here.
 
-        An older one is loaded all the same once `_must_roll_back` allows it.
+        An older one is still loaded once `_must_roll_back` allows it.
         """
         if piece.version < self._version and not (self._renews or self._must_roll_back()):
             raise ValueError(f"it is at version {piece.version}, behind {self._version}")
@@ -367,7 +369,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         renews, self._renews = self._renews, False
         if version < self._version and not renews:
             logger.error(
-                "went back from version %d to %d: no voter with a newer state has answered for long",
+                "went back from version %d to %d: no voter with a newer state has responded for a long time",
                 self._version,
                 version,
             )

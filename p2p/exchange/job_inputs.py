@@ -1,7 +1,7 @@
 """ExchangeInputs: fetches the nets and shards that a job needs and this node lacks, before the job starts.
 
-A job cannot start without its nets. A training that has begun elsewhere continues from its last copied state
-(run_mover.py) and gets the shards of its window; if one of them is lost it begins anew. A new training gets the shards
+A job cannot start without its nets. A training that started elsewhere continues from its last copied state
+(run_mover.py) and gets the shards of its window; if one of them is lost it starts over. A new training gets the shards
 that it will choose (`ringrift_core/training/shard_choice.py`); one that no node can send is left out with a line in the
 log, and the training takes another.
 """
@@ -81,7 +81,7 @@ class ExchangeInputs:
                     if not (await self._continues(job) or is_alone):
                         await self._choose_shards(job.task)
         except TimeoutError:
-            raise LaunchError(f"{job.id}: what it needs did not come in {READY_S:g} s") from None
+            raise LaunchError(f"{job.id}: its input files did not arrive within {READY_S:g} s") from None
         except (FetchError, StorageError) as error:
             raise LaunchError(f"{job.id} cannot start here: {error}") from error
 
@@ -138,7 +138,7 @@ class ExchangeInputs:
         choice = ShardChoice.of(task)
         chosen = await asyncio.to_thread(lambda: choice.choose(choice.in_order(known.values())))  # of 100,000 or more
         for lack in await self._fetch_shards(task.game, [it.sha256 for it in chosen if it.sha256 not in mine]):
-            logger.warning("a training does without a shard: %s", lack)
+            logger.warning("training continues without a shard: %s", lack)
 
     async def _refresh(self) -> None:
         """Ask the other nodes what they hold; a slow one does not delay a training: its last manifest is used."""

@@ -1,7 +1,7 @@
 """MODEL_SYNC: fetches the nets and results that every node needs: champions, and gauntlets that a leader decides by.
 
 The leader also fetches the current nets, the next champions, and the matches of their gauntlets, so it knows that these
-files exist. A net that no node can send for LOST_S is lost, and the leader goes on without it.
+files exist. A net that no node can send for LOST_S is lost, and the leader continues without it.
 
 The strategy is HYBRID by pull: a node that lacks a champion asks its maker, then any node that reports holding it, so
 it works without a leader. The daemon MODEL_DISTRIBUTION (managers/promotion/model_installer.py) installs the files, and
@@ -39,7 +39,7 @@ from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 
 PASS_S = 1.0
 STEP_S = 900.0  # for one pass, its fetches included
-LOST_S = 60.0  # without a net that no node sends, before the leader goes on without it
+LOST_S = 60.0  # how long the leader waits for a net that no node sends, before it continues without it
 PAUSE_PASSES = 10  # passes that leave a file out after its fetch has failed
 REST_PASSES = 10  # passes of which one looks at the disk, while nothing is missing and the state does not change
 

@@ -122,7 +122,7 @@ class PeerManifests:
             self._manifests = {node: it for node, it in self._manifests.items() if node in neighbours}
 
     async def refresh(self, nodes: Collection[str] | None = None) -> None:
-        """Ask some nodes for changes, by default all others; the manifest of one that does not answer is kept."""
+        """Ask some nodes for changes, by default all others; the manifest of one that is silent is kept."""
         self._unused = 0
         await self._refresh(nodes)
 
@@ -214,7 +214,7 @@ class PeerManifests:
                 logger.info("the manifest of %s cannot be fetched: %s", node, error)
             except TimeoutError:
                 self._resting[node] = RESTING_PASSES
-                logger.warning("%s takes too long to list its files: it is not asked for a while", node)
+                logger.warning("%s takes too long to list its files, so it is skipped for a while", node)
             except ValidationError:
                 logger.warning("the manifest of %s is invalid", node)
             else:

@@ -72,7 +72,7 @@ class LivingNodes:
     def safe(self, holders: Collection[str]) -> bool:
         """Return whether enough living nodes hold a shard, one of them not a spot instance where possible.
 
-        Guests do not count, unless there are no others: so none can keep the games of others from counting.
+        Guests do not count, unless there are no others: so no guest can keep the games of others from counting.
         """
         there, counting = self.keeping & frozenset(holders), self.trusted or self.keeping
         return len(there & counting) >= min(REPLICAS, len(counting)) and self._steady(there)

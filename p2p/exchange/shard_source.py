@@ -2,12 +2,12 @@
 
 A guest's shard is kept, listed, trained on and counted only after a node that is not a guest has replayed its games.
 That is the node that takes the first copy (replicas.py); the others copy it from there. A merged shard must have all
-games of the shards that it names, as far as anybody still has these. A guest whose shard is not what it should be is
-left alone for a while, and the log names it.
+games of the shards that it names, as far as anybody still has these. A guest whose shard fails the check is skipped for
+a while, and the log names it.
 
 Some games are also searched again by the net that their player names. A guest that does something else, or whose games
-do not replay, is accused: its games are not used any more (withdrawn_guests.py), and the leader gives it no jobs
-(managers/cluster/reliance.py) until a person lets it go on.
+do not replay, is accused: its games are no longer used (withdrawn_guests.py), and the leader gives it no jobs
+(managers/cluster/reliance.py) until a person restores it.
 """
 
 import asyncio
@@ -152,7 +152,9 @@ class ShardSource:
             await self._accuse(guest, ref, answer.problem)
         if answer.problem:
             self._leave_alone(guest, FALSE_S)
-            raise FetchError(f"shard {ref.stem} of {guest} is not kept, nor any other for an hour: {answer.problem}")
+            raise FetchError(
+                f"shard {ref.stem} of {guest} was discarded, as all its shards will be for an hour: {answer.problem}"
+            )
         made = DataCount()  # the games of a merged shard have counted
         if not ref.parts:
             found = self._compared[guest] + answer.compared
@@ -167,7 +169,7 @@ class ShardSource:
     async def _accuse(self, guest: str, ref: Ref, wrong: str) -> NoReturn:
         self._compared.pop(guest, None)
         await asyncio.to_thread(self.withdrawn.add, guest, wrong)
-        raise FetchError(f"shard {ref.stem} of {guest} is not kept, nor any other: {wrong}")
+        raise FetchError(f"shard {ref.stem} of {guest} was discarded, as all its shards will be: {wrong}")
 
     async def _player_of(self, game: str, manifest: Manifest) -> str:
         """Who has searched the games of a shard, as the reader names players; FetchError for a net that nobody has."""
@@ -175,7 +177,7 @@ class ShardSource:
         if sha256 in WITHOUT_NETS:
             return WITHOUT_NETS[sha256]
         if sha256 not in self._state().learner(game).nets:
-            raise FetchError(f"shard {manifest.stem} is by a net that {game} does not have")
+            raise FetchError(f"shard {manifest.stem} was played by a net that {game} does not have")
         await self._fetch_net(game, sha256)
         return str(self._folder.net(sha256))
 
@@ -185,7 +187,7 @@ class ShardSource:
         parts = tuple(it.stem for it in manifest.parts)
         there = (manifest.blob.size_bytes, made_at, counts.samples, counts.games, parts)
         if there != (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts):
-            return "it is not as its maker lists it"
+            return "it does not match what its node lists"
         return "its date is in the future" if made_at > self._clock() + AHEAD_S else ""
 
     def _leave_alone(self, guest: str, for_s: float) -> None:

@@ -84,7 +84,7 @@ def sealed(record: Join, audience: str, key: NodeKey, *, now: float, nonce: byte
     `nonce` is 12 random bytes, never used twice.
     """
     if len(nonce) != NONCE_BYTES:
-        raise ValueError(f"a nonce has {NONCE_BYTES} bytes, not {len(nonce)}")
+        raise ValueError(f"a nonce must have {NONCE_BYTES} bytes, not {len(nonce)}")
     open_one = JoinForm(
         record=record.model_dump_json(),
         audience=audience,
@@ -162,19 +162,19 @@ class Admission:
         if not self._budget.take(address, host.monotonic()):
             return Refusal("too_many_wishes", 503, "too many requests to join; try again later")
         if not host.admits():
-            return Refusal("not_voter", 409, f"{host.node} does not vote: ask one of the contacts on its card")
+            return Refusal("not_voter", 409, f"{host.node} is not a voter: ask one of the contacts on its card")
         try:
             record = Join.model_validate_json(form.record)
             signature, key = decode_base64url(form.signature), decode_base64url(record.public_key)
             nonce = decode_base64url(form.nonce)
         except (ValidationError, ValueError):
-            return Refusal("bad_record", 400, "the request holds no record of a member, or no signature")
+            return Refusal("bad_record", 400, "the request contains no member record, or no signature")
         if not key or len(nonce) != NONCE_BYTES or not verify(key, _signed(form), signature):
             return Refusal("bad_signature", 401, f"the record of {record.node} is not signed with its key")
         if form.audience != host.node:
-            return Refusal("other_audience", 401, f"this node is {host.node}, the request is for {form.audience}")
+            return Refusal("other_audience", 401, f"this node is {host.node}, but the request is for {form.audience}")
         if excess := excess_of(record):
-            return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node}: {excess}, which no real node has")
+            return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node} is implausible: {excess}")
         return self._late(form) or _protocol(record) or self._against(record)
 
     def _late(self, form: JoinForm) -> Refusal | None:
@@ -185,10 +185,10 @@ class Admission:
             text = f"the clocks differ by {at - now:+.0f} s; correct the wrong one"
             return Refusal("clock_off", 401, text, {"server_time": now})
         if form.nonce in self._nonces:
-            return Refusal("replayed", 401, "this request was received already")
+            return Refusal("replayed", 401, "this request was already received")
         if len(self._nonces) >= NONCES_MAX:
             return Refusal("too_many_wishes", 503, "too many requests to join; try again later")
-        self._nonces[form.nonce] = at + SKEW_S  # by the sender's clock it is good for so long
+        self._nonces[form.nonce] = at + SKEW_S  # by the sender's clock it is valid for this long
         return None
 
     def _against(self, record: Join) -> Refusal | None:
@@ -197,16 +197,16 @@ class Admission:
         known = state.members.get(record.node)
         if known is None:
             if len(state.members) >= MEMBERS_MAX:
-                return Refusal("too_many_members", 503, f"there are {MEMBERS_MAX} members already")
+                return Refusal("too_many_members", 503, f"the cluster already has the maximum of {MEMBERS_MAX} members")
             return None
         if known.public_key not in {"", record.public_key}:
             text = (
-                f"another node is called {record.node}: choose another name (--node-id), or bring back its "
+                f"another node is already called {record.node}: choose another name (--node-id), or restore its "
                 "identity/node.key"
             )
             return Refusal("other_key", 409, text)
         if known.session >= record.session:
-            text = f"{record.node} has begun session {known.session}"
+            text = f"{record.node} has already started session {known.session}"
             return Refusal("old_session", 409, text, {"session": float(known.session)})
         return None
 
@@ -216,10 +216,15 @@ class Admission:
 
 def _protocol(record: Join) -> Refusal | None:
     if record.protocol < PROTOCOL_OLDEST:
-        text = f"{record.node} speaks protocol {record.protocol}, {PROTOCOL_OLDEST} is the oldest here: update it"
+        text = (
+            f"{record.node} uses protocol {record.protocol}, but this cluster needs at least {PROTOCOL_OLDEST}: "
+            "update the node"
+        )
         return Refusal("protocol_too_old", 409, text)
     if record.protocol > PROTOCOL:
-        text = f"{record.node} speaks protocol {record.protocol}, this cluster {PROTOCOL}: update the cluster first"
+        text = (
+            f"{record.node} uses protocol {record.protocol}, but this cluster uses {PROTOCOL}: update the cluster first"
+        )
         return Refusal("protocol_too_new", 409, text)
     return None
 

@@ -31,15 +31,16 @@ async def adopt(
     """
     known, found = (await kept.load_state()).get(FACT), consensus.state.cluster_id
     if known is not None and known != found:
-        log = f"is of the cluster {found}" if found else "knows no cluster"
+        log = f"belongs to the cluster {found}" if found else "belongs to no cluster"
         raise StorageError(
-            f"{folder.root}: {folder.log.name}/ {log}, {folder.node_state.name} is of the cluster {str(known)[:64]}; "
-            f"bring back from a copy what is the wrong one, or move {folder.node_state} away to go on with the log"
+            f"{folder.root}: {folder.log.name}/ {log}, but {folder.node_state.name} belongs to the cluster "
+            f"{str(known)[:64]}; restore the wrong one from a copy, or move {folder.node_state} away to continue "
+            "with the log"
         )
     if not found:
         answer = await founder.propose(Found(cluster_id=new_id))
         if not answer.accepted:
-            raise RingriftError(f"no cluster can be founded: {answer.reason}")
+            raise RingriftError(f"the cluster cannot be founded: {answer.reason}")
         found = consensus.state.cluster_id
         logger.info("founded the cluster %s", found)
     if known is None:

@@ -196,15 +196,18 @@ class GossipService:
                 for socket in self._sockets.pop(peer, ()):
                     socket.close()
             case IsolationChanged(isolated):
-                logger.warning("this node %s", "misses many members at once" if isolated else "hears the others again")
+                logger.warning(
+                    "this node %s",
+                    "has lost contact with many members at once" if isolated else "is in contact with the others again",
+                )
             case Superseded(epoch):
                 self.remark = (
-                    f"another process takes part as {self._own.node}, in session {epoch}: a copy of this data folder "
-                    "runs elsewhere; end one of the two, and start the copy with a new folder"
+                    f"another process is running as {self._own.node}, in session {epoch}: a copy of this data "
+                    "folder is in use elsewhere; stop one of the two, and start the copy with a new folder"
                 )
                 logger.error("%s", self.remark)
             case Rejected(peer, reason):
-                logger.debug("a frame of %s is ignored: %s", peer, reason)
+                logger.debug("ignored a frame from %s: %s", peer, reason)
             case Changed(node, None):
                 self._observed.pop(node, None)
             case Changed(node, status, record) if status is not None and node != self._own.node:
@@ -296,5 +299,5 @@ def observation(status: Status, record: Record) -> Observation:
 
 
 def boot_time() -> float:
-    """Monotonic seconds that go on while the machine sleeps, where the system has such a clock."""
+    """Monotonic seconds that keep counting while the machine sleeps, where the system has such a clock."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()

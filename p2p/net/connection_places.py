@@ -23,7 +23,7 @@ class ConnectionLimits:
     total: int = 256  # shared places
     per_site: int = 32  # shared places of an IPv4 address, or of 64 bits of an IPv6 address
     per_member: int = 16  # a member opens up to 6 to each address of a node
-    headers_s: float = 20.0  # from the start or the last byte sent, until all headers of the next request are there
+    headers_s: float = 20.0  # from the start or the last byte sent, until all headers of the next request have arrived
     handshake_s: float = 10.0  # of TLS
     reader_s: float = 30.0  # how long a client may read nothing of a response that waits for it
 

@@ -79,7 +79,7 @@ class Relays:
                 continue
             self._good[node] = relay
             return connection
-        raise OSError(0, f"no connection of it is parked at {', '.join(relays) or 'another node'}")
+        raise OSError(0, f"it has no relay connection at {', '.join(relays) or 'another node'}")
 
     async def run(self, is_needed: Callable[[], bool]) -> None:
         """Work as a relay, and park connections at others while `is_needed`, until cancelled."""

@@ -107,7 +107,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class NodeWish:
-    """When the node stops by itself (None: never), and whether it needs its port."""
+    """When the node stops automatically (None: never), and whether it needs its port."""
 
     minutes: float | None = None
     champions: int | None = None  # stop when every configuration has had so many
@@ -399,7 +399,7 @@ async def _until(
 ) -> bool:
     """Wait until the node should stop; True if it should only restart because its address has changed.
 
-    It stops on a signal, when the time is over, after the last champion, when a critical service has failed, when its
+    It stops on a signal, when time is up, after the last champion, when a critical service has failed, when its
     folder is gone, or when `removed` raises, because the node was removed from its cluster.
     """
     ends = [stop.requested.wait(), pipeline.supervisor.ended(), removed, folder_lost(pipeline.folder)]

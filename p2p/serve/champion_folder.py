@@ -30,7 +30,7 @@ class ChampionFolder:
     """Call `refresh` regularly."""
 
     def __init__(self, folder: Path | None, workers: MoveWorkers) -> None:
-        """`folder` has the files, or is the data folder of a node; None: there are no champions."""
+        """`folder` has the files, or is the data folder of a node; None: no champions."""
         self._places = [] if folder is None else [ModelFiles(NodeFolder(folder).models), ModelFiles(folder)]
         self._workers = workers
         self._champions: dict[str, Champion] = {}

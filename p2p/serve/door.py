@@ -87,6 +87,6 @@ class Door:
             raise RequestError(NEEDS_TOKEN, 401, code=NO_CREDENTIAL)
         name = self.tokens.name_of(bearer_of(header) or "")
         if name is None:
-            raise RequestError("the token is not one of this server's", 401, code="wrong_token")
+            raise RequestError("this server does not accept the token", 401, code="wrong_token")
         request[CALLER] = name
         return name

@@ -75,9 +75,9 @@ class Follower:
                 await self._get(http, node, "/players", ASK_S, PLAYERS_BYTES_MAX)
             )
         except ValidationError:
-            raise StorageError("it does not answer like a RingRift node") from None
+            raise StorageError("it did not respond like a RingRift node") from None
         if told.rules != RULES_DIGEST:
-            raise StorageError("it plays by other rules; use the same version of RingRift")
+            raise StorageError("it runs another version of the game rules; use the same version of RingRift")
         players = {key: told.games[str(key)].champion for key in CONFIG_KEYS if str(key) in told.games}
         for key, player in players.items():
             sha256 = None if player is None else player.sha256
@@ -107,13 +107,13 @@ class Follower:
             raise StorageError(f"it {what_happened(error, timeout_s)}") from error
         if answer.status != 200:
             advice = f"; {ADVICE[answer.status]}" if answer.status in ADVICE else ""
-            raise StorageError(f"it answers GET {path[:24]} with status {answer.status}{advice}")
+            raise StorageError(f"it responded to GET {path[:24]} with status {answer.status}{advice}")
         return answer.content
 
 
 def _store(path: Path, content: bytes, sha256: str) -> None:
     if hashlib.sha256(content).hexdigest() != sha256:
-        raise StorageError(f"it has sent another file than {sha256[:12]}")
+        raise StorageError(f"the file that it sent is not {sha256[:12]}")
     make_folder(path.parent)
     write_whole(path, content)
 

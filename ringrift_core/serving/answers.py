@@ -95,7 +95,7 @@ def _continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
 
 
 def _searched(game: Game, judge: NamedEvaluator, sims: int | None, until: float, clock: Clock) -> Searching:
-    """Search with `sims` simulations, or with as many as fit; when there is no time for any, use the policy alone.
+    """Search with `sims` simulations, or with as many as fit; without time for any, use the policy alone.
 
     A search has to know its length in advance. So a search by time is repeated with more simulations while the time
     left allows twice as many; the cache has the evaluations of the previous one.

@@ -57,7 +57,7 @@ class PositionForm(BaseModel):
 
     @property
     def key(self) -> ConfigKey:
-        """The board and the number of players; RulesError if there is no such game."""
+        """The board and the number of players; RulesError if the game is unknown."""
         return ConfigKey.parse_typed(self.game or "") if self.record is None else parse_head(self.record).key
 
 

@@ -42,7 +42,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: ringrift}
             exp_annotations:
-              summary: Too few voters of ringrift answer
+              summary: Too few voters of ringrift are responding
               description: Selfplay continues, but no net is trained or promoted without a majority of the voters.
               action: Run `ringrift-p2p voters` on a node that is responding, and restart the missing voters.
 
@@ -61,7 +61,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: ringrift}
             exp_annotations:
-              summary: No node of ringrift answers Prometheus
+              summary: No node of ringrift is responding to Prometheus
               description: All nodes that responded in the last day are down, or Prometheus cannot reach them.
               action: Run `ringrift-p2p status` on one of the machines, and restart its node if it is not running.
 

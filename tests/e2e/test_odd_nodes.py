@@ -103,7 +103,7 @@ def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_ge
     if leader != "c":
         assert "but node.disk_floor_gb requires" in str(peer(cluster.ask(leader), "c")["unfit"])
     assert refused.wait(60.0) != 0
-    assert "is the oldest here: update it" in (cluster.folder / "e.log").read_text()
+    assert "but this cluster needs at least" in (cluster.folder / "e.log").read_text()
 
     cluster.kill("d")  # its disk is gone with it; a node of that name comes back with another key
     shutil.rmtree(cluster.folder / "d")
@@ -111,7 +111,7 @@ def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_ge
     lost = cluster.processes.pop("d")
     assert lost.wait(60.0) != 0
     assert (
-        "another node is called d: choose another name (--node-id), or bring back its identity/node.key"
+        "another node is already called d: choose another name (--node-id), or restore its identity/node.key"
         in (cluster.folder / "d.log").read_text()
     )
     jobs = cluster.ask(leader)["jobs"]

@@ -98,7 +98,7 @@ def test_a_gauntlet_is_what_its_matches_say(tmp_path: Path):
         ({"h0": 0.5, "h1": 0.2}, "has an invalid test"),
         ({"match": other.stem}, "is not a match of strong against random"),
         ({"match": "0" * 16}, "this file does not exist"),
-        ({"agent": strong("d").identity}, "is not one of strong against strong"),
+        ({"agent": strong("d").identity}, "is not a match of strong against strong"),
     ]
     for changes, says in lies:
         lie = result.model_copy(update={"rows": (row.model_copy(update=changes),)})

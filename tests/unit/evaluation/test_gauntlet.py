@@ -184,7 +184,7 @@ def test_a_result_is_read_as_it_was_written(tmp_path: Path):
     assert read_gauntlet(path) == result
     content = path.read_text()
     path.write_text(content.replace("undecided", "failed   "))
-    with pytest.raises(StorageError, match="no gauntlet"):
+    with pytest.raises(StorageError, match="not a valid gauntlet"):
         read_gauntlet(path)
     path.write_text(content.replace('"seed": 1', '"seed": 2'))
     with pytest.raises(StorageError, match="its name does not match its content"):
@@ -193,7 +193,7 @@ def test_a_result_is_read_as_it_was_written(tmp_path: Path):
     with pytest.raises(StorageError, match=r"config_key: .*unknown game 'go'"):
         read_gauntlet(path)
     path.write_text(content.replace('"seed": 1', '"seed": 1, "\\u001b[31m": 1'))
-    with pytest.raises(StorageError, match=r"no gauntlet: \?\[31m: Extra inputs"):
+    with pytest.raises(StorageError, match=r"not a valid gauntlet: \?\[31m: Extra inputs"):
         read_gauntlet(path)
     with pytest.raises(StorageError, match="this file does not exist"):
         read_gauntlet(tmp_path / "gauntlets" / "0.json")
@@ -213,7 +213,7 @@ def test_results_that_cannot_be_are_refused(tmp_path: Path):
         ({"rows": [{**first, "share": first["share"] / 2}]}, "the win rate does not match the games"),
         ({"rows": [first, {**second, "match": first["match"]}]}, "a match can count for only one opponent"),
         ({"rows": [{**first, "llr": float("nan")}]}, "finite number"),
-        ({"config_key": "hex8_3p"}, "not those of hex8_3p"),
+        ({"config_key": "hex8_3p"}, "do not fit hex8_3p"),
         ({"config_key": "go"}, "unknown game 'go'"),
         ({"extra": 1}, "Extra inputs"),
     ]

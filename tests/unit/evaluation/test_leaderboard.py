@@ -66,7 +66,7 @@ def test_an_empty_or_missing_folder_is_an_error(tmp_path: Path):
     ("old", "new", "reason"),
     [
         (b'"plies":1', b'"plies":2', "damaged or renamed"),
-        (b'"games"', b'"gamez"', "no match: games"),
+        (b'"games"', b'"gamez"', "not a valid match: games"),
     ],
 )
 def test_a_damaged_match_is_named(tmp_path: Path, old, new, reason):

@@ -209,8 +209,8 @@ def test_a_job_that_no_node_has_the_memory_for_says_so_and_keeps_nobody_out():
     (wait,) = found.waits
     assert (wait.game, wait.what) == (GAME, "training")
     assert wait.why == (
-        f"{big} needs {NET_BYTES / GB:.2f} GB of memory; b has the most for jobs, {2 * GAMES_BYTES / GB:.2f}: "
-        "start a node with more, or free some there"
+        f"{big} needs {NET_BYTES / GB:.2f} GB of memory; b has the most memory for jobs "
+        f"({2 * GAMES_BYTES / GB:.2f} GB): free some there, or start a node with more"
     )
 
 

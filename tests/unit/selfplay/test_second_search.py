@@ -101,5 +101,5 @@ def test_who_begins_to_cheat_late_is_found_as_soon():
 @pytest.mark.parametrize("search", [{}, {"sims": 10**12, "search": {}}, {"sims": 16, "search": {"considered": 0}}])
 def test_settings_that_no_search_has_are_refused(honest, search):
     shard = Shard(replace(honest.manifest, head=replace(HEAD, search=search)), honest.columns)
-    with pytest.raises(StorageError, match="no search that can be repeated"):
+    with pytest.raises(StorageError, match="search of this shard cannot be repeated"):
         found(shard)

@@ -144,5 +144,5 @@ def test_selfplay_that_was_ended_at_once_proves_nothing(cluster: Cluster, played
     if played_s is not None:
         cluster.leased(name)
         cluster.later(played_s)
-    cluster.do(Cancel(job=name, reason="another net is current"))
+    cluster.do(Cancel(job=name, reason="selfplay has switched to another net"))
     assert failure_streak(cluster.state, GAME, "selfplay").count == 1

@@ -169,7 +169,7 @@ def test_jobs_of_another_net_end(cluster: Cluster):
     name = cluster.queued(selfplay())
     assert ends(cluster, populator()) == {}
     cluster.candidate(A)
-    assert ends(cluster, populator()) == {name: "another net is current"}
+    assert ends(cluster, populator()) == {name: "selfplay has switched to another net"}
     assert {task.model for task in queues(cluster, populator())} == {A}
 
 
@@ -182,14 +182,14 @@ def test_a_job_outlives_its_first_net_because_its_node_gives_it_the_next_ones(cl
     cluster.later(4 * 600 - 1)
     assert ends(cluster, populator()) == {}
     cluster.later(1)
-    assert ends(cluster, populator()) == {name: "another net is current"}
+    assert ends(cluster, populator()) == {name: "selfplay has switched to another net"}
 
 
 def test_a_job_that_has_not_begun_makes_room_for_one_with_the_current_net(cluster: Cluster):
     cluster.candidate(A)
     name = cluster.queued(selfplay(model=A))
     cluster.candidate(B)
-    assert ends(cluster, populator()) == {name: "another net is current"}
+    assert ends(cluster, populator()) == {name: "selfplay has switched to another net"}
 
 
 def test_games_of_the_champion_do_not_end_while_it_is_current(cluster: Cluster):
@@ -219,7 +219,7 @@ def test_a_job_whose_time_is_over_ends_for_another_configuration(cluster: Cluste
     cluster.later(599)
     assert ends(cluster, populator(GAME, OTHER)) == {}
     cluster.later(1)
-    assert ends(cluster, populator(GAME, OTHER)) == {name: "its time is over and another configuration waits"}
+    assert ends(cluster, populator(GAME, OTHER)) == {name: "stopped after its time slot, to give another game a turn"}
     assert [task.game for task in queues(cluster, populator(GAME, OTHER))] == [OTHER]
 
 

@@ -165,7 +165,7 @@ def test_runs_keep_their_distance_where_one_is_wished(cluster: Cluster):
     cluster.candidate(A)
     cluster.data(300)
     cluster.later(100)
-    assert why(cluster, coordinator(min_interval_seconds=300)) == "the next run may begin in 200 s"
+    assert why(cluster, coordinator(min_interval_seconds=300)) == "the next run can start in 200 s"
     cluster.later(200)
     assert asked(cluster, coordinator(min_interval_seconds=300)) == [GAME]
 
@@ -192,7 +192,7 @@ def test_one_run_of_a_configuration_at_a_time(cluster: Cluster):
 def test_runs_of_other_configurations_count_up_to_the_limit(cluster: Cluster):
     cluster.data(300)
     cluster.queued(training(OTHER))
-    assert why(cluster, coordinator(GAME, OTHER)) == "1 trainings of other games are in progress"
+    assert why(cluster, coordinator(GAME, OTHER)) == "1 training runs of other games are in progress"
     assert asked(cluster, coordinator(GAME, OTHER, max_concurrent_jobs=2)) == [GAME]
 
 
@@ -200,7 +200,7 @@ def test_two_configurations_that_are_ready_at_once_do_not_pass_the_limit_togethe
     cluster.data(300)
     cluster.data(300, game=OTHER)
     assert asked(cluster, coordinator(GAME, OTHER)) == [GAME]
-    assert why(cluster, coordinator(GAME, OTHER), OTHER) == "1 trainings of other games are in progress"
+    assert why(cluster, coordinator(GAME, OTHER), OTHER) == "1 training runs of other games are in progress"
     assert asked(cluster, coordinator(GAME, OTHER, max_concurrent_jobs=2)) == [GAME, OTHER]
 
 
@@ -219,7 +219,7 @@ def test_where_each_net_has_a_gauntlet_the_last_one_is_waited_for(cluster: Clust
     each = TrainingCoordinator(settings_of(training=QUICK, selfplay=FIRST, evaluation={"time_share": 1}))
     cluster.candidate(A, gate=GateForm())
     cluster.data(300)
-    assert why(cluster, each) == "the last candidate is being judged"
+    assert why(cluster, each) == "the latest candidate is being tested"
     cluster.failed(cluster.gauntlet().id)
     assert cluster.learner().nets[A].status is NetStatus.UNJUDGED
     assert run_of(cluster, each)[1].gate is not None

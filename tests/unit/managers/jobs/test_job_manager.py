@@ -232,7 +232,7 @@ def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, c
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        cluster.do(Cancel(job=name, reason="another net is current"))
+        cluster.do(Cancel(job=name, reason="selfplay has switched to another net"))
         node.manager.reconcile(cluster.state, group)
         await until(lambda: child.stops == 1)
         assert node.manager.stop_s == 15

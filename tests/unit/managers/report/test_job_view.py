@@ -30,11 +30,11 @@ def test_a_job_that_waits_for_memory_says_how_much_each_node_has_left():
     player, other = cluster.queued(selfplay(model=A)), cluster.queued(training())
     machines = {"a": NodeCapacity(GB // 10, 0, frozenset(), frozenset())}
     around = Surroundings(cluster.state, cluster.now, machines=machines)
-    room = "has room; the dispatcher looks every second"
+    room = "has room; the job starts within a second"
     small = f"a: has 0.10 GB of memory left for jobs; the job needs {NET_BYTES / GB:.2f}"
     assert why_of(cluster.state.jobs.active[player], around) == (
-        f"waits for a node ({small}; b: has 0.00 GB of memory left for jobs; the job needs {NET_BYTES / GB:.2f}; "
-        f"c: {room})"
+        f"waiting for a node ({small}; b: has 0.00 GB of memory left for jobs; the job needs "
+        f"{NET_BYTES / GB:.2f}; c: {room})"
     )
     text = why_of(cluster.state.jobs.active[other], around)
     assert f"b: {room}" in text, "selfplay makes room for it"
@@ -44,14 +44,14 @@ def test_a_job_before_which_selfplay_gives_way_waits_for_the_dispatcher_alone():
     loop = Loop()
     loop.selfplay()
     loop.selfplay()
-    assert why(loop, loop.queue_training()) == f"waits for a node ({NODE}: has room; the dispatcher looks every second)"
+    assert why(loop, loop.queue_training()) == f"waiting for a node ({NODE}: has room; the job starts within a second)"
 
 
 @pytest.mark.parametrize(
     ("cores", "reason"),
     [
         (1, "0 of 1 cores are free; the job needs 1"),
-        (2, "selfplay keeps the other cores (selfplay.minimum_share_of_cores)"),
+        (2, "the other cores are reserved for selfplay (selfplay.minimum_share_of_cores)"),
     ],
 )
 def test_the_status_and_the_job_give_the_same_reason(cores: int, reason: str):
@@ -68,7 +68,7 @@ def test_the_status_and_the_job_give_the_same_reason(cores: int, reason: str):
         if wait.game == GAME
     }
     why = why_of(cluster.state.jobs.active[job], Surroundings(cluster.state, cluster.now, settings=settings))
-    assert why == f"waits for a node (a: {reason})"
+    assert why == f"waiting for a node (a: {reason})"
     assert told == {f"{job} {why}", f"{job} is queued"}
 
 
@@ -87,10 +87,10 @@ def test_a_job_that_is_tried_again_later_says_so_in_both_places():
 def test_a_job_waits_for_a_node_that_is_fit():
     loop = Loop()
     job = loop.queue_training()
-    assert why(loop, job, {NODE: "disk: 1 GB is free"}) == f"waits for a node ({NODE}: disk: 1 GB is free)"
-    assert "has room; the dispatcher looks" in why(loop, job)
+    assert why(loop, job, {NODE: "disk: 1 GB is free"}) == f"waiting for a node ({NODE}: disk: 1 GB is free)"
+    assert "has room; the job starts" in why(loop, job)
     loop.do(Drain(node=NODE, draining=True))
-    assert why(loop, job) == f"waits for a node ({NODE}: draining)"
+    assert why(loop, job) == f"waiting for a node ({NODE}: draining)"
 
 
 def test_a_job_that_is_assigned_runs_or_has_ended_says_where_and_how():
@@ -118,7 +118,7 @@ def test_a_part_says_what_it_plays_and_its_gauntlet_who_has_played():
     gauntlet, part = cluster.gauntlet(), cluster.part()
     around = Surroundings(cluster.state, cluster.now)
     assert why_of(cluster.job(part), around) == (
-        "waits for a node (a: judges that gauntlet itself; b: has room; the dispatcher looks every second)"
+        "waiting for a node (a: is running that gauntlet itself; b: has room; the job starts within a second)"
     )
     fence = cluster.leased(part, "b")
     around = Surroundings(cluster.state, cluster.now)

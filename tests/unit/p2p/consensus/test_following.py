@@ -376,7 +376,7 @@ def test_trouble_names_the_voters_that_were_not_reached_and_for_how_long(monkeyp
             found.down = {"v1", "v2"}
             await found.do(joining(1))  # ends the poll that is on its way
             await until(lambda: len(follower._reach.missed) == 2)
-            assert follower.write_problem.startswith("no voter has answered for 0 s: v")
+            assert follower.write_problem.startswith("no voter has responded for 0 s: v")
             assert "v1 (v1: it is down)" in follower.write_problem
 
     asyncio.run(run())

@@ -104,16 +104,20 @@ def test_other_rules_are_let_in_and_told():
 @pytest.mark.parametrize(
     ("form", "code", "words"),
     [
-        (lambda it: it.wish(record(protocol=0)), "protocol_too_old", "update it"),
+        (lambda it: it.wish(record(protocol=0)), "protocol_too_old", "update the node"),
         (lambda it: it.wish(record(protocol=PROTOCOL + 1)), "protocol_too_new", "update the cluster first"),
         (lambda it: it.wish(record(node="v", session=2)), "other_key", "--node-id"),
-        (lambda it: it.wish(record(cores=1 << 60)), "out_of_bounds", "the record of n: cores is beyond 4,096"),
+        (
+            lambda it: it.wish(record(cores=1 << 60)),
+            "out_of_bounds",
+            ("the record of n is implausible: cores is beyond 4,096"),
+        ),
         (lambda it: it.wish(key=OTHER), "bad_signature", "not signed with its key"),
         (lambda it: it.wish(record(public_key="")), "bad_signature", "not signed with its key"),
         (lambda it: it.wish(audience="w"), "other_audience", "this node is v"),
         (lambda it: it.wish(at=WALL - 61), "clock_off", "differ by -61 s"),
         (lambda it: it.wish(at=WALL + 61), "clock_off", "differ by +61 s"),
-        (lambda it: it.wish().model_copy(update={"record": "{}"}), "bad_record", "no record"),
+        (lambda it: it.wish().model_copy(update={"record": "{}"}), "bad_record", "no member record"),
         (lambda it: it.wish().model_copy(update={"signature": "a"}), "bad_record", "no signature"),
         (lambda it: it.wish().model_copy(update={"timestamp": f"{WALL + 1:.6f}"}), "bad_signature", "not signed"),
         (lambda it: it.wish().model_copy(update={"record": record(cores=9).model_dump_json()}), "bad_signature", ""),

@@ -73,9 +73,9 @@ def test_a_node_whose_log_is_of_another_cluster_refuses_and_writes_nothing(tmp_p
     before = recovered(tmp_path)
     with pytest.raises(StorageError) as refused:
         life(tmp_path)
-    assert f"raft/ is of the cluster {founded.cluster_id}, node.sqlite is of the cluster {'d' * 32}" in str(
-        refused.value
-    )
+    assert (
+        f"raft/ belongs to the cluster {founded.cluster_id}, but node.sqlite belongs to the cluster {'d' * 32}"
+    ) in str(refused.value)
     assert f"move {NodeFolder(tmp_path).node_state} away" in str(refused.value)
     assert recovered(tmp_path) == before
 
@@ -83,7 +83,9 @@ def test_a_node_whose_log_is_of_another_cluster_refuses_and_writes_nothing(tmp_p
 def test_a_node_whose_log_is_gone_founds_no_second_cluster(tmp_path: Path):
     founded = life(tmp_path).cluster_id
     shutil.rmtree(NodeFolder(tmp_path).log)
-    with pytest.raises(StorageError, match=f"raft/ knows no cluster, node.sqlite is of the cluster {founded}"):
+    with pytest.raises(
+        StorageError, match=f"raft/ belongs to no cluster, but node.sqlite belongs to the cluster {founded}"
+    ):
         life(tmp_path)
     assert recovered(tmp_path) == ClusterState()
     NodeFolder(tmp_path).node_state.unlink()
@@ -93,7 +95,7 @@ def test_a_node_whose_log_is_gone_founds_no_second_cluster(tmp_path: Path):
 def test_a_folder_with_another_key_does_not_begin(tmp_path: Path):
     life(tmp_path)
     shutil.rmtree(tmp_path / "identity")
-    with pytest.raises(RingriftError, match="the folder of here has another key: bring back its identity"):
+    with pytest.raises(RingriftError, match="the folder of here has another key: restore its identity"):
         life(tmp_path)
 
 

@@ -251,7 +251,7 @@ def test_without_a_relay_the_call_fails_and_says_so():
     async def run() -> None:
         net = Net()
         async with net.node("a", HANDLERS) as a:
-            with pytest.raises(Unreachable, match="l: through other nodes: no connection of it is parked at"):
+            with pytest.raises(Unreachable, match="l: through other nodes: it has no relay connection at"):
                 await a.ask("l")
 
     asyncio.run(run())

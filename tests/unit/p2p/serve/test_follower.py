@@ -70,8 +70,8 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
 @pytest.mark.parametrize(
     ("rules", "sha256", "problem"),
     [
-        (RULES_DIGEST, "a" * 64, "another file"),
-        (RULES_DIGEST, "../x", "not answer like"),
+        (RULES_DIGEST, "a" * 64, "the file that it sent is not"),
+        (RULES_DIGEST, "../x", "not respond like"),
         ("b" * 64, "a" * 64, "rules"),
     ],
 )
