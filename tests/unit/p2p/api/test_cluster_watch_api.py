@@ -49,7 +49,7 @@ def test_a_worker_follows_and_writes_about_itself_over_http():
             assert follower.state.members["w"].session == 2
             assert StateMachine().dump(follower.state) == StateMachine().dump(consensus.state)
             halt = await follower.propose(command(HaltAll(by="w", reason="r"), 2), SOON_S)
-            assert (halt.accepted, "w may not halt" in halt.reason) == (False, True)
+            assert (halt.accepted, "w is not allowed to send the command halt" in halt.reason) == (False, True)
             assert consensus.state.halt is None
 
     asyncio.run(run())
