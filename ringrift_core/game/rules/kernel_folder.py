@@ -27,7 +27,7 @@ from numba.core.codegen import get_host_cpu_features
 
 from config.environment import cache_dir, spare_cache_dir
 
-COMPLETE = "complete"  # the file that says that every entry is there
+COMPLETE = "complete"  # the file that says that every entry is compiled
 ROOM_BYTES = 32 << 20  # that must be free; all entries together take 5 MB
 RULES = Path(__file__).parent
 UNREADABLE = (OSError, EOFError, ValueError, LookupError, AttributeError, ImportError, UnpicklingError)
@@ -133,7 +133,7 @@ def cache_folder(folder: Path) -> Path:
 
 @cache
 def can_cache(folder: Path) -> bool:
-    """Whether the compiled form of a kernel folder is there or can be kept."""
+    """Whether the compiled form of a kernel folder exists or can be kept."""
     return is_usable(cache_folder(folder))
 
 

@@ -50,7 +50,7 @@ class LinkedLibrary(JITCodeLibrary):  # type: ignore[misc] # numba has no types,
         return self
 
     def set_env(self, name: str, environment: object) -> None:
-        """Do nothing: there is no machine code."""
+        """Do nothing: no machine code exists."""
 
 
 class LoopLibrary(LinkedLibrary):

@@ -1,8 +1,8 @@
 """One ply: the judgement of a position, and of what each legal decision leads to.
 
-A decision leads to the state after it and after what follows in the same turn as if by itself: forced decisions, lines
+A decision leads to the state after it and after what follows in the same turn automatically: forced decisions, lines
 and regions (the largest, paid with the smallest cap), up to a choice of placement, movement or capture. Regions are
-the dear part of that: while nothing on the board is cut off, they are looked for only after a move that leaves a
+the expensive part of that: while nothing on the board is cut off, they are looked for only after a move that leaves a
 barrier between two open sides.
 Scores are those of the agent that decides, which after a swap sits elsewhere.
 """
@@ -109,7 +109,7 @@ def finish_turn(g: Table, s: Words, w: Words, out: Words, cut: bool) -> None:
 
 @kernel
 def least_cap(g: Table, s: Words, out: Words, count: int) -> int:
-    """Of payments the one that gives up the smallest cap, otherwise the first decision, which is no skip."""
+    """Among payments the one that gives up the smallest cap, otherwise the first decision, which is never a skip."""
     chosen = out[0]
     if chosen < g[at.ELIM_ID] or chosen >= g[at.REGION_ID]:
         return chosen

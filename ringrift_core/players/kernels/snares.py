@@ -9,7 +9,7 @@ from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.movement import free_until
 from ringrift_core.players.kernels.regions import open_sides, openness
 
-POCKET_MAX = 6  # cells; a larger pocket takes so many markers that the search for it would be too dear
+POCKET_MAX = 6  # cells; a larger pocket takes so many markers that the search for it would be too expensive
 
 
 @kernel

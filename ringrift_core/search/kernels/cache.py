@@ -19,7 +19,7 @@ def cache_key(t: Tree, slot: int, node: int) -> int:
 
 @kernel
 def find_judgement(t: Tree, key: int, count: int) -> int:
-    """Entry of a key with `count` legal decisions, -1 when it is not there."""
+    """Entry of a key with `count` legal decisions, -1 if it is not cached."""
     entry = key % len(t.cache_keys)
     if t.cache_keys[entry] != key + 1 or t.cache_places[entry][1] != count:
         return -1

@@ -41,7 +41,7 @@ def take_judgement(
 
 @kernel
 def judge_from_cache(t: Tree, slot: int, node: int, ids: Words) -> bool:
-    """Give a new node, whose legal ids are in `ids`, the judgement from the cache; False when it is not there."""
+    """Give a new node, whose legal ids are in `ids`, the judgement from the cache; False if it is not cached."""
     found = find_judgement(t, cache_key(t, slot, node), t.node[node][tree.COUNT])
     if found < 0:
         return False

@@ -18,7 +18,7 @@ SOUND = 0
 ENDED_EARLY = 1  # the game is over before this choice
 ILLEGAL = 2  # the choice is not legal
 OTHER_LENGTH = 3  # the policy target has not as many entries as the legal list
-UNFINISHED = 4  # the game goes on after its last choice
+UNFINISHED = 4  # the game continues after its last choice
 
 # columns of an ending; ranks by agent follow
 HASH = 0
