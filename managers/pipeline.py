@@ -40,6 +40,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.voter_policy import VoterPolicy, better_leader, waits_for
+from managers.deciders.witnesses import Withdrawn
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEvents
 from managers.events.service_events import ServiceEvents
@@ -133,6 +134,7 @@ class SharedFiles:
     announced: Callable[[str], Set[str] | None] = all_announced  # shards that enough nodes hold
     guests: Callable[[str], Mapping[str, DataCount]] = no_guests  # what guests have made, as far as this node counts it
     accused: Callable[[], Mapping[str, str]] = dict  # guests that have not played as they say, and what is wrong
+    withdrawn: Withdrawn = dict
     missing: Callable[[], tuple[MissingShards, ...]] = tuple
     champions: Callable[[], Mapping[str, Mapping[str, str]]] = dict  # digests by node and configuration
     awaited: Callable[[], Mapping[str, Mapping[str, AwaitedNet]]] = dict  # champions to install, by node and digest
@@ -188,10 +190,11 @@ class Pipeline:
         self.data = DataCounter(settings, folder, files.announced, files.missing, files.guests)
 
         # deciders
-        self.evidence = Evidence(folder, launcher, lambda: consensus.state, self.membership.reliance.doubts)
+        self.withdrawn, doubts = files.withdrawn, self.membership.reliance.doubts
+        self.evidence = Evidence(folder, launcher, lambda: consensus.state, doubts, withdrawn=self.withdrawn)
         self.scheduler, self.training = SelfplayScheduler(settings), TrainingCoordinator(settings)
         self.promotions = PromotionController(settings, self.evidence.result, self.evidence.objection)
-        self.rollbacks = RollbackManager(settings)
+        self.rollbacks = RollbackManager(settings, self.withdrawn)
 
         # nets that people promote or roll back, and the champions' files
         self.installer = ModelInstaller(settings, folder)
@@ -319,7 +322,7 @@ class Pipeline:
             "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self.unfit, self.machines),
             "TRAINING_COORDINATOR": self.training.decide,
             "FEEDBACK_LOOP": FeedbackLoopController(settings, self.evidence.is_refuted).decide,
-            "SHADOW_TOURNAMENT": ShadowTournament(settings).decide,
+            "SHADOW_TOURNAMENT": ShadowTournament(settings, self.withdrawn).decide,
             "DISPATCHER": partial(self._dispatch, Dispatcher(settings, self.scheduler, lambda: reliance.doubted)),
             "GAUNTLET_SPLITTER": lambda state, now: splitter.decide(state, now, self._chunks_ahead(state), self.unfit),
         }

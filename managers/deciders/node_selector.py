@@ -15,6 +15,7 @@ from typing import assert_never
 
 from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.trust import SETTING, Trust, maker_of
+from managers.deciders.witnesses import canary_nodes
 from managers.state.bounds import total_of
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
@@ -122,11 +123,21 @@ class NodeSelector:
         for node, why in self._trust.doubted.items():
             if is_guest(node) or self._has_other(node, found):
                 found.setdefault(node, why)
-        maker = maker_of(self._state, job.game, job.task.candidate) if isinstance(job.task, GauntletTask) else None
+        party, why = self._party_to(job)
         is_new = self._state.now - job.queued_at < JUDGE_S
-        if maker is not None and is_new and self._has_other(maker, found):
-            found.setdefault(maker, "it made the net, which another machine judges")
+        if party is not None and is_new and self._has_other(party, found):
+            found.setdefault(party, why)
         return found
+
+    def _party_to(self, job: Job) -> tuple[str | None, str]:
+        """The node whose work a job is to confirm, if there is one, and why another node should do the job."""
+        if isinstance(job.task, GauntletTask):
+            maker = maker_of(self._state, job.game, job.task.candidate)
+            return maker, "it made the net, which another machine judges"
+        nodes = canary_nodes(self._state, self._state.learner(job.game)) if job.kind == "canary" else {}
+        if nodes and is_guest(last := nodes[max(nodes)]):
+            return last, "it played the champion's last test games, which another machine confirms"
+        return None, ""
 
     def _has_other(self, node: str, refused: Collection[str]) -> bool:
         """Whether another machine can do a job instead of one that should not.

@@ -2,6 +2,8 @@
 
 `RollbackPolicy` gets the champion's canary games and the failed games of its jobs; its test is valid after any number
 of games. The state applies the rollback as a compare-and-set and blocks the digest of the replaced net.
+
+A guest can invent games, so where guests may judge, the test must also fail without the games of any one of them.
 """
 
 from collections.abc import Iterable
@@ -10,10 +12,13 @@ from datetime import UTC, datetime
 
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait
+from managers.deciders.trust import Trust
+from managers.deciders.witnesses import Withdrawn, second_opinions, without_games_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import Learner
 from managers.state.learners import Rollback as StateRollback
+from managers.state.members import is_guest
 from managers.state.ratings import promotion_elo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import (
@@ -35,8 +40,9 @@ VERSION_MIN = 1  # in an event: clients of 0.1.0 refuse less, which nets that we
 class RollbackManager:
     """Decides which champions to roll back."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, withdrawn: Withdrawn = dict) -> None:
         self._settings = settings
+        self._withdrawn = withdrawn
         form = settings.rollback
         self.thresholds = RollbackThresholds(
             elo_drop_threshold=form.elo_drop_threshold,
@@ -50,7 +56,7 @@ class RollbackManager:
 
     def decide(self, state: ClusterState, now: float) -> Decision:
         """Rollbacks that the games call for; some milliseconds of computing per configuration."""
-        return sum((self._decide(state.learner(game), now) for game in self._settings.games), Decision())
+        return sum((self._decide(state, game, now) for game in self._settings.games), Decision())
 
     def should_rollback(self, learner: Learner, now: float) -> RollbackDecision | None:
         """The policy's decision about the present champion; None without a champion."""
@@ -65,10 +71,13 @@ class RollbackManager:
             return None
         return RollBack(game=learner.game, expected=learner.champion, to=target, trigger=trigger.value, reason=reason)
 
-    def _decide(self, learner: Learner, now: float) -> Decision:
+    def _decide(self, state: ClusterState, game: str, now: float) -> Decision:
+        learner = without_games_of(state, state.learner(game), self._withdrawn())
         decision = self.should_rollback(learner, now)
         if decision is None or decision.action is Action.KEEP:
             return Decision()
+        if doubt := self._doubt(state, learner, now):
+            return Decision(waits=(Wait(game, "rollback", f"{decision.reason}; {doubt}", is_trouble=True),))
         if not self._settings.rollback.enabled or learner.held:
             why = learner.held or "rollback.enabled is false"
             return Decision(waits=(Wait(learner.game, "rollback", f"{decision.reason}; {why}"),))
@@ -78,6 +87,20 @@ class RollbackManager:
         assert body is not None, "the policy holds where there is nothing to go back to"
         found = {name: None if value is None else float(value) for name, value in asdict(decision.statistics).items()}
         return Decision((body.model_copy(update={"metrics": found}),))
+
+    def _doubt(self, state: ClusterState, learner: Learner, now: float) -> str:
+        """Why the games that call for a rollback cannot be relied on yet; "" if they can."""
+        trust = Trust.of(self._settings)
+        if not any(is_guest(node) and not trust.refusal(node, "canary") for node in (*state.members, *learner.data)):
+            return ""
+        for guest, others in second_opinions(state, learner):
+            if self._policy.should_rollback(observations_of(others), utc(now)).action is Action.KEEP:
+                source = f"the games of {guest}" if guest else "games whose machine is no longer known"
+                return (
+                    f"this result depends on {source}, so the champion stays until other machines confirm it. "
+                    f"To roll back now, run `ringrift promote --rollback --game {learner.game}`"
+                )
+        return ""
 
 
 def observations_of(learner: Learner) -> Observations:

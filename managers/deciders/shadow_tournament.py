@@ -2,11 +2,13 @@
 
 Right after a promotion one batch has enough games to detect a disaster; smaller tournaments follow at intervals. Their
 games decide about rollbacks and keep the ratings fresh. Canary jobs of a former champion are cancelled, so that the new
-one does not wait for them.
+one does not wait for them. When the results of a guest are withdrawn, the champion may have depended on them, so it
+plays the first batch again.
 """
 
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, pause_after_failures
+from managers.deciders.witnesses import Withdrawn
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
@@ -20,8 +22,9 @@ CANARY_PRIORITY = 90
 class ShadowTournament:
     """Decides which canary jobs to queue and to cancel."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, withdrawn: Withdrawn = dict) -> None:
         self._settings = settings
+        self._withdrawn = withdrawn
 
     def decide(self, state: ClusterState, now: float) -> Decision:
         """Shadow tournaments that are due, and cancellations of those of former champions."""
@@ -39,24 +42,27 @@ class ShadowTournament:
         pause = pause_after_failures(state, game, "canary", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(waits=(pause,))
-        left_s = 0.0 if self._unproven(learner) else self._rest_s(learner, now)
+        unproven = self._unproven(learner, now)
+        left_s = 0.0 if unproven else self._rest_s(learner, now)
         if left_s > 0:
             return Decision(waits=(Wait(game, "canary", f"the next check of the champion starts in {left_s:.0f} s"),))
         task = CanaryTask(
             game=game,
             model=reign.sha256,
             opponents=opponents,
-            games=self._games(learner, len(opponents)),
+            games=self._games(learner, unproven, len(opponents)),
             number=learner.canaries,
             seed=seed_of(f"{self._settings.seed}/canary/{game}", reign.seq),
         )
         attempts = self._settings.jobs.attempts_max
         return Decision((Enqueue(task=task, priority=CANARY_PRIORITY, attempts_max=attempts),))
 
-    def _unproven(self, learner: Learner) -> int:
+    def _unproven(self, learner: Learner, now: float) -> int:
         """Games that the champion still has to play before a disaster would have shown."""
         players = ConfigKey.parse(learner.game).players
-        return max(0, self._settings.evaluation.proving_games - players * sum(len(it.wins) for it in learner.seen))
+        since = max((at for at in self._withdrawn().values() if at <= now), default=0.0)
+        blocks = sum(len(it.wins) for it in learner.seen if it.at >= since)
+        return max(0, self._settings.evaluation.proving_games - players * blocks)
 
     def _rest_s(self, learner: Learner, now: float) -> float:
         """Seconds until the next tournament is due."""
@@ -64,10 +70,10 @@ class ShadowTournament:
             return 0.0
         return learner.canary_at + self._settings.evaluation.shadow_interval_seconds - now
 
-    def _games(self, learner: Learner, opponents: int) -> int:
-        """Games against each opponent, in whole blocks: all that `_unproven` counts, at least those of the setting."""
+    def _games(self, learner: Learner, unproven: int, opponents: int) -> int:
+        """Games against each opponent, in whole blocks: `unproven` in all, at least those of the setting."""
         players = ConfigKey.parse(learner.game).players
-        games = max(self._settings.evaluation.shadow_games_per_config, -(-self._unproven(learner) // opponents))
+        games = max(self._settings.evaluation.shadow_games_per_config, -(-unproven // opponents))
         return -(-games // players) * players
 
 

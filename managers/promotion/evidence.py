@@ -3,7 +3,7 @@
 A net that others have made must be on this node before it becomes champion: it was read whole then (net_intake.py). A
 gauntlet that they have played, as a whole or in parts, is checked with its matches by a child process
 (ringrift_core/jobs/evidence.py), whether the net has passed or not. What machines of one's own have made and played
-needs neither.
+needs neither. On every node, the matches of withdrawn guests and of refuted gauntlets are taken out of the ratings.
 """
 
 import asyncio
@@ -17,8 +17,10 @@ from managers.deciders.doubts import Doubts
 from managers.deciders.gauntlet_parts import chunk_of, parts_of
 from managers.deciders.promotion_controller import Objection
 from managers.deciders.trust import is_vouched
+from managers.deciders.witnesses import Withdrawn
 from managers.jobs.job_manager import OWN
 from managers.jobs.job_spec import spec_of
+from managers.promotion.unrated_matches import list_unrated
 from managers.runtime.every import every
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
@@ -56,12 +58,15 @@ class Evidence:
         state: Callable[[], ClusterState],
         doubts: Doubts,
         clock: Callable[[], float] = monotonic,
+        withdrawn: Withdrawn = dict,
     ) -> None:
         self._folder = folder
         self._launcher = launcher
         self._state = state
         self._doubts = doubts
         self._clock = clock
+        self._withdrawn = withdrawn
+        self._listed: tuple[object, ...] = ()  # what the lists of unrated matches were last made from
         self._wanted: dict[str, Job] = {}  # by the stem of the result
         self._found: dict[str, str] = {}  # the same; what is wrong, "" if it passes
         self._asked_at: dict[str, float] = {}
@@ -113,8 +118,21 @@ class Evidence:
         async def look() -> None:
             for stem, job in tuple(self._wanted.items()):
                 await self._examine(stem, job)
+            await self._list_unrated()
 
         await every(LOOK_S, look, timeout_s=LOOKS_S, beat=beat)
+
+    async def _list_unrated(self) -> None:
+        state, guests = self._state(), frozenset(self._withdrawn())
+        refuted = frozenset(stem for stem, fault in self._found.items() if fault)
+        busy = frozenset(job.id for guest in guests for job in state.jobs.on(guest))  # these may still hand in matches
+        if (guests, refuted, busy) == self._listed:
+            return
+        self._listed = (guests, refuted, busy)
+        try:
+            await asyncio.to_thread(list_unrated, self._folder, state, guests, refuted)
+        except StorageError as error:
+            logger.warning("withdrawn matches may still count for the ratings on this node: %s", error)
 
     async def _examine(self, stem: str, job: Job) -> None:
         """Check a gauntlet if its files are here; the next look tries again if that was not possible."""

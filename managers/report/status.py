@@ -114,6 +114,7 @@ class Sight:
     versions: Versions = PRESENT
     notes: tuple[str, ...] = ()
     missing: tuple[MissingShards, ...] = ()
+    withdrawn: frozenset[str] = frozenset()  # guests whose games are not used, and so not shown in the counts
 
 
 def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
@@ -208,7 +209,7 @@ class _GameStatusBuilder:
         sight, state = self._sight, self._slim(game)
         learner = state.learner(game)
         signals = self._signals.compute_signals(state, game, sight.now)
-        per_h, total = sight.games_per_h.get(game), learner.total
+        per_h, total = sight.games_per_h.get(game), learner.total_without(sight.withdrawn)
         outlook = Outlook(state, sight.now, self._reports)
         missing = signals.games_wanted - signals.new_games
         known = game in sight.settings.games

@@ -175,6 +175,7 @@ class StatusBoard:
             events=pipeline.journal.latest(EVENTS_MAX),
             nets=pipeline.net_reports,
             silent=silent,
+            withdrawn=frozenset(pipeline.withdrawn()),
             known_nodes=known_nodes,
             voters=voters,
             missing_voters=missing_voters,

@@ -5,6 +5,7 @@ play against it. Only `promote` and `roll_back` change the champion, each as a c
 reign. Candidates are counted per reign, because each is tested more strictly than the one before.
 """
 
+from collections.abc import Collection
 from enum import StrEnum
 from typing import Annotated, Literal
 
@@ -180,7 +181,11 @@ class Learner(StateRecord):
     @property
     def total(self) -> DataCount:
         """The data of all nodes, without counts that no node reaches: an older version may have let them in."""
-        counts = self.data.values()
+        return self.total_without(())
+
+    def total_without(self, nodes: Collection[str]) -> DataCount:
+        """The same as `total`, without the data of some nodes."""
+        counts = [count for node, count in self.data.items() if node not in nodes]
         return DataCount(
             games=total_of([it.games for it in counts], "games"),
             rows=total_of([it.rows for it in counts], "rows"),

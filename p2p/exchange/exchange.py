@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from config.schema import Settings
 from managers.cluster.net_reports import AwaitedNet
 from managers.cluster.size import is_large
-from managers.deciders.trust import is_vouched
+from managers.deciders.trust import Trust, is_vouched
 from managers.pipeline import Pipeline, SharedFiles
 from managers.promotion.net_intake import NetIntake
 from managers.runtime.node_folder import NodeFolder
@@ -25,7 +25,7 @@ from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download_installer import Admit, DownloadInstaller
 from p2p.exchange.fetcher import Fetcher
 from p2p.exchange.guest_games import GuestGames
-from p2p.exchange.handover import Handover
+from p2p.exchange.handover import Handover, is_expected
 from p2p.exchange.job_inputs import ExchangeInputs
 from p2p.exchange.merged_parts import MergedParts
 from p2p.exchange.model_keeper import ModelKeeper, champions_of
@@ -138,7 +138,12 @@ class Exchange:
         self.parts = PartKeeper(context.node, folder, self.fetcher, state, context.others)
         self._net_retention = NetRetention(context.settings, folder, state)
         self.handover = Handover(
-            self.catalogue, self.peers, self.fetcher, context.alive, lambda: unneeded_nets(state())
+            self.catalogue,
+            self.peers,
+            self.fetcher,
+            context.alive,
+            lambda: unneeded_nets(state()),
+            lambda node, ref: is_expected(state(), Trust.of(context.settings), node, ref),
         )
         self.runs = RunCopies(folder, self.catalogue, calls, self.fetcher, state, context.alive, self.shards.pace)
         mover = RunMover(folder, calls, self.fetcher, self.runs, context.others)
@@ -195,6 +200,7 @@ class Exchange:
             announced=self.shards.announced,
             guests=self._guests.of,
             accused=lambda: self.withdrawn.accused,
+            withdrawn=lambda: self.withdrawn.since,
             missing=lambda: self.shards.missing,
             champions=lambda: self.peers.champions,
             lost=lambda: self.models.lost,

@@ -2,14 +2,18 @@
 
 Shards are copied by SHARD_SYNC. This service does the same for nets, matches and gauntlets, of which other nodes fetch
 only what they need. It also finds out what a node has that no other node has, so that its machine can be switched off.
+Of a guest's files only those are copied that its jobs can have made, so it cannot add invented matches to the ratings.
 """
 
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterator
 
+from managers.deciders.trust import Trust
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
+from managers.state.cluster_state import ClusterState
+from managers.state.members import is_guest
 from p2p.exchange.catalogue import SCAN_S as CATALOGUE_S
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import FetchError
@@ -37,13 +41,15 @@ class Handover:
         fetcher: Fetcher,
         alive: Callable[[], LivingNodes],
         unneeded: Callable[[], Collection[str]] = tuple,
+        expected: Callable[[str, Ref], bool] = lambda _node, _ref: True,
     ) -> None:
-        """`unneeded` gives the digests of nets that may get lost."""
+        """`unneeded` gives the digests of nets that may get lost; `expected` is as `is_expected`."""
         self._catalogue = catalogue
         self._peers = peers
         self._fetcher = fetcher
         self._alive = alive
         self._unneeded = unneeded
+        self._expected = expected
         self._failed: dict[str, None] = {}  # files that could not be fetched; they are tried again after all others
 
     @property
@@ -61,7 +67,11 @@ class Handover:
         wanted = list[tuple[Ref, list[str]]]()
         for kind in (it for it in KINDS if it != "shard"):
             places = self._peers.holders_by_digest(kind, among=alive.neighbours)
-            at_risk = {sha256: found for sha256, found in places.items() if leaving.issuperset(_nodes(found))}
+            at_risk = {
+                sha256: found
+                for sha256, found in places.items()
+                if leaving.issuperset(_nodes(found)) and any(self._expected(*it) for it in found)
+            }
             wanted += ((ref, _nodes(places[ref.sha256])) for ref in wanted_here(at_risk, mine, alive))
         wanted.sort(key=lambda it: it[0].sha256 in self._failed)
         return sum([await self._bring(ref, holders) for ref, holders in wanted[:FETCHED_PER_LOOK]])
@@ -90,7 +100,7 @@ class Handover:
         return (
             refs[node]
             for sha256, refs in held.items()
-            if node in refs and sha256 not in unneeded and not others & refs.keys()
+            if node in refs and sha256 not in unneeded and not others & refs.keys() and self._expected(node, refs[node])
         )
 
     async def _run(self, beat: Beat) -> None:
@@ -109,6 +119,13 @@ class Handover:
                 self._failed[ref.sha256] = None
             return False
         return True
+
+
+def is_expected(state: ClusterState, trust: Trust, node: str, ref: Ref) -> bool:
+    """Whether a node has a reason to hold a file: a guest only has nets of the cluster, and results if it may judge."""
+    if not is_guest(node) or ref.kind == "shard":
+        return True
+    return ref.sha256 in state.learner(ref.game).nets if ref.kind == "net" else not trust.refusal(node, "gauntlet")
 
 
 def _nodes(found: Collection[tuple[str, Ref]]) -> list[str]:

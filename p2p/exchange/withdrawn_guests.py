@@ -41,6 +41,11 @@ class WithdrawnGuests:
         return guest in self.known and bool(self.known[str(guest)].why)
 
     @property
+    def since(self) -> dict[str, float]:
+        """When each withdrawn guest was withdrawn."""
+        return {guest: it.at for guest, it in self.known.items() if it.why}
+
+    @property
     def accused(self) -> dict[str, str]:
         """The withdrawn guests that are still members, and why."""
         members = self._members()

@@ -22,6 +22,7 @@ from ringrift_core.evaluation.record import (
     read_record,
     write_record,
 )
+from ringrift_core.evaluation.unrated import read_unrated
 from ringrift_core.game.config_key import ConfigKey
 
 MATCH_BYTES_MAX = 1 << 28
@@ -116,11 +117,16 @@ def read_match(path: Path) -> StoredMatch:
     return read_record(path, StoredMatch, "match", MATCH_BYTES_MAX)
 
 
-def matches_in(folder: Path) -> Iterator[StoredMatch]:
-    """Read all matches of a folder, sorted by name; other files are skipped. StorageError at the first damaged one."""
+def rated_files(folder: Path) -> list[Path]:
+    """The match files of a folder that count for ratings, sorted by name; StorageError if it cannot be listed."""
     try:
         paths = sorted(path for path in folder.iterdir() if path.suffix == ".json" and STEM.fullmatch(path.stem))
     except OSError as error:
         raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
-    for path in paths:
-        yield read_match(path)
+    unrated = read_unrated(folder)
+    return [path for path in paths if path.stem not in unrated]
+
+
+def matches_in(folder: Path) -> Iterator[StoredMatch]:
+    """Read the matches of a folder that count for ratings, sorted by name; StorageError at the first damaged one."""
+    yield from map(read_match, rated_files(folder))

@@ -1,13 +1,12 @@
 """Rates all players by the latest matches in a folder, in the form that job reports use."""
 
-import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.rating import rate
-from ringrift_core.evaluation.stored_match import STEM, StoredMatch, read_match
+from ringrift_core.evaluation.stored_match import StoredMatch, rated_files, read_match
 from ringrift_core.evaluation.tally import tally_of
 from ringrift_core.game.config_key import ConfigKey
 
@@ -50,9 +49,9 @@ def _matches(folder: Path, bytes_max: int) -> Iterator[StoredMatch]:
 
 def _latest(folder: Path, bytes_max: int) -> Iterator[Path]:
     try:
-        with os.scandir(folder) as entries:
-            paths = [Path(it) for it in entries if it.name.endswith(".json") and STEM.fullmatch(it.name[:-5])]
-        found = sorted(((it.stat().st_mtime_ns, it.name, it.stat().st_size) for it in paths), reverse=True)
+        found = sorted(
+            ((it.stat().st_mtime_ns, it.name, it.stat().st_size) for it in rated_files(folder)), reverse=True
+        )
     except OSError as error:
         raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
     left = bytes_max

@@ -12,10 +12,12 @@ from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.promotion_controller import PromotionController
 from managers.promotion import evidence
 from managers.promotion.evidence import AGAIN_S, MISSING_S, Evidence
+from managers.promotion.unrated_matches import list_unrated
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Complete, Judge, Release
 from managers.state.tasks import GauntletOutcome, PartOutcome
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet, write_gauntlet
+from ringrift_core.evaluation.stored_match import rated_files
 from ringrift_core.storage import make_folder
 from tests.unit.managers.deciding import GAME, A, settings_of
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
@@ -44,7 +46,10 @@ class Desk:
         self.path = write_gauntlet(self.folder.results(GAME), result)
         self.outcome: GauntletOutcome = told(result, self.path.stem)
         cluster.do(Complete(job=job.id, fence=cluster.fence, outcome=self.outcome))
-        self.evidence = Evidence(self.folder, self.launcher, lambda: cluster.state, self.doubts, lambda: cluster.now)
+        self.withdrawn: dict[str, float] = {}
+        self.evidence = Evidence(
+            self.folder, self.launcher, lambda: cluster.state, self.doubts, lambda: cluster.now, lambda: self.withdrawn
+        )
         self.controller = PromotionController(settings_of(), self.evidence.result, self.evidence.objection)
 
     def bring_files(self) -> None:
@@ -53,6 +58,11 @@ class Desk:
             (self.folder.results(GAME) / f"{row.match}.json").write_text("{}")
         make_folder(self.folder.net(A).parent)
         self.folder.net(A).write_bytes(b"")
+
+    @property
+    def rated(self) -> int:
+        """How many matches count for the ratings."""
+        return len(rated_files(self.folder.results(GAME)))
 
     @property
     def decided(self) -> str:
@@ -180,3 +190,34 @@ def test_games_that_no_node_has_count_as_never_played(tmp_path: Path):
         await until(lambda: "its games are only on nodes that are not responding" in desk.decided)
 
     desk.run(story)
+
+
+def test_matches_of_a_withdrawn_guest_leave_the_ratings_until_it_is_restored(tmp_path: Path):
+    desk = Desk(tmp_path, GUEST)
+    desk.bring_files()
+
+    async def story() -> None:
+        assert desk.rated == 2
+        desk.withdrawn[GUEST] = desk.cluster.now
+        await until(lambda: desk.rated == 0)
+        desk.withdrawn.clear()
+        await until(lambda: desk.rated == 2)
+
+    desk.run(story)
+
+
+def test_matches_of_a_refuted_gauntlet_leave_the_ratings_for_good(tmp_path: Path):
+    desk = Desk(tmp_path, GUEST)
+    desk.bring_files()
+
+    async def story() -> None:
+        assert "are being checked" in desk.decided
+        for number in range(2):  # the check, and who is to blame
+            await until(lambda number=number: len(desk.launcher.children) > number)
+            desk.launcher.children[number].say({"event": "done", "fault": FAULT, "decisions": 100})
+            desk.launcher.children[number].end()
+        await until(lambda: desk.rated == 0)
+
+    desk.run(story)
+    list_unrated(desk.folder, desk.cluster.state, (), ())  # as after a restart
+    assert desk.rated == 0

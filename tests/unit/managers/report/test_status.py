@@ -23,8 +23,9 @@ from managers.runtime.gpu_probe import Gpu, Gpus
 from managers.runtime.health import health_of
 from managers.runtime.resource_watch import Resources
 from managers.runtime.service import ServiceStatus, State
-from managers.state.commands import Fail, Found, HaltAll, Join, ResumeAll, TakeRole
+from managers.state.commands import CountData, Fail, Found, HaltAll, Join, ResumeAll, TakeRole
 from managers.state.jobs import Jobs
+from managers.state.learners import DataCount
 from managers.state.line import LINE_MAX, one_line
 from managers.state.members import LEADER
 from managers.state.ports import Usage
@@ -319,3 +320,12 @@ def test_gpus_are_told_as_they_are_up_to_a_bound():
     assert (len(told.gpus), told.gpus_total, told.gpu_trouble) == (GPUS_MAX, GPUS_MAX + 4, "it hangs")
     assert (told.gpus[0].trouble, told.gpus[0].memory_bytes) == ("lost", None)
     assert (told.gpus[1].name, told.gpus[1].memory_free_bytes, told.gpus[1].busy_percent) == ("H100", 79, 37.0)
+
+
+def test_games_of_a_withdrawn_guest_leave_the_totals():
+    loop, guest = Loop(), "guest.00123456"
+    loop.count(40, 400)
+    loop.do(Join(node=guest, session=1, cores=1))
+    loop.do(CountData(game=GAME, node=guest, count=DataCount(games=7, rows=70)))
+    (before,), (after,) = (status_of(sight(loop, withdrawn=frozenset(it))).games for it in ((), (guest,)))
+    assert (before.games, before.rows, after.games, after.rows) == (47, 470, 40, 400)

@@ -1,14 +1,17 @@
 """What only nodes have that may soon be gone is copied, and what only one node has is found."""
 
 from collections.abc import Sequence
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
+from managers.deciders.trust import Trust
 from p2p.exchange.download import FetchError
-from p2p.exchange.handover import Handover
+from p2p.exchange.handover import Handover, is_expected
 from p2p.exchange.refs import Kind, Ref
 from p2p.exchange.replicas import LivingNodes
+from tests.unit.managers.deciding import Cluster
 from tests.virtual_time import run_virtual
 
 ALL = frozenset("abc")
@@ -100,3 +103,16 @@ def test_what_only_one_node_has_is_found():
     assert (files.only_at("a"), files.only_at("b"), files.only_at("c"), files.only_at("d")) == ("13", "4", "", None)
     files.alive = LivingNodes("b", ALL, draining=frozenset("b"))
     assert files.only_at("a") == "123", "the copy of b does not last"
+
+
+@pytest.mark.parametrize(("guest", "copied"), [("guest.00123456", "1"), ("guest.12345678", "134")])
+def test_a_guest_hands_over_only_what_its_jobs_can_have_made(guest: str, copied: str):
+    cluster = Cluster()
+    cluster.node()
+    cluster.candidate("1" * 64)
+    alive = LivingNodes("b", frozenset({"b", guest}), spot=frozenset({guest}), guests=frozenset({guest}))
+    files = Files(alive, **{guest: [ref("1"), ref("2"), ref("3", "match"), ref("4", "gauntlet")]})
+    files.handover = Handover(files, files, files, lambda: alive, tuple, partial(is_expected, cluster.state, Trust()))
+    assert files.only_at(guest) == copied
+    assert files.looks() == copied
+    assert files.only_at(guest) == "", "its machine may be switched off"

@@ -1,0 +1,127 @@
+"""No guest decides a rollback alone, and a champion is tested again when the results of a guest are withdrawn."""
+
+import pytest
+
+from managers.deciders.decision import Decision
+from managers.deciders.node_selector import NodeSelector
+from managers.deciders.rollback_manager import RollbackManager
+from managers.deciders.shadow_tournament import ShadowTournament
+from managers.state.commands import Complete, Enqueue, Fail
+from managers.state.tasks import CanaryTask
+from tests.unit.managers.deciding import GAME, A, B, Cluster, blocks_of, settings_of
+
+RENTED, OTHER_RENTED, INVITED = "guest.12345678", "guest.87654321", "guest.00123456"
+LOST, EVEN, WON = (0,) * 60, (1,) * 60, (2,) * 600  # games won in each block
+
+
+def reigning(*guests: str) -> Cluster:
+    """A cluster with the node `a` and some guests, in which B has replaced A."""
+    cluster = Cluster()
+    for node in ("a", *guests):
+        cluster.node(node)
+    cluster.crowned(A)
+    cluster.crowned(B)
+    return cluster
+
+
+def queued(cluster: Cluster) -> str:
+    cluster.later(300)
+    task = CanaryTask(game=GAME, model=B, opponents=(A,), games=120, number=cluster.learner().canaries, seed=1)
+    return cluster.do(Enqueue(task=task, priority=90)).job
+
+
+def plays(cluster: Cluster, node: str, wins: tuple[int, ...]) -> None:
+    job = queued(cluster)
+    cluster.do(Complete(job=job, fence=cluster.leased(job, node), outcome=blocks_of(wins)))
+
+
+def fails(cluster: Cluster, node: str, retry_after_s: float | None = None) -> None:
+    job = next(iter(cluster.state.jobs.active), None) or queued(cluster)
+    cluster.later(1)
+    cluster.do(Fail(job=job, fence=cluster.leased(job, node), reason="it broke", retry_after_s=retry_after_s))
+
+
+def decided(cluster: Cluster, *withdrawn: str) -> Decision:
+    manager = RollbackManager(settings_of(), lambda: dict.fromkeys(withdrawn, cluster.now))
+    return manager.decide(cluster.state, cluster.now)
+
+
+def rolls_back(cluster: Cluster, *withdrawn: str) -> bool:
+    return [it.kind for it in decided(cluster, *withdrawn).bodies] == ["roll_back"]
+
+
+@pytest.mark.parametrize("witness", ["a", OTHER_RENTED])
+def test_games_of_one_guest_cause_a_rollback_only_when_another_machine_confirms_them(witness: str):
+    cluster = reigning(RENTED, OTHER_RENTED)
+    for _ in range(3):
+        plays(cluster, RENTED, LOST)
+    (wait,) = decided(cluster).waits
+    assert (wait.is_trouble, RENTED in wait.why, rolls_back(cluster)) == (True, True, False)
+    plays(cluster, witness, LOST)
+    assert rolls_back(cluster)
+
+
+def test_a_guest_cannot_outweigh_an_honest_machine():
+    cluster = reigning(RENTED)
+    plays(cluster, "a", EVEN)
+    plays(cluster, RENTED, 10 * LOST)
+    assert not decided(cluster).bodies
+
+
+@pytest.mark.parametrize("retry_after_s", [None, 0.0])
+def test_a_guest_cannot_cause_a_rollback_by_failing_its_jobs(retry_after_s: float | None):
+    cluster = reigning(RENTED)
+    for _ in range(20):
+        fails(cluster, RENTED, retry_after_s)
+    assert decided(cluster).waits
+    assert not rolls_back(cluster)
+    for _ in range(20):
+        fails(cluster, "a")
+    assert rolls_back(cluster)
+
+
+def test_games_whose_job_is_forgotten_confirm_nothing():
+    cluster = reigning(RENTED)
+    plays(cluster, RENTED, LOST)
+    cluster.state = cluster.state.model_copy(update={"jobs": type(cluster.state.jobs)()})
+    assert "no longer known" in decided(cluster).waits[0].why
+    plays(cluster, RENTED, LOST)
+    assert not rolls_back(cluster)
+
+
+@pytest.mark.parametrize("guests", [(), (INVITED,), (RENTED,)])
+def test_an_own_machine_needs_no_confirmation(guests: tuple[str, ...]):
+    cluster = reigning(*guests)
+    plays(cluster, "a", LOST)
+    assert rolls_back(cluster)
+
+
+def test_wins_of_a_withdrawn_guest_do_not_protect_a_weak_champion():
+    cluster = reigning(RENTED)
+    plays(cluster, RENTED, WON)
+    plays(cluster, "a", LOST)
+    assert not rolls_back(cluster)
+    assert rolls_back(cluster, RENTED)
+
+
+def test_the_next_canary_goes_to_another_machine_than_the_guest_that_played_the_last():
+    cluster = reigning(RENTED, OTHER_RENTED)
+    plays(cluster, RENTED, EVEN)
+    name = queued(cluster)
+    job = cluster.state.jobs.active[name]
+    assert set(NodeSelector(cluster.state).refusals(job)) == {RENTED}
+    cluster.done(job.id, blocks_of(EVEN))
+    name = queued(cluster)
+    assert not NodeSelector(cluster.state).refusals(cluster.state.jobs.active[name])
+
+
+def test_a_champion_is_tested_again_once_after_a_withdrawal():
+    cluster, withdrawn = reigning(RENTED), {}
+    tournament = ShadowTournament(settings_of(evaluation={"shadow_interval_seconds": 3600}), lambda: withdrawn)
+    plays(cluster, RENTED, EVEN)
+    withdrawn[RENTED] = cluster.now + 10
+    assert not tournament.decide(cluster.state, cluster.now).bodies, "the accuser's clock is ahead"
+    (job,) = cluster.follow(tournament.decide(cluster.state, cluster.later(10)))
+    assert job.task.games * len(job.task.opponents) >= 64
+    cluster.done(job.id, blocks_of((1,) * 32))
+    assert not tournament.decide(cluster.state, cluster.later(10)).bodies
