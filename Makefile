@@ -80,7 +80,8 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	rm -rf $(OUT)/slurm
 	$(BIN)/python -m tests.e2e.slurm_loop $(CURDIR)/$(OUT)/slurm
 	rm -rf $(OUT)/upgrade
-	$(BIN)/python -m tests.e2e.upgrade $(OUT)/upgrade --back
+	$(BIN)/python -m tests.e2e.upgrade $(OUT)/upgrade/first --back
+	$(BIN)/python -m tests.e2e.upgrade $(OUT)/upgrade/second --back --released 29547593
 	rm -rf $(OUT)/dashboard
 	$(BIN)/python -m tests.e2e.dashboard_cluster $(OUT)/dashboard/cluster
 	$(BIN)/python -m tests.e2e.dashboard_games $(OUT)/dashboard/games

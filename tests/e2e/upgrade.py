@@ -1,6 +1,6 @@
 """Upgrades a cluster of the released version node by node, under writes: no acknowledged write is lost.
 
-    python -m tests.e2e.upgrade FOLDER [--hosts] [--back]
+    python -m tests.e2e.upgrade FOLDER [--hosts] [--back] [--released COMMIT]
 
 Three nodes run the released commit, taken from git, with the libraries of this environment. They have a champion.
 Each node is stopped and started again from the working tree, the leader last, while a client halts and resumes the
@@ -94,20 +94,20 @@ class Writer:
                 return
 
 
-def released_tree(folder: Path) -> Path:
+def released_tree(folder: Path, commit: str = RELEASED) -> Path:
     """The files of the released commit; exits where this clone has not got it."""
     tree, pack = folder / "released", folder / "released.tar"
     if tree.exists():
         return tree
     taken = subprocess.run(
-        ["git", "archive", "--output", str(pack.absolute()), RELEASED],
+        ["git", "archive", "--output", str(pack.absolute()), commit],
         cwd=ROOT,
         capture_output=True,
         text=True,
         check=False,
     )
     if taken.returncode != 0:
-        sys.exit(f"this clone lacks the released commit {RELEASED} (git fetch --unshallow): {taken.stderr.strip()}")
+        sys.exit(f"this clone lacks the released commit {commit} (git fetch --unshallow): {taken.stderr.strip()}")
     unpack(pack, tree)
     pack.unlink()
     return tree
@@ -266,10 +266,10 @@ def move(cluster: Cluster, tree: Path, planted: Sequence[str]) -> Answer:
     }
 
 
-def run(folder: Path, *, on_hosts: bool, back: bool, planted: Sequence[str]) -> Iterator[Answer]:
+def run(folder: Path, commit: str, *, on_hosts: bool, back: bool, planted: Sequence[str]) -> Iterator[Answer]:
     """The upgrade, and the downgrade if wished."""
     folder.mkdir(parents=True, exist_ok=True)
-    released = released_tree(folder).absolute()
+    released = released_tree(folder, commit).absolute()
     assert source_of(released) == released, "this environment does not let another tree go first"
     if on_hosts:
         cluster: Cluster = Servers(folder, f"test-{os.getpid()}", dict.fromkeys(NAMES, "public"), nameless=False)
@@ -284,7 +284,7 @@ def run(folder: Path, *, on_hosts: bool, back: bool, planted: Sequence[str]) -> 
         yield {"to": "working tree", **move(cluster, ROOT, planted)}
         crown(cluster, 2)
         if back:
-            yield {"to": RELEASED, **move(cluster, released, planted)}
+            yield {"to": commit, **move(cluster, released, planted)}
             crown(cluster, 3)
     finally:
         cluster.end()
@@ -297,13 +297,14 @@ def main() -> int:
     parser.add_argument("--hosts", action="store_true", help="on hosts of their own, with selfplay; as root")
     parser.add_argument("--back", action="store_true", help="downgrade afterwards")
     parser.add_argument("--planted", action="store_true", help="expect a halt that was never written")
+    parser.add_argument("--released", default=RELEASED, help="the commit to upgrade from")
     wish = parser.parse_args()
     if wish.hosts and (why := hindered()):
         print(why, file=sys.stderr)
         return 1
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # ends the nodes, too
-    wrong = 0
-    for found in run(wish.folder, on_hosts=wish.hosts, back=wish.back, planted=[NEVER_WRITTEN] if wish.planted else []):
+    wrong, planted = 0, [NEVER_WRITTEN] if wish.planted else []
+    for found in run(wish.folder, wish.released, on_hosts=wish.hosts, back=wish.back, planted=planted):
         print(json.dumps(found), flush=True)
         wrong += bool(found["faults"])
     return 1 if wrong else 0
