@@ -18,7 +18,7 @@ from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
-from ringrift_core.players.names import EXPERT, EXPERT_ELOS
+from ringrift_core.players.names import EXPERT
 from ringrift_core.players.player import GreedyPlayer, HeuristicPlayer, Player, RandomPlayer, best, positions_of
 from ringrift_core.players.roster import player_of
 
@@ -60,8 +60,6 @@ def levels(games: int = 1000) -> Iterator[dict[str, Any]]:
     """The Elo of the other players with 95 % bounds, from matches against heuristic-v1, whose Elo is 1200."""
     for name, board in itertools.product(("random", "greedy", "beginner", "casual", EXPERT), SMALL):
         key = ConfigKey.parse(f"{board}_2p")
-        if name == EXPERT and str(key) not in EXPERT_ELOS:
-            continue
         players = [
             player_of(it, key, np.random.default_rng(SEED + seat)) for seat, it in enumerate((name, "heuristic"))
         ]

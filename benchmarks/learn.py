@@ -4,8 +4,8 @@
     python -m benchmarks.learn FOLDER --against OTHER_FOLDER
 
 The first form runs `ringrift loop` in FOLDER until it has used so much CPU time, and then lets the nets that were
-current on the way play against fixed opponents: heuristic:64, the run's first champion, the expert if there is one for
-the game, and nets given with `--anchor`. Every player has 64 simulations. The second form lets the nets of two runs
+current on the way play against fixed opponents: heuristic:64, the run's first champion, the expert, and nets given
+with `--anchor`. Every player has 64 simulations. The second form lets the nets of two runs
 play against each other, each against the one that is as old in core-minutes; two settings are compared over several
 pairs of runs with equal seeds.
 
@@ -44,7 +44,7 @@ from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import comment_of
-from ringrift_core.players.names import EXPERT, EXPERT_ELOS, expert_net
+from ringrift_core.players.names import EXPERT, expert_net
 from ringrift_core.registry.model_files import ModelFiles, digest_of
 
 RINGRIFT = str(Path(sys.executable).with_name("ringrift"))
@@ -214,7 +214,7 @@ def opponents(run: Run, anchors: Sequence[Path], core_minutes: float) -> Iterato
     if first is not None and first.core_minutes <= core_minutes and first.champion != net:
         yield FIRST, f"{run.net(first.champion or '')}:{SIMS}"
     game = str(run.start["game"])
-    if game in EXPERT_ELOS and digest_of(expert_net(ConfigKey.parse(game))) != net:
+    if digest_of(expert_net(ConfigKey.parse(game))) != net:
         yield EXPERT, f"{EXPERT}:{SIMS}"
     for path in anchors:
         yield path.name, f"{path.absolute()}:{SIMS}"

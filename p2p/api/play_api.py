@@ -24,7 +24,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play.records import PlayerRow, PlayersAnswer, SeatRow
 from ringrift_core.players.levels import CHAMPION, LEVELS, PREFIX, Level, level_of
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS, expert_net
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS
 
 PERSON = "person"
 PLAYERS_MAX = 50  # nets in the list of players
@@ -65,7 +65,7 @@ class PlayApi:
             game=str(key),
             agents=agents,
             plies=[] if form.from_ is None else await self._plies(form.from_, key),
-            hints_by=str(path) if has_champion else _strongest(key),
+            hints_by=str(path) if has_champion else EXPERT,
         )
         return serialized_answer(found_in(answer))
 
@@ -93,11 +93,10 @@ class PlayApi:
             return {"who": seat.who, "row": SeatRow(name=name).model_dump()}
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
         if seat.who == EXPERT:
-            expert_net(key)  # refuses games without one
             return {"who": EXPERT, "row": SeatRow(name=EXPERT, sims=sims, seconds=seat.seconds).model_dump()}
         sha256 = self._pipeline.consensus.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
         if sha256 is None:
-            raise RequestError(f"{key} has no champion yet; play against {_strongest(key)} for now", 409)
+            raise RequestError(f"{key} has no champion yet; play against {EXPERT} for now", 409)
         net = one_model(await self._nets(key), sha256)
         path = self._pipeline.folder.net(net.sha256)
         if not await asyncio.to_thread(path.exists):
@@ -124,15 +123,14 @@ class PlayApi:
             )
             for net in nets[:PLAYERS_MAX]
         ]
-        if game in EXPERT_ELOS:
-            rows.append(PlayerRow(who=EXPERT, name=EXPERT, version=None, elo=EXPERT_ELOS[game]))
+        rows.append(PlayerRow(who=EXPERT, name=EXPERT, version=None, elo=EXPERT_ELOS[game]))
         rows += [
             PlayerRow(who=who, name=known.label, version=None, elo=elos.get(known.sha256, known.elo))
             for who, known in reversed(BUILT_IN_PLAYERS.items())
         ]
         rows += [
             PlayerRow(who=f"{PREFIX}{level.name}", name=_level_name(level), version=None, elo=level.elo)
-            for level in reversed(LEVELS.get(game, ()))
+            for level in reversed(LEVELS[game])
         ]
         return json_answer(PlayersAnswer(players=tuple(rows)))
 
@@ -152,11 +150,6 @@ class PlayApi:
 
     async def _end(self, request: web.Request) -> web.Response:
         return serialized_answer(found_in(await self._play.ask("end", table=request.match_info["id"])))
-
-
-def _strongest(key: ConfigKey) -> str:
-    """The strongest player that comes with RingRift."""
-    return EXPERT if str(key) in EXPERT_ELOS else SEARCHING
 
 
 def _level_name(level: Level) -> str:

@@ -70,7 +70,7 @@ def play(
         str,
         typer.Option(
             help="Players in the order of seats: human, random, greedy, beginner, casual, heuristic, expert (a net "
-            "that comes with RingRift, for two or three players) or the path of a net; heuristic:64 and PATH:64 search "
+            "that comes with RingRift) or the path of a net; heuristic:64 and PATH:64 search "
             "with 64 simulations, PATH:2s for two seconds, PATH:0 plays the policy alone. level:beginner, "
             "level:novice, level:intermediate and level:advanced are easier forms of the expert. Missing players are "
             "random."

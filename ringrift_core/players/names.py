@@ -8,7 +8,6 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import PREFIX
 from ringrift_core.typed_text import keyword
@@ -39,16 +38,20 @@ BUILT_IN_PLAYERS = {  # the weakest first
     "casual": _built_in("casual", 1025),
     "heuristic": BuiltInPlayer("heuristic-v1", HEURISTIC_V1_DIGEST, 1200),
 }
-EXPERT = "expert"  # a trained net that comes with RingRift for some games
+EXPERT = "expert"  # a trained net that comes with RingRift, for every game
 EXPERT_ELOS = {  # docs/measurements.md
     "square8_2p": 2020,
     "square8_3p": 1510,
+    "square8_4p": 1510,
     "square19_2p": 1950,
     "square19_3p": 1480,
+    "square19_4p": 1540,
     "hex8_2p": 2090,
     "hex8_3p": 1510,
+    "hex8_4p": 1550,
     "hexagonal_2p": 1950,
     "hexagonal_3p": 1480,
+    "hexagonal_4p": 1670,
 }
 NETS = Path(__file__).with_name("nets")
 NAMED = re.compile(
@@ -67,9 +70,5 @@ def player_name(text: str) -> str:
 
 
 def expert_net(key: ConfigKey) -> Path:
-    """The file of the expert's net; RulesError if none comes with RingRift for this game."""
-    if str(key) not in EXPERT_ELOS:
-        raise RulesError(
-            f"expert is available only for {', '.join(EXPERT_ELOS)}; `ringrift loop --game {key}` trains your own net"
-        )
+    """The file of the expert's net."""
     return NETS / f"{key}.pth"

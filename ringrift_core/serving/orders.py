@@ -6,7 +6,7 @@ from pydantic import BaseModel
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import CHAMPION, LEVELS, level_of
-from ringrift_core.players.names import EXPERT, EXPERT_ELOS, NET_SIMS, expert_net
+from ringrift_core.players.names import EXPERT, EXPERT_ELOS, NET_SIMS
 from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveForm, ServedPlayer, UnplayableError
 
 ANALYSIS_SIMS = 256  # of an analysis that names no effort
@@ -49,7 +49,7 @@ def order_of(form: MoveForm, task: Task, champion: ServedPlayer | None, now: flo
 
 def players_of(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:
     """The champion and the levels of a game."""
-    fixed = (ServedPlayer(name=level.name, elo=level.elo) for level in LEVELS.get(str(key), ()))
+    fixed = (ServedPlayer(name=level.name, elo=level.elo) for level in LEVELS[str(key)])
     return GamePlayers(
         champion=champion, levels=(*fixed, _strongest(key, champion).model_copy(update={"name": CHAMPION}))
     )
@@ -57,14 +57,13 @@ def players_of(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:
 
 def _strongest(key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:
     """Who plays the level `champion`."""
-    return champion or _named(EXPERT if str(key) in EXPERT_ELOS else HEURISTIC, key, None)
+    return champion or _named(EXPERT, key, None)
 
 
 def _named(name: str, key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:
     if name == HEURISTIC:
         return ServedPlayer(name=HEURISTIC)
     if name == EXPERT:
-        expert_net(key)  # refuses games without one
         return ServedPlayer(name=EXPERT, elo=EXPERT_ELOS[str(key)])
     if champion is None:
         raise UnplayableError("no_champion", f"{key} has no champion here yet; leave out player to get the strongest")

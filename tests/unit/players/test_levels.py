@@ -10,7 +10,7 @@ from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.odds import share_at
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game.batch import Ragged
-from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.level_player import plausible_ids
 from ringrift_core.players.levels import LEVELS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net
@@ -46,11 +46,8 @@ def test_the_expert_beats_the_heuristic(game):
     assert play_match(key, players, openings).share(0)[0] > share_at(0.65, key.players)
 
 
-def test_a_game_without_an_expert_says_which_have_one():
-    with pytest.raises(
-        RulesError, match=r"expert is available only for .*hex8_2p.*; `ringrift loop --game square19_4p`"
-    ):
-        expert_net(ConfigKey.parse("square19_4p"))
+def test_every_game_has_an_expert():
+    assert {str(key) for key in CONFIG_KEYS if expert_net(key).exists()} == set(map(str, CONFIG_KEYS)) == {*EXPERT_ELOS}
 
 
 def test_a_level_errs_only_among_the_decisions_that_the_net_finds_plausible():

@@ -103,8 +103,6 @@ def test_a_new_net_is_registered_by_a_child_process(folder):
 
 def test_the_expert_needs_no_file_below_models(folder):
     assert admitted(folder, "expert").sha256 == digest_of(expert_net(KEY))
-    with pytest.raises(RulesError, match="expert is available only for"):
-        admitted(folder, "expert", ConfigKey.parse("hex8_4p"))
 
 
 def test_a_net_that_is_known_is_not_read_again(folder):

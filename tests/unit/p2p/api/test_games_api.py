@@ -116,8 +116,6 @@ def test_the_expert_plays_on_a_node_without_nets(tmp_path: Path):
                 state = await node.ask("GET", f"/play/{state['id']}")
             assert (state["seats"][0]["name"], state["seats"][0]["sims"]) == ("expert", 4)
             assert sum(it["visits"] for it in state["plies"][0]["searched"]) == 4
-            wrong = await node.ask("POST", "/play", {"game": "hex8_4p", "seats": [*seats, *seats]}, 400)
-            assert "expert is available only for" in wrong["error"]["message"]
 
     asyncio.run(run())
 
