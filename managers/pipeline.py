@@ -79,7 +79,7 @@ from ringrift_core.errors import RingriftError, StorageError
 PASS_S = 1.0  # between two passes of a controller while the state does not change
 PASS_LEAST_S = 0.05  # between two passes while it changes often
 TOGETHER_MAX = 128  # commands of a decision that the leader proposes at the same time
-REST_S = 5.0  # between two looks at the disk and the machine while no job runs here; also how long that must be so
+REST_S = 5.0  # between checks of the disk and the machine while the node is idle; also how long it must be idle
 STEP_TIMEOUT_S = 120.0  # for one pass; disks are slow at times
 ROLLBACK_S = 5.0  # between two evaluations of the canary games; each costs some milliseconds
 CHECK_S = 30.0  # between two checks of the canonical files against the champions' digests
@@ -211,7 +211,9 @@ class Pipeline:
     async def __aenter__(self) -> Self:
         self.local_status.resources = await asyncio.to_thread(self._resources.measure)  # for the first heartbeat
         for leftover in await self._launcher.sweep():
-            logger.warning("ended leftovers of an earlier run: job %s, processes %s", leftover.name, leftover.pids)
+            logger.warning(
+                "stopped leftover processes of an earlier run: job %s, processes %s", leftover.name, leftover.pids
+            )
         for finding in await asyncio.to_thread(self.installer.repair, self.clock()):
             logger.warning("%s: %s: %s", finding.game, finding.what, finding.text)
         self.consensus.on_applied(self._on_applied)
@@ -310,7 +312,7 @@ class Pipeline:
 
     def _note_write_problem(self, why: str) -> None:
         if why and not self.local_status.write_problem:
-            logger.error("the state cannot be written; nothing new is decided until it can: %s", why)
+            logger.error("the state cannot be saved; no new decisions are made until it can: %s", why)
         self.local_status.write_problem = why
 
     # ---- services ----
@@ -398,7 +400,7 @@ class Pipeline:
         return True
 
     def _is_worth(self, look: str) -> bool:
-        """Whether to look at the disk or the machine now: in every pass, but seldom while no job runs here."""
+        """Whether to check the disk and the machine now: in every pass, but rarely while no job is running here."""
         rests = time.monotonic() - self._worked_at >= REST_S
         return self._is_due(look, REST_S - PASS_S / 2 if rests else 0.0)
 
@@ -413,7 +415,7 @@ class Pipeline:
         await self._carry_out(name, self._leader_proposer(name), decision)
 
     async def _carry_out(self, name: str, proposer: Proposer, decision: Decision) -> None:
-        """Propose the commands of a decision; stops when the log cannot be written: the next pass decides anew."""
+        """Propose the commands of a decision; stops when the log cannot be written: the next pass decides again."""
         self.local_status.waits[name] = decision.waits
         step = TOGETHER_MAX if self.leadership.leads else 1
         for first in range(0, len(decision.bodies), step):
@@ -477,7 +479,7 @@ class Pipeline:
         if self._is_due("unfinished files", CLEAN_S):
             count = await asyncio.to_thread(self.data.discard_leftovers, self.clock())
             if count:
-                logger.info("removed %d unfinished files of killed writers", count)
+                logger.info("removed %d unfinished files left by killed processes", count)
         if not self._is_worth("data"):
             return
         decision = await asyncio.to_thread(self.data.decide, self.consensus.state)
@@ -552,7 +554,7 @@ class Pipeline:
         """Propose a command that this node cannot run without; RingriftError when it is refused."""
         answer = await proposer.propose(body)
         if not answer.accepted:
-            raise RingriftError(f"the node cannot begin: {answer.reason}")
+            raise RingriftError(f"the node cannot start: {answer.reason}")
 
     def _on_report(self, job: Job, report: Report) -> None:
         self.events.publish_progress(job, report)

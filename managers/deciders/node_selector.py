@@ -38,7 +38,7 @@ WITHOUT_GPU = 0.1  # throughput of a net on cores, where that on a GPU is 1 and 
 LATEST_JOBS = 1000  # ended jobs that the scores are computed from
 MEASURED_JOBS = 5  # a node's speed is the median over so many of its latest jobs of a kind
 PRIOR_JOBS = 4  # successes that every node is credited with, so that a single failure weighs little
-LEAST_S = 1.0  # a shorter job is no measure of speed
+LEAST_S = 1.0  # a shorter job says nothing about speed
 MATCHES = frozenset({"gauntlet", "part", "canary"})
 BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})
 JUDGE_S = 600.0  # for another machine to take the gauntlet of a net; then its maker may, if others have no room for it
@@ -133,10 +133,10 @@ class NodeSelector:
         """The node whose work a job is to confirm, if there is one, and why another node should do the job."""
         if isinstance(job.task, GauntletTask):
             maker = maker_of(self._state, job.game, job.task.candidate)
-            return maker, "it made the net, which another machine judges"
+            return maker, "it trained the net, so another machine tests it"
         nodes = canary_nodes(self._state, self._state.learner(job.game)) if job.kind == "canary" else {}
         if nodes and is_guest(last := nodes[max(nodes)]):
-            return last, "it played the champion's last test games, which another machine confirms"
+            return last, "it played the champion's last test games, so another machine plays the next ones"
         return None, ""
 
     def _has_other(self, node: str, refused: Collection[str]) -> bool:
@@ -235,7 +235,7 @@ def work_of(kind: str) -> str:
 def rate_of(job: Job, helped: int = 0) -> float | None:
     """Work per second and core of a job that succeeded; None where that cannot be measured.
 
-    `helped` are games of a gauntlet that other nodes have played: they are no work of this job.
+    `helped` are games of a gauntlet that other nodes have played: they do not count as this job's work.
     """
     if job.status is not JobStatus.SUCCEEDED or job.started_at is None or job.ended_at is None:
         return None

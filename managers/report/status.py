@@ -58,6 +58,7 @@ from managers.state.learners import Learner, Reign
 from managers.state.members import LEADER, RoleLease
 from managers.state.ports import Report, Usage
 from managers.state.ratings import promotion_elo
+from managers.state.reason_text import reason_text
 from managers.state.tally import promotions_of
 from managers.state.tasks import GauntletOutcome, TrainingOutcome
 
@@ -323,7 +324,7 @@ def job_row(job: Job, work: JobActivity | None) -> JobStatusRow:
         started_at=job.started_at,
         attempts=job.attempts,
         progress="" if work is None else work.job_progress.progress,
-        reason=job.reason,
+        reason=reason_text(job.reason),
         cpu_s=None if usage is None else usage.cpu_s,
         rss_bytes=None if usage is None else usage.rss_bytes,
         silent_s=None if work is None else work.job_progress.silent_s,

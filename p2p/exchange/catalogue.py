@@ -100,7 +100,7 @@ class Catalogue:
         return self._contents
 
     def read_contents(self) -> Contents:
-        """Return the current files, as of a scan at most LOOK_S old. Files that cannot be read are left out."""
+        """Return the current files, as of a scan at most SCAN_S old. Files that cannot be read are left out."""
         with self._lock:
             if self._monotonic() - self._scanned_at >= SCAN_S:
                 if self._scan_folders():

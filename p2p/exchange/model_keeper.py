@@ -86,7 +86,7 @@ class ModelKeeper:
 
     @property
     def service(self) -> Service:
-        """The service that looks for missing files every LOOK_S."""
+        """The service that looks for missing files every PASS_S."""
         return Service(name="MODEL_SYNC", run=self._run, progress_s=STEP_S)
 
     async def fetch_missing(self) -> int:

@@ -55,7 +55,7 @@ class PartKeeper:
 
     @property
     def service(self) -> Service:
-        """The service that looks for finished parts every LOOK_S."""
+        """The service that looks for finished parts every PASS_S."""
         return Service(name="PART_SYNC", run=self._run, progress_s=STEP_S)
 
     async def fetch_missing(self) -> int:

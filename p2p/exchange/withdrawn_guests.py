@@ -1,9 +1,9 @@
-"""WithdrawnGuests: the guests whose games are not used any more, as all nodes know them that are not guests.
+"""WithdrawnGuests: the guests whose games are no longer used, as known to all nodes except guests.
 
-A guest is withdrawn when a node finds that it does not play as it says, or when a person removes it with its results.
-Each node deletes what it has copied of that guest's games. A person who lets an accused guest go on restores it: its
-games are copied again. Nodes tell each other in their lists of files, and the latest word counts.
-For any number of threads; what writes the file is not for the event loop's.
+A guest is withdrawn when a node finds that its games do not match its net, or when a person removes it with its
+results. Each node deletes what it has copied of that guest's games. When a person restores an accused guest, its games
+are copied again. Nodes tell each other in their lists of files, and the latest report counts. Thread-safe; methods that
+write the file are not for the event loop's thread.
 """
 
 import logging
@@ -20,7 +20,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import make_folder, read_bounded, write_whole
 
 BYTES_MAX = 1 << 20
-LET_GO_S = 600.0  # for the leader to drain an accused guest; one that gets jobs after that was let go on by a person
+LET_GO_S = 600.0  # for the leader to drain an accused guest; one that gets jobs after that was restored by a person
 FORM = TypeAdapter[dict[str, Withdrawal]](Withdrawals)
 
 logger = logging.getLogger(__name__)
@@ -69,10 +69,10 @@ class WithdrawnGuests:
                 make_folder(self._path.parent)
                 write_whole(self._path, FORM.dump_json(dict(self.known), indent=1))
             except StorageError as error:  # the other nodes remember it, too
-                logger.warning("which games are withdrawn is not stored: %s", error)
+                logger.warning("the list of withdrawn games cannot be saved: %s", error)
 
     def restore(self) -> None:
-        """Use the games of accused guests again that a person has let go on."""
+        """Use the games of accused guests again once a person has restored them."""
         now, members = self._clock(), self._members()
         for guest in self.accused:
             if not members[guest].draining and now - self.known[guest].at > LET_GO_S:

@@ -47,7 +47,7 @@ class MatchAgent(FrozenModel):
 class StoredGame(FrozenModel):
     """One game; its decisions, forced ones included, replay it from the starting position."""
 
-    opening: Annotated[int, Field(ge=0)]  # number of the opening in the book, or of the block where there is no book
+    opening: Annotated[int, Field(ge=0)]  # number of the opening in the book, or of the block without a book
     rotation: Annotated[int, Field(ge=0, le=3)]  # agent i + 1 of the game is player (i + rotation) % players
     winner: Annotated[int, Field(ge=0, le=3)]  # index of the player
     ranks: tuple[Annotated[int, Field(ge=1, le=4)], ...]  # competition rank of each player
@@ -113,7 +113,7 @@ def write_match(folder: Path, match: StoredMatch) -> Path:
 
 
 def read_match(path: Path) -> StoredMatch:
-    """Read a match; StorageError if it is damaged, was played by other rules, or is no match."""
+    """Read a match; StorageError if it is damaged, was played by other rules, or is not a match."""
     return read_record(path, StoredMatch, "match", MATCH_BYTES_MAX)
 
 
