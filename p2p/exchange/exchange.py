@@ -33,6 +33,7 @@ from p2p.exchange.net_retention import NetRetention, unneeded_nets
 from p2p.exchange.new_shards import NewShards
 from p2p.exchange.part_keeper import PartKeeper
 from p2p.exchange.peer_manifests import PeerManifests
+from p2p.exchange.refs import Ref
 from p2p.exchange.replicas import LivingNodes
 from p2p.exchange.retention import Retention
 from p2p.exchange.run_copies import RunCopies
@@ -86,6 +87,10 @@ class ExchangeContext:
         """Return the same nodes without this one."""
         return self.alive().nodes - {self.node}
 
+    def expects(self, node: str, ref: Ref) -> bool:
+        """Whether a node has a reason to hold a file."""
+        return is_expected(self.state(), Trust.of(self.settings), node, ref)
+
 
 class Exchange:
     """Serves the files of this node to others and fetches those that it should have."""
@@ -138,12 +143,7 @@ class Exchange:
         self.parts = PartKeeper(context.node, folder, self.fetcher, state, context.others)
         self._net_retention = NetRetention(context.settings, folder, state)
         self.handover = Handover(
-            self.catalogue,
-            self.peers,
-            self.fetcher,
-            context.alive,
-            lambda: unneeded_nets(state()),
-            lambda node, ref: is_expected(state(), Trust.of(context.settings), node, ref),
+            self.catalogue, self.peers, self.fetcher, context.alive, lambda: unneeded_nets(state()), context.expects
         )
         self.runs = RunCopies(folder, self.catalogue, calls, self.fetcher, state, context.alive, self.shards.pace)
         mover = RunMover(folder, calls, self.fetcher, self.runs, context.others)

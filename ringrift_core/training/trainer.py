@@ -22,6 +22,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.cpu_learner import CpuLearner
 from ringrift_core.nn.device_link import device_name
+from ringrift_core.nn.kernels.products import LANES
 from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.training.batch_parts import parts_of
 from ringrift_core.training.batches import Targets
@@ -68,7 +69,7 @@ class Trainer:
         self.learning_rate = 0.0  # of the last step
         self.settings = settings
         self._parts = 1  # number of parts into which a batch is split
-        own_kernels = device.type == "cpu" and not bf16 and jit.COMPILED
+        own_kernels = device.type == "cpu" and not bf16 and jit.COMPILED and net.arch.channels % LANES == 0
         self._forward: nn.Module = CpuLearner(self.net) if own_kernels else self.net
         self._alone = self._forward  # without the other ranks
         self._distributed = distributed

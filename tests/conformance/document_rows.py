@@ -168,7 +168,7 @@ ROWS = (
         ORCHESTRATOR,
         "scripts/master_loop.py --config config/unified_loop.yaml",
         edits=(("--config config/unified_loop.yaml", f"--config {{root}}/config/unified_loop.yaml {SHORT}"),),
-        shows=("learning hex8_2p",),
+        shows=("training hex8_2p",),
     ),
     Row(
         ORCHESTRATOR,

@@ -23,6 +23,7 @@ from managers.state.jobs import ASSIGNED, Job
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
+from managers.state.record import with_newest
 from managers.state.tasks import CanaryOutcome, GateForm, GauntletOutcome, SelfplayOutcome, TrainingOutcome
 from tests import commanded
 from tests.property import SCALE
@@ -461,7 +462,7 @@ def plant(monkeypatch: pytest.MonkeyPatch, function: Callable[..., Any], old: st
 BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
     "a node's end takes the jobs of all": (jobs.end_leases, "jobs.on(node)", "jobs.active.values()"),
     "an assignment keeps the old fence": (jobs.assign, "fence=fence, ", ""),
-    "an ended job stays in the queue": (jobs._end, " if name != job.id", ""),
+    "an ended job stays in the queue": (jobs._end, "del active[job.id]", "pass"),
     "the gate promotes who is blocked": (learners.promote, "reign.sha256 in learner.blocked", "False"),
     "a reign goes on counting": (learners._crowned, '"judged": 0,', ""),
     "a refusal half way leaves traces": (
@@ -470,7 +471,7 @@ BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
         "result = _refusal(state, str(refusal))",
     ),
     "a repetition is done again": (reducer.apply, "command.sequence <= known", "command.sequence < known"),
-    "who asks often is forgotten": (reducer._remembered, " if name != client", ""),
+    "who asks often is forgotten": (with_newest, "kept.pop(name, None)", "pass"),
     "a new life keeps the old one's leases": (reducer._join, "body.session,", "0,"),
     "a cluster is founded twice": (reducer._found, "if change.state.cluster_id:", "if False:"),
     "anybody takes a node's name": (members.join, 'known.public_key not in {"", member.public_key}', "False"),

@@ -107,7 +107,7 @@ def test_computers_play_a_whole_game_and_the_record_replays(tmp_path: Path):
     ("names", "message"),
     [
         (["robot"], "unknown player 'robot'"),
-        (["random"] * 3, "too many for 2"),
+        (["random"] * 3, "too many for a game with 2"),
         (["greedy:16"], "greedy has no search"),
         (["heuristic:9999999"], "at most 100000"),
         (["missing.pth"], "this file does not exist"),

@@ -11,6 +11,7 @@ from ringrift_core.evaluation.odds import share_at
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.players.level_player import plausible_ids
 from ringrift_core.players.levels import LEVELS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net
@@ -36,7 +37,17 @@ def test_they_have_no_search():
         player_of("beginner:64", KEY, np.random.default_rng(0))
 
 
-@pytest.mark.parametrize("game", EXPERT_ELOS)
+SAME_WEIGHTS = {"square19_4p": "square8_4p", "hexagonal_4p": "hex8_4p"}  # a few games of four players prove nothing
+
+
+@pytest.mark.parametrize("game", SAME_WEIGHTS)
+def test_the_expert_of_a_large_board_has_the_weights_of_the_small_one(game):
+    keys = map(ConfigKey.parse, (game, SAME_WEIGHTS[game]))
+    large, small = (load_checkpoint(expert_net(key), key).net.state_dict() for key in keys)
+    assert all(large[name].equal(weights) for name, weights in small.items())
+
+
+@pytest.mark.parametrize("game", [it for it in EXPERT_ELOS if it not in SAME_WEIGHTS])
 def test_the_expert_beats_the_heuristic(game):
     key = ConfigKey.parse(game)
     names = ("Expert : 0", *["heuristic"] * (key.players - 1))

@@ -211,7 +211,7 @@ def test_matches_of_a_refuted_gauntlet_leave_the_ratings_for_good(tmp_path: Path
     desk.bring_files()
 
     async def story() -> None:
-        assert "are being checked" in desk.decided
+        assert "are being verified" in desk.decided
         for number in range(2):  # the check, and who is to blame
             await until(lambda number=number: len(desk.launcher.children) > number)
             desk.launcher.children[number].say({"event": "done", "fault": FAULT, "decisions": 100})
