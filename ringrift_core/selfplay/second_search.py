@@ -2,8 +2,8 @@
 
 A search has noise, so two honest searches of a position differ, too. But what an honest shard says of it and two new
 searches are three of a kind: whichever of them one is compared with, each of the other two is the farther one equally
-often. So each position is searched twice and counts for or against the shard. Rounding on other hardware hardly changes
-that. Over many positions these counts tell honest players from one that plays or reports something else.
+often. So each position is searched twice and counts for or against the shard, unless rounding explains the
+difference. Over many positions these counts tell honest players from one that plays or reports something else.
 
 Only the last positions count, because a game that is continued by a newer net is recorded under that one.
 """
@@ -30,7 +30,7 @@ from ringrift_core.selfplay.suspicion import Comparison, Counts
 
 LAST_ROWS = 6  # of each game; a game gets some four a minute on a GPU, and a new net comes every five minutes
 SIMS_MAX = 4096  # in a search; a shard could name any number
-VALUE_DIGITS = 3  # of winning chances that are compared, since shards store them in 16 bits
+ROUNDING = 0.1  # summed over a policy or the winning chances; a net in bf16 is the farther one by less than this
 
 
 def compare(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.random.Generator) -> Comparison:
@@ -48,8 +48,8 @@ def compare(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.rando
     played = shard.columns.choices[starts[game] + number].astype(np.int64)
     again = np.where(number - openings[game] < one.drawn_decisions, other.drawn, other.best)
     return Comparison(
-        targets=_counted(one.apart(rows.policy), one.apart(other.policy)),
-        values=_counted(_difference(rows.values, one.values), _difference(other.values, one.values)),
+        targets=_counted(one.apart(rows.policy), one.apart(other.policy), ROUNDING),
+        values=_counted(_difference(rows.values, one.values), _difference(other.values, one.values), ROUNDING),
         choices=_counted(-one.chance(played), -one.chance(again)),
         rows=len(rows.states),
     )
@@ -133,10 +133,10 @@ def _settings(search: Mapping[str, Any]) -> tuple[int, int, SearchSettings]:
 
 
 def _difference(one: Float32Array, other: Float32Array) -> npt.NDArray[np.float64]:
-    apart: npt.NDArray[np.float64] = np.abs(one.astype(np.float64) - other).sum(1).round(VALUE_DIGITS)
+    apart: npt.NDArray[np.float64] = np.abs(one.astype(np.float64) - other).sum(1)
     return apart
 
 
-def _counted(shard: npt.NDArray[Any], search: npt.NDArray[Any]) -> Counts:
-    """In how many rows the shard is the nearer and the farther one."""
-    return int((shard < search).sum()), int((shard > search).sum())
+def _counted(shard: npt.NDArray[Any], search: npt.NDArray[Any], margin: float = 0.0) -> Counts:
+    """In how many rows the shard is the nearer and the farther one, by more than `margin`."""
+    return int((shard + margin < search).sum()), int((shard > search + margin).sum())

@@ -8,9 +8,12 @@ import pytest
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
-from ringrift_core.players.names import HEURISTIC_V1_DIGEST
+from ringrift_core.players.names import HEURISTIC_V1_DIGEST, expert_net
 from ringrift_core.search.evaluator import UniformEvaluator
+from ringrift_core.selfplay import second_search
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.second_search import LAST_ROWS, compare
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
@@ -73,12 +76,28 @@ def test_an_honest_player_is_the_farther_one_half_of_the_time(honest):
 
 def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path):
     comparison = found(played(tmp_path, HeuristicEvaluator(), RandomMoves))
-    assert shares(comparison) == pytest.approx([0.5, 0.5], abs=0.12)
+    assert max(shares(comparison)) < Suspicion().share
     assert "its moves do not match" in Suspicion().accuses(comparison)
 
 
 def test_who_searches_with_another_net_is_found(tmp_path):
     assert "its net" in Suspicion().accuses(found(played(tmp_path, UniformEvaluator())))
+
+
+def test_a_net_that_is_rounded_to_bf16_is_not_the_farther_one(tmp_path, monkeypatch):
+    net = load_checkpoint(expert_net(KEY), KEY).net
+    exact, rounded = NetEvaluator(net), NetEvaluator(net.bfloat16().float())
+    shard = played(tmp_path, rounded, settings=replace(SETTINGS, sims=16, full_share=1.0))
+
+    def excess() -> int:
+        """By how many positions the shard is the farther one more often than an honest player may be."""
+        comparison = compare(shard, 0, len(shard), exact, np.random.default_rng(1))
+        counts = (comparison.targets, comparison.values)
+        return round(max(farther - Suspicion().share * (nearer + farther) for nearer, farther in counts))
+
+    assert excess() <= 5
+    monkeypatch.setattr(second_search, "ROUNDING", 0.0)
+    assert excess() > 5, "without the margin such a player is accused sooner or later"
 
 
 def test_of_a_million_honest_players_none_is_accused():
