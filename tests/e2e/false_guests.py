@@ -102,7 +102,7 @@ def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float) ->
             sleep(LOOK_S)
             costs.look({name: process.pid for name, process in cluster.processes.items()})
             about = (it["why"] for it in rows(cluster, "/advice", "advice") if it.get("node") == liar)
-            named = [why for why in about if "games are false" in why]  # a busy machine gets other advice, too
+            named = [why for why in about if "failed verification" in why]  # a busy machine gets other advice, too
         stopped = [it["node_id"] for it in rows(cluster, "/nodes", "nodes") if it["draining"]]
         return {
             "lie": lie,
