@@ -7,13 +7,14 @@ import asyncio
 import socket
 import subprocess
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from config.environment import SECRETS, process_environment
 from managers.jobs.job_environment import THREADS
 from managers.jobs.process_group import OOM_SCORE
+from managers.runtime.uncancelled import uncancelled
 from ringrift_core.errors import StorageError
 
 
@@ -33,6 +34,17 @@ async def connected_process(
 
     Its standard error goes to `log`, or without one to ours. It is killed if it still runs `end_s` after the block.
     """
+    stack = AsyncExitStack()
+    try:
+        yield await uncancelled(stack.enter_async_context(_running(command, variables, log, end_s)))
+    finally:
+        await uncancelled(stack.aclose())
+
+
+@asynccontextmanager
+async def _running(
+    command: Sequence[str], variables: Mapping[str, str], log: Path | None, end_s: float
+) -> AsyncIterator[ConnectedProcess]:
     mine, theirs = socket.socketpair()
     try:
         process = await asyncio.to_thread(_spawn, command, variables, log, theirs)

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Self
 
 from config.environment import SECRETS, process_environment
+from managers.runtime.uncancelled import uncancelled
 from p2p.consensus.pipe import TO_CONTROL, Frames, StopRaft, ToControl, ToRaft, encode
 from ringrift_core.errors import StorageError
 
@@ -40,6 +41,16 @@ class RaftChild:
     @classmethod
     async def start(cls) -> Self:
         """Start a raft process; StorageError when the machine cannot."""
+        starting = asyncio.ensure_future(cls._start())
+        try:
+            return await uncancelled(starting)
+        except asyncio.CancelledError:
+            with suppress(StorageError):
+                await starting.result().end()
+            raise
+
+    @classmethod
+    async def _start(cls) -> Self:
         mine, theirs = socket.socketpair()
         dialled, handed = socket.socketpair()
         dialled.setblocking(False)  # noqa: FBT003 - a method of the library
@@ -88,6 +99,9 @@ class RaftChild:
 
     async def end(self) -> None:
         """End the process, by SIGKILL if necessary. Returns when it is reaped, or END_S after SIGKILL."""
+        await uncancelled(self._end())
+
+    async def _end(self) -> None:
         self.send(StopRaft())
         self._writer.close()
         self._dialled.close()
