@@ -14,8 +14,8 @@ endif
 
 .PHONY: demo test check kernels tools bench learn soak hosts fmt clean
 
-demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion; goes on where it was stopped
-	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --minutes 60 --data-dir $(OUT)/demo
+demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
+	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
 
 test: $(VENV)/dev.stamp  ## static checks and all tests
 	$(MAKE) --no-print-directory --jobs=3 check kernels tools

@@ -1,9 +1,9 @@
 """Compiles the numba kernels once per machine and version and keeps them on disk.
 
-`python -m ringrift_core.kernel_cache` compiles all of them: first those that the first games need, in two processes,
-then the rest at the lowest priority. A process that needs missing kernels calls `ensure_compiled`, which compiles them
-or waits while another process does. A file lock lets only one process compile at a time. An entry is a kernel that
-Python calls.
+`python -m ringrift_core.kernel_cache` compiles all of them: first those that the first games need, then those that
+replay a game, each in two processes, then the rest at the lowest priority. A process that needs missing kernels calls
+`ensure_compiled`, which compiles them or waits while another process does. A file lock lets only one process compile
+at a time, and `progress` tells every process how far it is. An entry is a kernel that Python calls.
 """
 
 import fcntl
@@ -40,10 +40,16 @@ FIRST_GAMES = (
     ("advance_many", "begin_game", "gather_many", "collect", "feed", "gather_ids", "least_choice", "read_roots"),
 )
 """Entries for games of the heuristic player, which are played before there is a net. One group per process."""
+REPLAY = (
+    ("legal_decisions", "region_cells", "run_length", "slide_forms_line"),
+    ("apply_decision", "begin_game", "claim_cells", "hash_state", "ranking"),
+)
+"""Entries that replay a game for people to watch. One group per process."""
 LOWEST = 19  # niceness: the lowest priority
 CHECK_S = 0.5  # between two checks of a waiting process
 FOLDERS_KEPT = 4  # compiled versions that stay on disk, the newest first
 LOCK = "compiling"
+READY = "ready"  # folder with an empty file for each entry that is compiled
 KEPT = "was there"
 NOT_KEPT = 3  # exit code: compiled, but the disk did not keep it
 
@@ -55,6 +61,7 @@ class KernelSet(StrEnum):
     """Which kernels a process needs; each value is the name of the file that marks them as compiled."""
 
     FIRST = "first"
+    REPLAY = "replay"
     ALL = COMPLETE
 
 
@@ -94,6 +101,20 @@ def is_compiled(part: KernelSet) -> bool:
     return all((folder / part).exists() or (folder / KernelSet.ALL).exists() for folder in folders())
 
 
+def groups_of(part: KernelSet) -> Sequence[Sequence[str]]:
+    """The entries of a part, one group for each process; only two, because entries share most of their kernels."""
+    if part is not KernelSet.ALL:
+        return FIRST_GAMES if part is KernelSet.FIRST else REPLAY
+    second = [name for name in SECOND_PROCESS if name in jit.ENTRIES]
+    return [name for name in jit.ENTRIES if name not in second], second
+
+
+def progress(part: KernelSet) -> tuple[int, int]:
+    """How many entries of a part any process has compiled so far, and how many the part has."""
+    names, ready = [name for group in groups_of(part) for name in group], folders()[0] / READY
+    return sum(os.path.exists(ready / name) for name in names), len(names)
+
+
 def ensure_compiled(part: KernelSet, write: Write, beat: ShouldStop = never_stop) -> None:
     """Compile a part, or wait until another process that has already begun has compiled it.
 
@@ -121,8 +142,9 @@ def warmup(write: Write) -> None:
 
 
 def compile_everything(write: Write) -> None:
-    """Compile what the first games need, then the rest in this process at the lowest priority."""
+    """Compile what the first games need, then what replays them, then the rest at the lowest priority."""
     ensure_compiled(KernelSet.FIRST, write)
+    ensure_compiled(KernelSet.REPLAY, write)
     os.nice(LOWEST)
 
     def rest() -> None:
@@ -169,10 +191,8 @@ def take_compile_lock(stack: ExitStack) -> bool:
 
 
 def compile_part(part: KernelSet, write: Write, beat: ShouldStop) -> None:
-    """Compile a part and mark it as compiled; in only two processes, because entries share most of their kernels."""
-    started = time.perf_counter()
-    second = [name for name in SECOND_PROCESS if name in jit.ENTRIES]
-    groups = FIRST_GAMES if part is KernelSet.FIRST else ([name for name in jit.ENTRIES if name not in second], second)
+    """Compile a part and mark it as compiled."""
+    started, groups = time.perf_counter(), groups_of(part)
     count = sum(len(group) for group in groups)
     write(f"kernels: compiling {count} into {folders()[0].parents[1]}, only once on this machine (1 to 4 minutes)")
     if in_processes(groups, write, beat):
@@ -207,6 +227,14 @@ def mark_compiled(part: KernelSet) -> None:
             remove_old_folders(folder.parent)
 
 
+def mark_ready(name: str) -> None:
+    """Note for `progress` that an entry is compiled."""
+    with suppress(OSError):  # read-only, or full
+        ready = folders()[0] / READY
+        ready.mkdir(exist_ok=True)
+        (ready / name).touch()
+
+
 def remove_old_folders(parent: Path) -> None:
     """Remove all compiled versions but the FOLDERS_KEPT newest ones."""
     ours = [path for path in parent.iterdir() if path.is_dir() and re.fullmatch("[0-9a-f]{16}", path.name)]
@@ -222,6 +250,7 @@ def compile_entries(names: Sequence[str]) -> bool:
         started = time.perf_counter()
         entry = jit.ENTRIES[name]
         entry.compiled.compile(entry.arguments)
+        mark_ready(name)
         kept = bool(entry.compiled.stats.cache_hits)
         say(f"{name} {KEPT if kept else f'in {time.perf_counter() - started:.1f} s'}")
         troubles.add(entry.files.trouble if entry.files is not None else "no folder can be written to")

@@ -27,6 +27,7 @@ from p2p.api.access import Access
 from p2p.api.admin_api import admin_handlers
 from p2p.api.advice_api import advice_handlers
 from p2p.api.cluster_api import cluster_handlers
+from p2p.api.curves_api import curves_handlers
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.event_stream import EventStreams
 from p2p.api.events_api import event_handlers
@@ -157,6 +158,7 @@ def answering(
         **status_handlers(door, metrics),
         **cluster_handlers(door, lambda: 1000.0),
         **nodes_handlers(door, elsewhere, machines),
+        **curves_handlers(door, lambda _game: ()),
         **job_handlers(door, elsewhere, streams),
         **model_handlers(door, elsewhere, door, lambda: 1000.0),
         **admin_handlers(door),

@@ -26,6 +26,7 @@ from managers.jobs.job_progress import JobProgress, progress_of
 from managers.runtime.machine_lacks import Lack
 from managers.runtime.resource_watch import Resources
 from managers.state.cluster_state import ClusterState
+from managers.state.jobs import Job
 from managers.state.line import one_line
 from managers.state.members import Member, nodes_in
 
@@ -167,7 +168,10 @@ class Membership:
         """What this node tells the others as their leader; at most FRESH_S old."""
         if not self._made_at <= at < self._made_at + FRESH_S:
             unfit = self._with_own(self._unfit_here(state, at))
-            self._made = summary_of(self.silent_s(state, at), unfit, self.job_progress(state))
+            progress = self.job_progress(state)
+            # A summary has room for few jobs, and the forecasts need those that are not selfplay
+            first = {it.id: progress[it.id] for it in state.jobs.active.values() if it.id in progress and _is_rare(it)}
+            self._made = summary_of(self.silent_s(state, at), unfit, first | dict(progress))
             self._made_at = at
         return self._made
 
@@ -190,8 +194,9 @@ class Membership:
     def own_progress(self) -> dict[str, JobProgress]:
         """The progress of this node's jobs."""
         usage = self._jobs.usage()
+        silent_s = {name: it.silent_s for name, it in usage.items()}
         return {
-            name: progress_of(it.job.kind, it.progress, usage[name].silent_s if name in usage else None, self._hang_s)
+            name: progress_of(it.job.kind, it.progress, silent_s.get(name), self._hang_s, it.gauge)
             for name, it in self._jobs.running.items()
         }
 
@@ -213,3 +218,7 @@ def is_session(state: ClusterState, node: str, session: int) -> bool:
     """Whether a node is a member with this session."""
     member = state.members.get(node)
     return member is not None and member.session == session
+
+
+def _is_rare(job: Job) -> bool:
+    return job.kind in {"training", "gauntlet", "canary"}

@@ -4,6 +4,7 @@ Nothing in the pipeline depends on them.
 """
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Literal
 
 from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
@@ -52,13 +53,19 @@ def short(sha256: str | None) -> str:
     return "none" if sha256 is None else sha256[:DIGEST_CHARS]
 
 
+def net_name(learner: Learner, sha256: str | None) -> str:
+    """A net by its version, as on every page, and by its digest, because nets of one parent share a version."""
+    version = None if sha256 is None else learner.version_of(sha256)
+    return f"v{version} ({short(sha256)})" if version else short(sha256)
+
+
 WeightedText = tuple[Weight, str]
 
 
 def _text_of(state: ClusterState, transition: StateTransition) -> WeightedText:
     job = state.jobs.get(transition.job or "")
     if transition.what.startswith("job_") and job is not None:
-        return _of_job(transition.what, job, transition.node)
+        return _of_job(state, transition.what, job, transition.node)
     if transition.what is TransitionKind.HALTED and state.halt is not None:
         return "outcome", f"halted by {state.halt.by}: {state.halt.reason}"
     if transition.what is TransitionKind.RESUMED:
@@ -70,7 +77,8 @@ def _text_of(state: ClusterState, transition: StateTransition) -> WeightedText:
     return "step", f"{subject} {transition.what.value.replace('_', ' ')}".strip()
 
 
-def _of_job(what: TransitionKind, job: Job, node: str | None) -> WeightedText:
+def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | None) -> WeightedText:
+    name = partial(net_name, state.learner(job.game))
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
@@ -78,41 +86,53 @@ def _of_job(what: TransitionKind, job: Job, node: str | None) -> WeightedText:
     match job.task, job.outcome:
         case _, GauntletOutcome() as outcome:
             assert isinstance(job.task, GauntletTask)
-            return "outcome", f"gauntlet of {short(job.task.candidate)}: {outcome.verdict}: {outcome.reason}"
+            return "outcome", f"gauntlet of {name(job.task.candidate)}: {outcome.verdict}: {outcome.reason}"
         case _, TrainingOutcome() as outcome:
             losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
             return "step", f"trained {short(outcome.candidate)}: {outcome.steps} steps, {losses or 'no validation'}"
         case GauntletTask() as task, _ if what is TransitionKind.JOB_STARTED:
-            return "outcome", f"gauntlet of {short(task.candidate)} started"
+            return "outcome", f"gauntlet of {name(task.candidate)} started"
         case TrainingTask() as task, _ if what is TransitionKind.JOB_STARTED:
-            parent = short(task.parent) if task.parent else "random weights"
+            if _may_have_run(state, job):
+                return "outcome", f"training of {task.steps:,} steps is running, from its last checkpoint if it has one"
+            parent = name(task.parent) if task.parent else "random weights"
             return "outcome", f"training started: {task.steps:,} steps from {parent}"
         case _:
             reason = f": {reason_text(job.reason)}" if job.reason else ""
             return "step", f"{job.id} {what.removeprefix('job_')}{reason}"
 
 
+def _may_have_run(state: ClusterState, job: Job) -> bool:
+    """Whether a job may have been started before: it has failed or lost a node, or its node has restarted since.
+
+    Only the job itself finds out whether it has a checkpoint.
+    """
+    member = state.members.get(job.node or "")
+    return bool(job.attempts or job.losses) or (member is not None and member.joined_at > job.queued_at)
+
+
 def _added(learner: Learner) -> WeightedText:
     net = next(reversed(learner.nets.values()))
-    return "outcome", f"candidate {short(net.sha256)}, version {net.version}"
+    return "outcome", f"candidate {net_name(learner, net.sha256)} is ready"
 
 
 def _current(learner: Learner) -> WeightedText:
-    return "outcome", f"selfplay now uses {short(learner.current)}"
+    return "outcome", f"selfplay now uses {net_name(learner, learner.current)}"
 
 
 def _promoted(learner: Learner) -> WeightedText:
     reign, rating = learner.reign, learner.rating(learner.champion)
     assert reign is not None, "a promotion begins a reign"
     elo = "" if rating is None else f", Elo {rating.elo:.0f} +- {rating.margin:.0f}"
-    return "outcome", f"champion {short(reign.sha256)} ({reign.kind}{elo}): {reign.reason}"
+    by_hand = "" if reign.kind == "gate" else ", promoted by hand"
+    return "outcome", f"new champion {net_name(learner, reign.sha256)}{elo}{by_hand}: {reign.reason}"
 
 
 def _rolled_back(learner: Learner) -> WeightedText:
     last = learner.rollbacks[-1]
     return "trouble", (
-        f"champion {short(last.from_sha256)} was rolled back ({last.trigger}): {last.reason}; "
-        f"{short(last.to_sha256)} is champion again"
+        f"champion {net_name(learner, last.from_sha256)} was rolled back ({last.trigger}): {last.reason}; "
+        f"{net_name(learner, last.to_sha256)} is champion again"
     )
 
 

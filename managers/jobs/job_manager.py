@@ -10,6 +10,7 @@ a sweep that ends leftover processes; training and gauntlets then resume from th
 import asyncio
 import logging
 import shutil
+import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,7 +21,9 @@ from pydantic import ValidationError
 from config.schema import Settings
 from managers.deciders.gpu_slots import uses_gpu
 from managers.jobs.gpu_grants import GpuGrants, device_in, device_trouble, devices_of, name_of, names_of
+from managers.jobs.job_meter import JobMeter
 from managers.jobs.job_outcome import outcome_of
+from managers.jobs.job_progress import JobGauge
 from managers.jobs.job_spec import spec_of
 from managers.jobs.memory_share import memory_share
 from managers.jobs.next_nets import GivenNet, NextNets, given_net, lead_to
@@ -76,10 +79,16 @@ class ActiveJob:
     ended: bool = False  # its process has ended, and its outcome is being proposed
     stopping: str = ""  # why it is being stopped: it is then given back, and its outcome does not count
     progress: dict[str, object] = field(default_factory=dict)  # its latest report of each kind, merged
+    meter: JobMeter | None = None  # once its process has started
     gpus: tuple[int, ...] = ()  # the devices that each of its processes was granted: their numbers in NVML's order
     gpu_name: str = ""  # what CUDA calls those of its first process: their UUIDs
     given: tuple[GivenNet, ...] = ()  # the net of each selfplay process that can change it
     device: str = ""  # where its first process reports that its net has computed: "cpu" or a UUID; "" before that
+
+    @property
+    def gauge(self) -> JobGauge | None:
+        """How far it is; None before anything was measured."""
+        return None if self.meter is None else self.meter.gauge
 
     @property
     def gpu(self) -> int | None:
@@ -380,9 +389,11 @@ class JobManager:
     async def _read_reports(self, running: ActiveJob, child: Child, proposer: Proposer) -> Report | None:
         """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
         done: Report | None = None
-        job = running.job
+        job, began = running.job, time.monotonic()
+        running.meter = meter = JobMeter(job.task)
         async for report in child.reports():
             running.progress.update(report)
+            meter.record(report, time.monotonic() - began)
             process = str(report[PROCESS]) if isinstance(child, Team) else job.id
             if process == job.id:
                 running.device = device_in(report) or running.device

@@ -1,4 +1,4 @@
-"""Describes how far a job has come, in a short text, from its latest reports."""
+"""The progress of a job as all nodes know it: a short text from its latest reports, and the numbers of its meter."""
 
 from collections.abc import Mapping
 from typing import Annotated
@@ -7,11 +7,34 @@ from pydantic import Field
 
 from managers.state.line import one_line
 from managers.state.record import StateRecord
+from managers.state.tasks import Share
 
 NUMBER_MAX = 1e15  # larger values in reports are ignored
 WORDS_MAX = 200  # characters
 QUIET_SHARE = 0.25  # of the silence after which a job is ended: from here on its progress text mentions it
 SILENT_S_MAX = 1e9
+GAUGE_MAX = 1e8  # of any number in a gauge; as seconds, three years
+Amount = Annotated[float, Field(ge=0, le=GAUGE_MAX)]
+
+
+class RunTime(StateRecord):
+    """Seconds from the start of a job to its expected end. Unlike the time left, they stay true while they travel."""
+
+    low_s: Amount
+    likely_s: Amount
+    high_s: Amount
+
+
+class JobGauge(StateRecord):
+    """What the node of a job has measured (job_meter.py); None: not known, or not of this kind of job."""
+
+    share: Share | None = None  # that is done; it never falls within an attempt
+    per_s: Amount | None = None  # steps of a training, games of other jobs
+    run: RunTime | None = None
+    compiled: Share | None = None  # of the kernels, while the job is waiting for them
+    unsaved_games: Annotated[int, Field(ge=0, le=GAUGE_MAX)] = 0  # finished, and not in a shard yet
+    loss: Amount | None = None
+    heuristic_share: Share | None = None  # of a gauntlet's games against the heuristic that were won so far
 
 
 class JobProgress(StateRecord):
@@ -19,15 +42,26 @@ class JobProgress(StateRecord):
 
     progress: Annotated[str, Field(max_length=WORDS_MAX)] = ""
     silent_s: Annotated[float, Field(ge=0, le=SILENT_S_MAX)] | None = None  # since its last sign of work
+    # Older nodes refuse this field, so it is sent only to those that ask for it (p2p/membership/heartbeat.py)
+    gauge: JobGauge | None = Field(default=None, exclude_if=lambda it: it is None)
 
 
-def progress_of(kind: str, report: Mapping[str, object], silent_s: float | None, hang_s: float) -> JobProgress:
+def progress_of(
+    kind: str, report: Mapping[str, object], silent_s: float | None, hang_s: float, gauge: JobGauge | None = None
+) -> JobProgress:
     """The progress of a job that has shown no sign of work for `silent_s`, and is ended after `hang_s` of silence."""
-    parts = [progress_text(kind, report)]
+    compiled = None if gauge is None else gauge.compiled
+    parts = [progress_text(kind, report) if compiled is None else compiling_text(compiled)]
     if silent_s is not None and silent_s > QUIET_SHARE * hang_s:
         parts.append(f"no activity for {silent_s:.0f} s; the job is stopped after {hang_s:.0f} s")
     text = one_line("; ".join(part for part in parts if part), WORDS_MAX)
-    return JobProgress(progress=text, silent_s=None if silent_s is None else min(max(0.0, silent_s), SILENT_S_MAX))
+    silent_s = None if silent_s is None else min(max(0.0, silent_s), SILENT_S_MAX)
+    return JobProgress(progress=text, silent_s=silent_s, gauge=gauge)
+
+
+def compiling_text(share: float) -> str:
+    """What a job is waiting for while this share of its kernels is ready."""
+    return f"compiling the game engine, only once on each machine: {share:.0%}"
 
 
 def progress_text(kind: str, report: Mapping[str, object]) -> str:
@@ -44,14 +78,6 @@ def progress_text(kind: str, report: Mapping[str, object]) -> str:
         case _:
             met, opponents = number(report, "met"), number(report, "opponents")
             return "" if met is None or opponents is None else f"{met:.0f} of {opponents:.0f} opponents played"
-
-
-def training_left_s(report: Mapping[str, object], batch: int) -> float | None:
-    """Seconds until the last step at the latest reported rate; None before the first report."""
-    step, steps, rate = (number(report, name) for name in ("step", "steps", "samples_per_s"))
-    if step is None or steps is None or rate is None or rate <= 0:
-        return None
-    return max(0.0, steps - step) * batch / rate
 
 
 def number(report: Mapping[str, object], name: str) -> float | None:
@@ -72,7 +98,7 @@ def _gauntlet(report: Mapping[str, object]) -> str:
     games, wins, cap = (number(report, name) for name in ("games", "wins", "cap"))
     opponent = report.get("opponent")
     if games is None or wins is None or cap is None or not isinstance(opponent, str):
-        return ""
+        return "playing its first games" if "device" in report else ""
     parts = number(report, "parts")
     helped = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other nodes" if parts else ""
     return f"{opponent[:40]}: {wins:.0f} of {games:.0f} games won (up to {cap:.0f} are played){helped}"

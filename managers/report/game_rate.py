@@ -1,11 +1,13 @@
 """GameRate: measures games per hour from counts that grow by a shard at a time."""
 
+import math
 from collections import deque
 from itertools import pairwise
 
 WINDOW_S = 600.0  # over which games are counted
 SHARD_S = 90.0  # between two counts while games are played; after this the time without counts is part of the measure
 LEAST_S = 20.0  # between the first and the last count, for a rate to be given
+IDLE_S = 20.0  # without selfplay and without new games, after which the rate is 0; a job is replaced faster
 POINTS_MAX = 128
 PARTS = 3  # of the counted time, whose rates show how steady the rate is
 
@@ -15,9 +17,16 @@ class GameRate:
 
     def __init__(self) -> None:
         self._points: deque[tuple[float, int]] = deque(maxlen=POINTS_MAX)
+        self._active_at = -math.inf  # when a job was last playing, or the number last changed
+        self._is_idle = False
 
-    def record(self, now: float, games: int) -> None:
-        """Take the number of games at a moment; only a changed number is stored."""
+    def record(self, now: float, games: int, *, is_playing: bool = True) -> None:
+        """Take the number of games at a moment, and whether a selfplay job is running; only changes are stored."""
+        if is_playing or not self._points or games != self._points[-1][1]:
+            self._active_at = now
+        self._is_idle = now - self._active_at > IDLE_S
+        if self._is_idle:  # the pause is not part of the next measurement
+            self._points.clear()
         if not self._points or games != self._points[-1][1]:
             self._points.append((now, games))
         while len(self._points) > 1 and now - self._points[1][0] > WINDOW_S:
@@ -25,6 +34,8 @@ class GameRate:
 
     def per_h(self, now: float) -> float | None:
         """The latest games per hour; None before enough was measured."""
+        if self._is_idle:
+            return 0.0
         if len(self._points) < 2:
             return None
         (began, first), (ended, last) = self._points[0], self._points[-1]

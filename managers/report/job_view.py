@@ -10,7 +10,8 @@ from managers.deciders.gauntlet_parts import played_by
 from managers.deciders.room import NodeCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import Entry, EventRow
-from managers.report.status import JobActivity, job_row
+from managers.report.milestones import Outlook
+from managers.report.status import JobActivity, job_row, net_of, outlook_of, running_first
 from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job, JobStatus
@@ -38,7 +39,6 @@ class JobDetail(JobStatusRow):
     attempts_max: int
     losses: int  # how often it lost the node that it was assigned to
     fence: int  # of the latest assignment
-    ended_at: float | None
     spec: dict[str, object]  # its task
     outcome: dict[str, object] | None
     history: tuple[EventRow, ...]  # events of it that are still kept, the oldest first
@@ -57,33 +57,39 @@ class Surroundings:
     doubted: Mapping[str, str] = field(default_factory=dict)  # members that may neither train nor judge for now
 
 
+@dataclass(frozen=True, slots=True)
+class JobFilter:
+    """Which jobs are asked for; None: any."""
+
+    status: str | None = None  # also "active" or "ended"
+    game: str | None = None
+    kind: str | None = None
+    node: str | None = None
+    net: str | None = None  # the first digits of a digest
+
+
 def job_rows(
-    state: ClusterState,
-    work: Mapping[str, JobActivity],
-    *,
-    status: str | None,
-    game: str | None,
-    kind: str | None,
-    limit: int,
+    outlook: Outlook, work: Mapping[str, JobActivity], asked: JobFilter, limit: int
 ) -> tuple[tuple[JobStatusRow, ...], int]:
     """The first `limit` jobs that match, and how many match: running ones, then queued ones, then the latest ended."""
-    active = sorted(state.jobs.active.values(), key=lambda job: (job.started_at is None, job.queued_at))
+    state = outlook.state
+    active = running_first(state)
     ended = reversed(state.jobs.finished.values())
-    wanted = [job for job in (*active, *ended) if _fits(job, status, game, kind)]
-    return tuple(job_row(job, work.get(job.id)) for job in wanted[:limit]), len(wanted)
+    wanted = [job for job in (*active, *ended) if _fits(job, asked)]
+    return tuple(job_row(job, work.get(job.id), outlook) for job in wanted[:limit]), len(wanted)
 
 
 def job_detail(job: Job, work: JobActivity | None, around: Surroundings, entries: Iterable[Entry]) -> JobDetail:
     """All details of a job; `entries` are events, those of other jobs included."""
     of_it = [entry.row for entry in entries if job.id in _jobs_of(entry)]
+    outlook = outlook_of(around.state, around.settings, around.now, {} if work is None else {job.id: work})
     return JobDetail(
-        **dict(job_row(job, work)),
+        **dict(job_row(job, work, outlook)),
         priority=job.priority,
         cores=job.cores,
         attempts_max=job.attempts_max,
         losses=job.losses,
         fence=job.fence,
-        ended_at=job.ended_at,
         spec=job.task.model_dump(mode="json"),
         outcome=None if job.outcome is None else job.outcome.model_dump(mode="json"),
         history=tuple(of_it[-HISTORY_MAX:]),
@@ -164,11 +170,14 @@ def _helped(job: Job, state: ClusterState) -> str:
     return f"; parts played by other nodes: {named}" if named else ""
 
 
-def _fits(job: Job, status: str | None, game: str | None, kind: str | None) -> bool:
+def _fits(job: Job, asked: JobFilter) -> bool:
+    status = asked.status
     by_status = status in {None, job.status.value} or (status == "ended") is (job.status in ENDED)
     if status not in {None, "active", "ended"}:
         by_status = status == job.status.value
-    return by_status and game in {None, job.game} and kind in {None, job.kind}
+    by_net = asked.net is None or (net_of(job) or "").startswith(asked.net)
+    by_place = asked.game in {None, job.game} and asked.node in {None, job.node}
+    return by_status and by_net and by_place and asked.kind in {None, job.kind}
 
 
 def _jobs_of(entry: Entry) -> set[object]:

@@ -1,62 +1,27 @@
-"""Predicts the next steps of a configuration, with times only where rates and durations were measured.
+"""Predicts the next steps of a configuration, each with a range.
 
-A range comes from what was measured, too: from the rate at which games arrived recently, and from the shortest and the
-longest of the latest jobs. It is unknown until RANGE_LEAST of them have finished.
+The best source comes first: what the running job has measured, then the latest jobs of its kind or the recent rate of
+games, then a first guess from the settings and the cores.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from operator import add
-from statistics import median
 
-from managers.jobs.job_progress import training_left_s
+from managers.jobs.job_progress import JobGauge
+from managers.report.estimate import FEW, NOW, UNKNOWN, Estimate
+from managers.report.first_guess import FirstGuess
 from managers.report.status_records import Milestone
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetStatus
-from managers.state.tasks import TrainingTask
 
 DURATIONS_MAX = 5  # latest jobs of a kind that its duration is taken from
-RANGE_LEAST = 3  # so many jobs of a kind give a range, too
 LOOKED_MAX = 2_000  # latest ended jobs that are searched for them
 VERDICTS_MAX = 20  # latest candidates from which the chance of the next one is taken
 VERDICTS_LEAST = 5
 GOOD = frozenset({NetStatus.PASSED, NetStatus.PROMOTED, NetStatus.ROLLED_BACK})  # of candidates that have passed
-
-Work = Mapping[str, Mapping[str, object]]  # what each running job last reported
-
-
-@dataclass(frozen=True, slots=True)
-class Estimate:
-    """Seconds until something: the likeliest number, and a range; None where they are unknown."""
-
-    likely_s: float | None = None
-    low_s: float | None = None
-    high_s: float | None = None
-
-    @classmethod
-    def of(cls, samples_s: list[float]) -> "Estimate":
-        """From how long the same thing took before."""
-        if not samples_s:
-            return UNKNOWN
-        few = len(samples_s) < RANGE_LEAST
-        return cls(median(samples_s), None if few else min(samples_s), None if few else max(samples_s))
-
-    def then(self, other: "Estimate") -> "Estimate":
-        """The time until two consecutive things have finished."""
-        return self._with(other, add)
-
-    def together(self, other: "Estimate") -> "Estimate":
-        """The time until two concurrent things have both finished."""
-        return self._with(other, max)
-
-    def _with(self, other: "Estimate", join: Callable[[float, float], float]) -> "Estimate":
-        pairs = ((self.likely_s, other.likely_s), (self.low_s, other.low_s), (self.high_s, other.high_s))
-        return Estimate(*(None if one is None or two is None else join(one, two) for one, two in pairs))
-
-
-UNKNOWN = Estimate()
-NOW = Estimate(0.0, 0.0, 0.0)
+LATE = 0.25  # a job that takes longer than expected is given this share of its time so far
+NO_GAUGE = JobGauge()
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,35 +30,52 @@ class Outlook:
 
     state: ClusterState
     now: float
-    reports: Work = field(default_factory=dict)
+    gauges: Mapping[str, JobGauge] = field(default_factory=dict)  # of running jobs, by id
+    guess: FirstGuess | None = None
+    _measured_s: dict[tuple[str, str], list[float]] = field(default_factory=dict)  # durations that were looked up
 
-    def duration(self, game: str, kind: str) -> Estimate:
+    def gauge(self, job: Job) -> JobGauge:
+        """What is measured of a job; nothing unless it is running."""
+        return self.gauges.get(job.id, NO_GAUGE) if job.status is JobStatus.RUNNING else NO_GAUGE
+
+    def duration(self, game: str, kind: str, job: Job | None = None) -> Estimate:
         """How long a job of a kind takes, by the latest that succeeded."""
-        return Estimate.of(self._durations_s(game, kind))
+        before_s = self._durations_s(game, kind)
+        return Estimate.of(before_s) if before_s or self.guess is None else self.guess.duration(game, kind, job)
 
     def left(self, job: Job) -> Estimate:
-        """How long a job will still take, by those before it that took longer than it has taken so far."""
-        before_s = self._durations_s(job.game, job.kind)
-        reported_s = None
-        if isinstance(job.task, TrainingTask):
-            reported_s = training_left_s(self.reports.get(job.id, {}), job.task.batch)
-        if reported_s is not None:  # it knows best, and earlier runs show how far such runs are from the usual
-            usual_s = median(before_s) if len(before_s) >= RANGE_LEAST else 0.0
-            if not usual_s:
-                return Estimate(reported_s)
-            return Estimate(reported_s, reported_s * min(before_s) / usual_s, reported_s * max(before_s) / usual_s)
-        spent_s = self.spent_s(job)
-        longer_s = [before - spent_s for before in before_s if before > spent_s]
-        if before_s and not longer_s:
-            return Estimate(0.0)
-        return Estimate.of(longer_s)
+        """How long a job will still take; unknown for selfplay, which continues until it is stopped."""
+        run, spent_s = self.gauge(job).run, self.spent_s(job)
+        if run is not None:
+            low_s, likely_s, high_s = sorted((run.low_s, run.likely_s, run.high_s))
+            return Estimate(likely_s, low_s, high_s).after(spent_s)
+        if job.kind == "selfplay":
+            return UNKNOWN
+        if longer_s := [it for it in self._durations_s(job.game, job.kind) if it > spent_s]:
+            return Estimate.of(longer_s).after(spent_s)
+        expected = self.duration(job.game, job.kind, job).after(spent_s)
+        return expected.together(Estimate(LATE * spent_s, 0.0, spent_s))
+
+    def compiled(self, game: str) -> float | None:
+        """The share of the kernels that is ready, while all selfplay of a configuration is waiting for them."""
+        shares = [self.gauge(job).compiled for job in self.state.jobs.of_game(game, "selfplay") if job.started_at]
+        return None if None in shares else max((it for it in shares if it is not None), default=None)
+
+    def games(self, game: str, count: int, rate: "GamesRate") -> Estimate:
+        """Until so many games are played."""
+        if rate.per_h or self.guess is None:
+            return rate.time_for(count)
+        compiled = self.compiled(game)
+        return self.guess.games(game, count).then(NOW if compiled is None else self.guess.compiling(compiled))
 
     def spent_s(self, job: Job) -> float:
         """How long a job has run."""
         return 0.0 if job.started_at is None else max(0.0, self.now - job.started_at)
 
     def _durations_s(self, game: str, kind: str) -> list[float]:
-        found: list[float] = []
+        if (game, kind) in self._measured_s:
+            return self._measured_s[game, kind]
+        found = self._measured_s[game, kind] = []
         for number, job in enumerate(reversed(self.state.jobs.finished.values())):
             if number >= LOOKED_MAX or len(found) >= DURATIONS_MAX:
                 break
@@ -113,7 +95,7 @@ class GamesRate:
         """Until so many games are played."""
         if not self.per_h:
             return UNKNOWN
-        slow, fast = self.spread or (0.0, 0.0)
+        slow, fast = self.spread or (self.per_h / FEW, self.per_h * FEW)
         work = games * 3600
         return Estimate(work / self.per_h, work / fast if slow else None, work / slow if slow else None)
 
@@ -145,7 +127,7 @@ def _milestones(outlook: Outlook, game: str, missing: int, rate: GamesRate, *, h
     if gauntlet is not None:
         judged = outlook.left(gauntlet)
         yield _milestone("verdict", "gauntlet result", judged, chance)
-    played = rate.time_for(missing)
+    played = outlook.games(game, missing, rate)
     if missing <= 0:
         played = UNKNOWN if held and gauntlet is None else NOW
     begins = played.together(judged)
@@ -180,8 +162,10 @@ def _milestone(what: str, text: str, when: Estimate, chance: float | None = None
 def _text_of(when: Estimate) -> str:
     if when.likely_s is None:
         return "not known yet"
-    if when.likely_s < 1:
+    if (when.high_s or when.likely_s) < 1:
         return "any moment now"
     if when.low_s is None or when.high_s is None or span(when.low_s) == span(when.high_s):
         return f"in about {span(when.likely_s)}"
+    if when.low_s < 1:
+        return f"within {span(when.high_s)}"
     return f"in {span(when.low_s)} to {span(when.high_s)}"

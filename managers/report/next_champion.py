@@ -2,8 +2,10 @@
 
 from collections.abc import Mapping
 
+from managers.jobs.job_progress import compiling_text
 from managers.report.milestones import Outlook
 from managers.report.status_records import Step
+from managers.report.words import capital
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetStatus
 from managers.state.tasks import GauntletTask
@@ -17,9 +19,12 @@ def step_of(outlook: Outlook, game: str, new_games: int, games_wanted: int, prog
         return Step(number=3, share=None, text=f"v{passed[-1].version} has passed its gauntlet")
     if (gauntlet := next(iter(jobs.of_game(game, "gauntlet")), None)) is not None:
         text = _work(f"Testing {_candidate(learner, gauntlet)}", gauntlet, progress)
-        return Step(number=2, share=_done(outlook, gauntlet), text=text)
+        return Step(number=2, share=_done(outlook, gauntlet), text=text, job=gauntlet.id)
     if (training := next(iter(jobs.of_game(game, "training")), None)) is not None:
-        return Step(number=1, share=_done(outlook, training), text=_work("Training a candidate", training, progress))
+        text = _work("Training a candidate", training, progress)
+        return Step(number=1, share=_done(outlook, training), text=text, job=training.id)
+    if not new_games and (compiled := outlook.compiled(game)) is not None:
+        return Step(number=0, share=0.0, text=capital(compiling_text(compiled)))
     share = min(1.0, max(0.0, new_games / games_wanted)) if games_wanted else 1.0
     return Step(number=0, share=share, text=f"{new_games:,} of {games_wanted:,} new games")
 
@@ -37,8 +42,5 @@ def _work(what: str, job: Job, progress: Mapping[str, str]) -> str:
 
 
 def _done(outlook: Outlook, job: Job) -> float | None:
-    """The part of a job's time that has passed; None while its end is unknown."""
-    if job.started_at is None:
-        return 0.0
-    spent_s, left_s = outlook.spent_s(job), outlook.left(job).likely_s
-    return None if left_s is None or not spent_s + left_s else spent_s / (spent_s + left_s)
+    """The share of a job's work that is done; None while its node has not measured it."""
+    return 0.0 if job.started_at is None else outlook.gauge(job).share

@@ -20,10 +20,12 @@ from managers.deciders.signal_computer import UnifiedSignalComputer
 from managers.events.event_journal import Entry
 from managers.events.outcomes import OutcomeLine
 from managers.jobs.data_counter import MissingShards
-from managers.jobs.job_progress import JobProgress
+from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.promotion_result import OpponentResult, opponent_results
 from managers.report.cluster_rows import champion_rows, distributions, elo_of, node_rows, promotion_status
+from managers.report.estimate import UNKNOWN
+from managers.report.first_guess import FirstGuess
 from managers.report.gpu_findings import gpu_findings
 from managers.report.milestones import GamesRate, Outlook, milestones_of
 from managers.report.next_champion import step_of
@@ -60,7 +62,15 @@ from managers.state.ports import Report, Usage
 from managers.state.ratings import promotion_elo
 from managers.state.reason_text import reason_text
 from managers.state.tally import promotions_of
-from managers.state.tasks import GauntletOutcome, TrainingOutcome
+from managers.state.tasks import (
+    NET_FREE_EVALUATORS,
+    CanaryTask,
+    GauntletOutcome,
+    GauntletTask,
+    PartTask,
+    SelfplayTask,
+    TrainingOutcome,
+)
 
 WELL = Health(status="ok")
 LOOPS = {  # documented loop: the service that does its work; EloSyncLoop needs none
@@ -116,6 +126,7 @@ class Sight:
     notes: tuple[str, ...] = ()
     missing: tuple[MissingShards, ...] = ()
     withdrawn: frozenset[str] = frozenset()  # guests whose games are not used, and so not shown in the counts
+    before: tuple[GameStatus, ...] = ()  # in the previous status
 
 
 def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
@@ -127,6 +138,12 @@ def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
         else JobActivity(job_progress=word)
         for name, word in pipeline.membership.job_progress(pipeline.consensus.state).items()
     }
+
+
+def outlook_of(state: ClusterState, settings: Settings, now: float, work: Mapping[str, JobActivity]) -> Outlook:
+    """What the forecasts of a node are made from."""
+    gauges = {name: it.job_progress.gauge for name, it in work.items() if it.job_progress.gauge is not None}
+    return Outlook(state, now, gauges, FirstGuess(state, settings))
 
 
 def status_of(sight: Sight) -> Status:
@@ -166,7 +183,7 @@ def status_of(sight: Sight) -> Status:
         champions=champion_rows(rows),
         current_net={row.game: row.current for row in rows if row.current is not None},
         elo={game: elo_of(state.learner(game)) for game in sight.games},
-        jobs=tuple(job_row(job, sight.work.get(job.id)) for job in _first_those_that_run(state)[:JOBS_MAX]),
+        jobs=tuple(games.job(job) for job in running_first(state)[:JOBS_MAX]),
         jobs_total=len(state.jobs.active),
         work_queue=_queue(state),
         promotion_status=promotion_status(state, sight.settings, sight.games),
@@ -197,22 +214,31 @@ class _GameStatusBuilder:
         self._signals = UnifiedSignalComputer(sight.settings)
         self._scheduler = SelfplayScheduler(sight.settings)
         self._pace = LearningPace(sight.settings)
-        self._reports = {name: it.report for name, it in sight.work.items()}
         self._progress = {name: it.job_progress.progress for name, it in sight.work.items()}
         self._shares = self._scheduler.shares(sight.state, sight.now)
         self._ended: dict[str, dict[str, Job]] = {game: {} for game in sight.games}
         for name, job in sight.state.jobs.finished.items():
             if job.kind != "selfplay" and job.game in self._ended:
                 self._ended[job.game][name] = job
+        self._outlooks = {
+            game: outlook_of(self._slim(game), sight.settings, sight.now, sight.work) for game in sight.games
+        }
+
+    def job(self, job: Job) -> JobStatusRow:
+        """The row of an active job."""
+        sight = self._sight
+        return job_row(job, sight.work.get(job.id), self._outlooks.get(job.game) or Outlook(sight.state, sight.now))
 
     def game(self, game: str) -> GameStatus:
         """The record of one configuration."""
-        sight, state = self._sight, self._slim(game)
-        learner = state.learner(game)
+        sight, outlook = self._sight, self._outlooks[game]
+        state, learner = outlook.state, outlook.state.learner(game)
+        playing = [outlook.gauge(job) for job in state.jobs.of_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, sight.now)
-        per_h, total = sight.games_per_h.get(game), learner.total_without(sight.withdrawn)
-        outlook = Outlook(state, sight.now, self._reports)
+        per_h, total = sight.games_per_h.get(game) or _per_h(playing), learner.total_without(sight.withdrawn)
+        unsaved = self._unsaved(game, total.games, playing)
         missing = signals.games_wanted - signals.new_games
+        missing = max(1, missing - unsaved) if missing > 0 else missing
         known = game in sight.settings.games
         rate = GamesRate(per_h, sight.games_spread.get(game))
         return GameStatus(
@@ -228,8 +254,9 @@ class _GameStatusBuilder:
             rows=total.rows,
             evaluations=total.evaluations,
             new_games=signals.new_games,
+            unsaved_games=unsaved,
             games_wanted=signals.games_wanted,
-            games_per_h=per_h,
+            games_per_h=per_h or sight.games_per_h.get(game),
             freshness_h=signals.freshness_h,
             rows_per_new_row=signals.rows_per_new_row,
             elo_per_h=signals.elo_per_h,
@@ -246,14 +273,28 @@ class _GameStatusBuilder:
             milestones=milestones_of(outlook, game, missing, rate, held=not signals.should_train)
             if sight.running
             else (),
-            step=step_of(outlook, game, signals.new_games, signals.games_wanted, self._progress),
+            step=step_of(outlook, game, signals.new_games + unsaved, signals.games_wanted, self._progress),
             tally=dict(learner.tally),
         )
+
+    def _unsaved(self, game: str, counted: int, playing: list[JobGauge]) -> int:
+        """The games that running jobs have finished and the state has not counted.
+
+        A shard is counted some seconds after it was saved. Meanwhile the sum of both stays what it was.
+        """
+        before = next((it for it in self._sight.before if it.game == game), None)
+        shown = before.games + before.unsaved_games if before is not None and playing and before.games <= counted else 0
+        return max(sum(it.unsaved_games for it in playing), shown - counted)
 
     def _slim(self, game: str) -> ClusterState:
         """The state without ended jobs of selfplay and of other configurations, which are most of up to 10,000."""
         state = self._sight.state
         return state.model_copy(update={"jobs": state.jobs.model_copy(update={"finished": self._ended[game]})})
+
+
+def _per_h(playing: list[JobGauge]) -> float | None:
+    """Games per hour as the jobs report them, long before their first shards are counted."""
+    return 3600 * sum(it.per_s or 0.0 for it in playing) or None
 
 
 def _champion(state: ClusterState, learner: Learner) -> ChampionStatus | None:
@@ -307,13 +348,17 @@ def _candidates(learner: Learner) -> tuple[CandidateStatus, ...]:
     )
 
 
-def _first_those_that_run(state: ClusterState) -> list[Job]:
-    return sorted(state.jobs.active.values(), key=lambda job: (job.started_at is None, job.queued_at))
+def running_first(state: ClusterState) -> list[Job]:
+    """The active jobs: running ones first, and selfplay after the others, because lists are cut."""
+    return sorted(
+        state.jobs.active.values(), key=lambda job: (job.started_at is None, job.kind == "selfplay", job.queued_at)
+    )
 
 
-def job_row(job: Job, work: JobActivity | None) -> JobStatusRow:
+def job_row(job: Job, work: JobActivity | None, outlook: Outlook) -> JobStatusRow:
     """The row of a job in a list."""
-    usage = None if work is None else work.usage
+    usage, gauge = None if work is None else work.usage, outlook.gauge(job)
+    left = outlook.left(job) if job.status is JobStatus.RUNNING else UNKNOWN
     return JobStatusRow(
         id=job.id,
         kind=job.kind,
@@ -330,7 +375,27 @@ def job_row(job: Job, work: JobActivity | None) -> JobStatusRow:
         silent_s=None if work is None else work.job_progress.silent_s,
         gpu=next(iter(work.gpus), None) if work is not None else None,
         device="" if work is None else work.device,
+        ended_at=job.ended_at,
+        net=net_of(job),
+        share=gauge.share,
+        left_s=left.likely_s,
+        left_s_low=left.low_s,
+        left_s_high=left.high_s,
+        per_s=gauge.per_s,
+        loss=gauge.loss,
+        heuristic_share=gauge.heuristic_share,
     )
+
+
+def net_of(job: Job) -> str | None:
+    """The digest of the net that a job has trained, or tests, or began to play with."""
+    match job.task:
+        case GauntletTask(candidate=net) | PartTask(of=GauntletTask(candidate=net)) | CanaryTask(model=net):
+            return net
+        case SelfplayTask(model=net):
+            return None if net in NET_FREE_EVALUATORS else net
+        case _:
+            return job.outcome.candidate if isinstance(job.outcome, TrainingOutcome) else None
 
 
 def daemon_row(service: ServiceStatus) -> DaemonRow:

@@ -14,6 +14,7 @@ from managers.cluster.sightings import Seen
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.pipeline import Pipeline
 from managers.report.advice import troubles_of
+from managers.report.curves import Sample, Sampler
 from managers.report.game_rate import GameRate
 from managers.report.status import Sight, status_of, work_of
 from managers.report.status_records import EVENTS_MAX, OUTCOMES_MAX, Status, encode_status
@@ -60,6 +61,7 @@ class StatusBoard:
         self._pid = pid
         self._began = monotonic()
         self._rates = {game: GameRate() for game in pipeline.settings.games}
+        self._samplers = {game: Sampler() for game in pipeline.settings.games}
         self._node_rates: dict[str, GameRate] = {}
         self._recent: deque[OutcomeLine] = deque(maxlen=OUTCOMES_MAX)
         self._concerns: Mapping[str, str] = {}
@@ -121,11 +123,17 @@ class StatusBoard:
             began = self._monotonic()
             if began - self._made_at < older_than_s:
                 return
-            sight = self._collect()
+            sight = replace(self._collect(), before=self.status.games)
             loop = asyncio.get_running_loop()
             self.status, self.content = await loop.run_in_executor(self._maker, _made, sight)
             self._made_at = began
             self._compare(self.status)
+            for game in self.status.games:
+                self._samplers[game.game].record(self.status.at, game, self.status.jobs)
+
+    def samples(self, game: str) -> tuple[Sample, ...]:
+        """How a configuration has developed since this node started."""
+        return self._samplers[game].samples if game in self._samplers else ()
 
     async def freshen(self) -> None:
         """Rebuild the status for a request, unless it is new or that takes too long."""
@@ -146,8 +154,6 @@ class StatusBoard:
 
     def _collect(self) -> Sight:
         pipeline, now = self._pipeline, self._pipeline.clock()
-        for game, rate in self._rates.items():
-            rate.record(now, self.state.learner(game).total.games)
         self._count(now)
         services = tuple(self._services())
         silent, known_nodes = pipeline.silent, self._known_nodes(self._health(services))
@@ -185,12 +191,16 @@ class StatusBoard:
         )
 
     def _count(self, now: float) -> None:
-        """Measure how fast the games of each node increase."""
+        """Measure how fast the games of each configuration and of each node increase."""
         state = self.state
+        playing = [it for it in state.jobs.active.values() if it.kind == "selfplay" and it.node is not None]
+        games, nodes = {it.game for it in playing}, {it.node for it in playing}
+        for game, rate in self._rates.items():
+            rate.record(now, state.learner(game).total.games, is_playing=game in games)
         self._node_rates = {node: self._node_rates.get(node) or GameRate() for node in state.members}
         for node, rate in self._node_rates.items():
             found = (it.data.get(node) for it in state.learners.values())
-            rate.record(now, sum(it.games for it in found if it is not None))
+            rate.record(now, sum(it.games for it in found if it is not None), is_playing=node in nodes)
 
     def _applied(self, _before: ClusterState, after: ClusterState, result: Result) -> None:
         for outcome in outcomes_of(after, result):

@@ -78,6 +78,7 @@ class Step(StateRecord):
     number: Literal[0, 1, 2, 3]  # its games are played, it is trained, it is in the gauntlet, it may become champion
     share: float | None  # of this step that is done, 0 to 1; None: unknown
     text: Line
+    job: str | None = None  # the training or the gauntlet
 
 
 class GameStatus(StateRecord):
@@ -95,6 +96,7 @@ class GameStatus(StateRecord):
     rows: int
     evaluations: int
     new_games: int  # since the last training was queued
+    unsaved_games: int = 0  # finished by running jobs, and not counted in `games` and `new_games` yet
     games_wanted: int  # before the next one
     games_per_h: float | None
     freshness_h: float | None  # age of the newest games
@@ -116,7 +118,7 @@ class GameStatus(StateRecord):
 
 
 class JobStatusRow(StateRecord):
-    """A job that has not ended."""
+    """A job in a list."""
 
     id: str
     kind: str
@@ -133,6 +135,15 @@ class JobStatusRow(StateRecord):
     silent_s: float | None = None  # since its last sign of work, as its node last reported
     gpu: int | None = None  # that it was granted; this and the next only for jobs of this node
     device: Line = ""  # where its net has computed: "cpu" or the UUID of a GPU; "": nowhere yet
+    ended_at: float | None = None
+    net: str | None = None  # digest of the net that it has trained, or tests, or began to play with
+    share: float | None = None  # that is done; this and the following are None while unknown, and when it has ended
+    left_s: float | None = None
+    left_s_low: float | None = None
+    left_s_high: float | None = None
+    per_s: float | None = None  # steps of a training, games of other jobs
+    loss: float | None = None  # of a training
+    heuristic_share: float | None = None  # that a gauntlet has won so far against the heuristic
 
 
 class DaemonRow(StateRecord):

@@ -12,10 +12,10 @@ from managers.state.bounds import OUT_OF_BOUNDS, excess_of
 from managers.state.cluster_state import ClusterState
 from managers.state.members import Member
 from p2p.api.guard import SENDER
-from p2p.membership.heartbeat import HeartbeatAnswer
+from p2p.membership.heartbeat import GAUGES, HeartbeatAnswer
 from p2p.membership.twin import TWIN
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, serialized_answer
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,9 @@ def heartbeat_handlers(context: LeaderContext) -> Handlers:
             raise RequestError(f"another process is running as {node}, with a copy of its data folder", 409, code=TWIN)
         if known:
             context.hear(node, report, at)
-        word = context.summary(state, at)
-        return json_answer(HeartbeatAnswer(epoch=state.epoch, wall=context.wall(), known=known, word=word))
+        word, is_asked = context.summary(state, at), GAUGES in request.query
+        answer = HeartbeatAnswer(epoch=state.epoch, wall=context.wall(), known=known, word=word, reads_gauges=is_asked)
+        left_out = None if is_asked else {"word": {"jobs": {"__all__": {"gauge"}}}}
+        return serialized_answer(answer.model_dump_json(exclude=left_out))
 
     return {"POST /cluster/heartbeat": heartbeat}

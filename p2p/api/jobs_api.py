@@ -15,8 +15,8 @@ from config.schema import Settings
 from managers.deciders.room import NodeCapacity
 from managers.events.event_journal import KEPT_MAX, EventJournal
 from managers.jobs.job_log import read_log
-from managers.report.job_view import ENDED, Surroundings, after_cancelling, job_detail, job_rows, place_of
-from managers.report.status import JobActivity
+from managers.report.job_view import ENDED, JobFilter, Surroundings, after_cancelling, job_detail, job_rows, place_of
+from managers.report.status import JobActivity, outlook_of
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.jobs import Job, JobStatus
@@ -27,6 +27,7 @@ from p2p.api.elsewhere import Elsewhere
 from p2p.api.event_stream import EventStreams, write_part
 from p2p.api.events_api import LAST_ID, STREAM
 from p2p.api.forms import NO_REASON, CancelForm
+from p2p.api.games_api import digits_of
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer, limit_of, number_of
 from ringrift_core.errors import StorageError
@@ -91,8 +92,7 @@ def job_handlers(source: JobsSource, elsewhere: Elsewhere, streams: EventStreams
 
     async def jobs(request: web.Request) -> web.Response:
         state, work, limit = source.state, source.work, limit_of(request)
-        status, kind = one_of(request, "status", STATUSES), one_of(request, "kind", KINDS)
-        rows = partial(job_rows, state, work, status=status, game=game_of(request), kind=kind, limit=limit)
+        rows = partial(job_rows, outlook_of(state, source.settings, source.clock(), work), work, _asked(request), limit)
 
         def make() -> JobsAnswer:
             found, total = rows()
@@ -188,6 +188,12 @@ class JobLogs:
                     page = await self.page(request, name, 0)
             if page is before:
                 page = before.model_copy(update={"lines": ()})
+
+
+def _asked(request: web.Request) -> JobFilter:
+    """The jobs that a query asks for; RequestError if it cannot be understood."""
+    status, kind, net = one_of(request, "status", STATUSES), one_of(request, "kind", KINDS), request.query.get("model")
+    return JobFilter(status, game_of(request), kind, request.query.get("node"), None if net is None else digits_of(net))
 
 
 def known_job(source: JobsSource, request: web.Request) -> Job:

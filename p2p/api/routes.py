@@ -17,6 +17,7 @@ from managers.promotion.promotion_ticket import Ticket
 from managers.rental.costs import BudgetForm, Costs
 from managers.rental.ledger import Ledger
 from managers.report.advice_records import Advice
+from managers.report.curves import Curves
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import Status
 from managers.state.commands import Command
@@ -116,6 +117,8 @@ JOBS = (
     Query("status", "`active`, `ended`, or one such as `queued`"),
     Query("game", "a configuration"),
     Query("kind", "selfplay, training, gauntlet, part or canary"),
+    Query("node", "the node that has the job, or had it last"),
+    Query("model", "8 or more digits of the net that the job trained, tests or began to play with"),
     Query("limit", "maximum number, 1 to 1000 (100)", number=True),
 )
 MACHINES = (
@@ -237,6 +240,8 @@ ROUTES = (
           forms.SessionForm),
     Route("DELETE", "/session", EVERYBODY, "end the session", answers.SessionEndAnswer),
     get("/session", "who the caller is and what it may do", answers.CallerAnswer, EVERYBODY),
+    get("/curves", "games, loss and win rate against the heuristic over time", Curves,
+        queries=(Query("game", "a configuration; default: the first one"),)),
     get("/advice", "a one-sentence summary of the cluster; its problems, what they cost and what to do, most costly "
         "first", Advice),
     post("/events", "publish an event on all nodes", forms.EventForm, answers.PublishedAnswer, status=202,

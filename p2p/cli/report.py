@@ -21,7 +21,7 @@ def report(
 ) -> None:
     """Write the dashboard of a node, with some games, as one HTML page of at most 5 MB that opens offline.
 
-    If no node is running in --data-dir, the page shows what the folder of a single node contains.
+    If no node is running in --data-dir, the page shows what that folder contains.
     """
     from managers.report.status_records import Status
     from p2p.cli.report_answers import Recorder, record_views

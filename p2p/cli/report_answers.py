@@ -14,6 +14,7 @@ from pydantic import BaseModel
 
 from managers.rental.costs import Costs
 from managers.report.advice_records import Advice
+from managers.report.curves import Curves
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import JobStatusRow, Status
 from p2p.api.answers import (
@@ -95,6 +96,8 @@ def record_views(recorder: Recorder, status: Status) -> None:
     recorder.take(NodesAnswer, "nodes", f"?limit={ROWS_MAX}")
     record_events(recorder)
     recorder.take(Costs, "costs")
+    for game in games:
+        recorder.take(Curves, f"curves?game={game}")
     decisive = [] if models is None else list(record_nets(recorder, models.models, games))
     record_games(recorder, decisive, games)
     if jobs is not None:

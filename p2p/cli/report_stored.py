@@ -1,4 +1,4 @@
-"""Answers GET requests for a report from the folder of a single node that does not run."""
+"""Answers GET requests for a report from the folder of a node that is not running."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -6,20 +6,29 @@ from urllib.parse import parse_qs, urlsplit
 
 from pydantic import BaseModel
 
+from config.schema import Settings
+from managers.deciders.training_coordinator import gate_form
 from managers.report.advice import advice
-from managers.report.job_view import job_rows
+from managers.report.curves import curves_of
+from managers.report.job_view import JobFilter, job_rows
+from managers.report.milestones import Outlook
 from managers.report.model_history import gate_of_state, lineage
 from managers.report.model_rows import ModelRow, model_rows
+from managers.report.status import Sight, status_of
 from managers.report.status_records import Status
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from p2p.api.answers import JobsAnswer, LineageAnswer, ModelsAnswer
 from p2p.cli.loop import answer_of, refuse_stranger, settings_of, stored_status
 from p2p.cli.options import now_s, prepare
-from p2p.node.data_folder import opened_state
+from p2p.membership.recovery import recoverable
+from p2p.membership.resting import facts_of
+from p2p.node.data_folder import ConsensusMode, kind_of, named_as_before, opened_state
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.shelf import Folders, GamesQuery, Shelf
 from ringrift_core.registry import ModelRegistry
+
+FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +40,7 @@ class StoredNode:
     models: tuple[ModelRow, ...]
     registry: ModelRegistry
     games: Shelf
+    settings: Settings
 
     def ask(self, path: str) -> bytes:
         """The JSON that the node would answer; RingriftError if the folder does not hold it."""
@@ -45,6 +55,8 @@ class StoredNode:
                 return self.status
             case ["advice"]:
                 return advice(self.status)
+            case ["curves"]:
+                return curves_of(self.state, query["game"], (), gate_form(self.settings))
             case ["models"]:
                 return ModelsAnswer(models=self.models)
             case ["models", sha256, "lineage"]:
@@ -53,7 +65,7 @@ class StoredNode:
                 if (gate := gate_of_state(self.state, games[sha256], sha256)) is not None:
                     return gate
             case ["jobs"]:
-                jobs, total = job_rows(self.state, {}, status=None, game=None, kind=None, limit=int(query["limit"]))
+                jobs, total = job_rows(Outlook(self.state, self.status.at), {}, JobFilter(), int(query["limit"]))
                 return JobsAnswer(jobs=jobs, total=total)
             case ["games"]:
                 return self.games.page(GamesQuery(game=query["game"], limit=int(query["limit"])))
@@ -63,19 +75,30 @@ class StoredNode:
 
 
 def stored_node(data_dir: Path) -> StoredNode:
-    """Read the folder of a node; RingriftError if none has worked there, or if it belongs to a larger cluster."""
+    """Read the folder of a node, or of the first node of a local cluster; RingriftError if none has worked there."""
+    if (data_dir / FIRST_NODE).is_dir() and not NodeFolder(data_dir).log.exists():
+        data_dir /= FIRST_NODE
+    folder = NodeFolder(data_dir.absolute())
     settings = settings_of(None, None, [], {"node.data_dir": str(data_dir)}, None).settings
     refuse_stranger(settings)
-
-    async def read() -> tuple[ClusterState, Status]:
-        async with opened_state(settings) as consensus:
-            state = consensus.state
-        return state, await stored_status(settings)
-
-    state, status = answer_of(read())
+    is_alone = not folder.node_state.exists() or kind_of(folder, facts_of(folder)) is ConsensusMode.ALONE
+    state, status = answer_of(_of_single_node(settings)) if is_alone else _of_member(settings, folder)
     prepare()
-    folder = NodeFolder(data_dir.absolute())
     folders = Folders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
     models = model_rows(state, registry, tuple(game.game for game in status.games))
-    return StoredNode(state, status, models, registry, Shelf(folders, now_s))
+    return StoredNode(state, status, models, registry, Shelf(folders, now_s), settings)
+
+
+async def _of_single_node(settings: Settings) -> tuple[ClusterState, Status]:
+    async with opened_state(settings) as consensus:
+        state = consensus.state
+    return state, await stored_status(settings)
+
+
+def _of_member(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, Status]:
+    """The state as a node of a larger cluster last had it; its log is only read."""
+    with recoverable(folder.root) as found:
+        state, settings = found.state, named_as_before(settings, found.node)
+    games = tuple(sorted(state.learners)) or settings.games
+    return state, status_of(Sight(state=state, settings=settings, now=max(now_s(), state.now), games=games))

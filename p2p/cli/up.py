@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -28,6 +29,10 @@ def up(
     profile: ProfileOption = None,
     until_champion: Annotated[
         bool, typer.Option("--until-champion", help="Stop when every node has installed a champion of every game.")
+    ] = False,
+    stay: Annotated[
+        bool,
+        typer.Option("--stay", help="With --until-champion in a terminal: announce the champion and run until Ctrl-C."),
     ] = False,
     minutes: Annotated[float | None, typer.Option(min=0, help="Stop after this many minutes.")] = None,
     data_dir: Annotated[Path, typer.Option(help="Folder of the cluster, with a subfolder for each node.")] = FOLDER,
@@ -73,6 +78,7 @@ def up(
                 err=True,
             )
         order = order_of(loaded, plans, shared, minutes, until_champion=until_champion)
+        order = replace(order, stays=stay and sys.stdout.isatty())
         raise typer.Exit(run(order, node.data_dir.absolute(), plain=plain, as_json=as_json))
 
 

@@ -90,6 +90,8 @@ def _head(view: LocalClusterView) -> Text:
     rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
     aim = f", until there is {view.goal}" if view.goal else ""
     head.append(f"  up {span(view.uptime_s)}{rate}{aim}", "dim")
+    if view.ready:
+        head.append(f"\n{view.ready}", "bold magenta")
     leading = view.leading
     if leading is not None and leading.halt is not None:
         text = one_line(f"halted by {leading.halt.by}: {leading.halt.reason}")
@@ -101,7 +103,7 @@ def _busy(view: LocalClusterView) -> Iterator[str]:
     """Running jobs with their progress, as their own nodes report it; training and gauntlets come first."""
     found = [(node.plan.name, job) for node in view.nodes for job in own_jobs(node)]
     found.sort(key=lambda it: it[1].kind == "selfplay")
-    yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'begins'}" for name, job in found[:BUSY_MAX])
+    yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in found[:BUSY_MAX])
 
 
 def _waits(view: LocalClusterView, leading: Status | None) -> list[str]:

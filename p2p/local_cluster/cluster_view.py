@@ -36,6 +36,7 @@ class LocalClusterView:
     games: tuple[str, ...]  # configurations that are trained
     uptime_s: float
     goal: str = ""  # what the cluster runs until; "": no goal
+    ready: str = ""  # once the goal is reached and the cluster continues: where to play its champion
     kernels: str = ""  # latest output of the compiler while it runs
 
     @property

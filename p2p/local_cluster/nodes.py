@@ -66,6 +66,7 @@ class ClusterOrder:
     drain_s: float  # that a node may take to stop
     minutes: float | None = None
     until_champion: bool = False
+    stays: bool = False  # once that goal is reached, the cluster continues until a signal, without a time limit
     kernels_log: Path | None = None  # log of the compiler; None: the kernels are compiled already
     trust: ssl.SSLContext | None = None  # verifies the certificate of the nodes; None: plain HTTP
 
@@ -110,11 +111,14 @@ class LocalCluster:
         async with Supervisor(
             list(self._services()), np.random.default_rng(), on_change=self._on_status
         ) as self._supervisor:
-            await self._until(stop)
+            await self._until(stop.requested, self._reached, self._hopeless, minutes=self._order.minutes)
+            if self._order.stays and self._reached.is_set() and not stop.requested.is_set():
+                self._screen.show_message(self._ready_text)
+                await self._until(stop.requested, self._hopeless)
             view, reached = self.view(), self._reached.is_set()
             if not stop.requested.is_set():
                 self._screen.show_message(self._why_it_ends(view))
-        code = stop.code if stop.requested.is_set() else 0
+        code = stop.code if stop.requested.is_set() and not (self._order.stays and reached) else 0
         if self._order.until_champion and not reached and not stop.requested.is_set():
             code = NOT_REACHED
         if self._hopeless.is_set():
@@ -125,11 +129,13 @@ class LocalCluster:
         """The present state of the cluster."""
         states = {} if self._supervisor is None else self._supervisor.status()
         compiling = KERNELS in states and states[KERNELS].state is State.RUNNING
+        is_ready = self._order.stays and self._reached.is_set()
         return LocalClusterView(
             nodes=tuple(self._node(plan, states.get(plan.name)) for plan in self._order.plans),
             games=self._order.games,
             uptime_s=time.monotonic() - self._began,
-            goal="a champion on every node" if self._order.until_champion else "",
+            goal="a champion on every node" if self._order.until_champion and not is_ready else "",
+            ready=self._ready_text if is_ready else "",
             kernels=self._kernels.last_line if compiling and self._kernels is not None else "",
         )
 
@@ -181,11 +187,14 @@ class LocalCluster:
 
     # ---- ends ----
 
-    async def _until(self, stop: Stop) -> None:
-        events = (stop.requested, self._reached, self._hopeless)
+    @property
+    def _ready_text(self) -> str:
+        address = f"{self._order.plans[0].url}/dashboard#games/new"
+        return f"Your champion is ready: play it at {address}. Training continues until you press Ctrl-C."
+
+    async def _until(self, *events: asyncio.Event, minutes: float | None = None) -> None:
         tasks = [asyncio.create_task(event.wait()) for event in events]
         try:
-            minutes = self._order.minutes
             timeout_s = None if minutes is None else 60 * minutes
             await asyncio.wait(tasks, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -193,10 +202,10 @@ class LocalCluster:
                 task.cancel()
 
     def _why_it_ends(self, view: LocalClusterView) -> str:
-        if self._reached.is_set():
-            return "every node has installed the champions; stopping"
         if self._hopeless.is_set():
             return "every node has failed too often; stopping"
+        if self._reached.is_set():
+            return "every node has installed the champions; stopping"
         missing = "; ".join(missing_champions(view)) if self._order.until_champion else ""
         return f"{self._order.minutes:g} minutes have passed{f', but {missing}' if missing else ''}; stopping"
 

@@ -5,15 +5,18 @@
 
 They do so four times per lease, at once when the leader changes, and only twice per lease while they are calm: without
 jobs, and while gossip tells everybody who is online.
+
+Older nodes refuse the gauges of jobs. So a node asks for them in its query, which older leaders ignore, and sends its
+own once the leader has answered that it reads them.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol
 
-from pydantic import ValidationError
+from pydantic import Field, ValidationError
 
 from managers.cluster.leader_summary import LeaderSummary
 from managers.cluster.sightings import OPTIONAL, SECONDS_MAX, NodeReport
@@ -32,6 +35,9 @@ CALM_PAUSE = 1  # heartbeats that a calm node leaves out after each
 ANSWER_BYTES_MAX = 1 << 19  # with the word on the most nodes and jobs
 LEAST_S = 0.2  # between two, however often the leader changes
 BAD_BODY = 400  # status with which a leader refuses a report that it cannot read
+GAUGES = "gauges"  # in the query
+PATH = f"/cluster/heartbeat?{GAUGES}=1"
+NO_GAUGES: Mapping[str, Any] = {"jobs": {"__all__": {"word": {"gauge"}}}}  # to exclude from a report
 
 logger = logging.getLogger(__name__)
 
@@ -43,6 +49,7 @@ class HeartbeatAnswer(StateRecord):
     wall: float  # unix seconds, by the leader's machine
     known: bool  # whether the node is a member in that session
     word: LeaderSummary = LeaderSummary()
+    reads_gauges: bool = Field(default=False, exclude_if=lambda it: not it)  # only for nodes that ask for gauges
 
 
 class Followed(Protocol):
@@ -108,6 +115,7 @@ class Heartbeat:
         self._wake = asyncio.Event()
         self._answer: HeartbeatAnswer | None = None
         self._reads_less = ("", 0)  # node and session of the leader that has refused a whole report
+        self._reads_gauges = ("", 0)  # the same of the leader that reads the gauges of jobs
         self.trouble = ""  # why the leader did not hear the latest one
         self.refusals: frozenset[str] = frozenset()  # codes with which that one was refused
         consensus.on_applied(self._applied)
@@ -164,24 +172,27 @@ class Heartbeat:
         life = (leader.node, leader.session)
         if self._reads_less != life:
             try:
-                return await self._called(leader.node)
+                return await self._called(life)
             except CallRefused as error:
                 if error.status != BAD_BODY:
                     raise
                 if error.code != OUT_OF_BOUNDS:  # that may be a transient driver glitch
                     self._reads_less = life
-        return await self._called(leader.node, OPTIONAL)
+        return await self._called(life, OPTIONAL)
 
-    async def _called(self, leader: str, without: Collection[str] = ()) -> HeartbeatAnswer:
-        report = self._report(self._measured)
-        body = report.model_dump_json(exclude=set(without), exclude_defaults=True).encode()
+    async def _called(self, life: tuple[str, int], without: Collection[str] = ()) -> HeartbeatAnswer:
+        leader, report = life[0], self._report(self._measured)
+        left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == life else NO_GAUGES)}
+        body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
         wall, began = self._clocks.wall(), self._clocks.monotonic()
         content = await self._calls.ask(
-            leader, "POST", "/cluster/heartbeat", body, timeout_s=self._interval_s, bytes_max=ANSWER_BYTES_MAX
+            leader, "POST", PATH, body, timeout_s=self._interval_s, bytes_max=ANSWER_BYTES_MAX
         )
         answer = HeartbeatAnswer.model_validate_json(content)
         if excess := excess_of(answer):
             raise CallError(leader, excess)
+        if answer.reads_gauges:
+            self._reads_gauges = life
         round_trip_s = self._clocks.monotonic() - began
         ahead_s = wall + round_trip_s / 2 - answer.wall  # more than a report can say where a clock has no battery
         self._measured = HeartbeatTimes(round_trip_s, max(-SECONDS_MAX, min(SECONDS_MAX, ahead_s)))

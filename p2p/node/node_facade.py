@@ -9,6 +9,7 @@ from managers.deciders.decision import Wait
 from managers.deciders.room import NodeCapacity
 from managers.events.event_journal import EventJournal
 from managers.pipeline import Pipeline
+from managers.report.curves import Sample
 from managers.report.status import JobActivity, work_of
 from managers.report.status_board import StatusBoard
 from managers.report.status_records import Status
@@ -46,6 +47,10 @@ class NodeFacade:
     async def freshen(self) -> None:
         """Rebuild the status if it is older than a second."""
         await self._board.freshen()
+
+    def samples(self, game: str) -> tuple[Sample, ...]:
+        """How a configuration has developed since this node started."""
+        return self._board.samples(game)
 
     @property
     def status(self) -> Status:

@@ -42,6 +42,7 @@ from p2p.api.access import Access, access_of
 from p2p.api.admin_api import admin_handlers
 from p2p.api.advice_api import advice_handlers
 from p2p.api.cluster_api import cluster_handlers
+from p2p.api.curves_api import curves_handlers
 from p2p.api.dashboard_api import dashboard_handlers
 from p2p.api.distribution_api import distribution_handlers
 from p2p.api.elsewhere import Elsewhere
@@ -331,6 +332,7 @@ class NodeServer:
             **event_handlers(pipeline.journal, pipeline.router, self._streams),
             **cluster_handlers(facade, time.monotonic),
             **nodes_handlers(facade, elsewhere, machines),
+            **curves_handlers(facade, facade.samples),
             **job_handlers(facade, elsewhere, self._streams),
             **model_handlers(facade, elsewhere, self._node.exchange.peers, time.monotonic),
             **admin_handlers(facade),

@@ -22,7 +22,7 @@ from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import AnySpec, CanarySpec, EvidenceSpec, GauntletSpec, PartSpec, SelfplaySpec, read_spec
 from ringrift_core.jobs.torchrun import processes_for, run_ranks
-from ringrift_core.kernel_cache import KernelSet, ensure_compiled
+from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled, progress
 
 NICE = 10  # jobs give way to everything else on the machine
 WITHOUT_NET = frozenset({"heuristic", "random"})  # models that are not nets
@@ -76,7 +76,7 @@ def arguments() -> argparse.Namespace:
 
 def run(spec: AnySpec, stop: JobControl) -> None:
     """Run the job of a spec, once the kernels that it needs are compiled."""
-    ensure_compiled(part_of(spec), log, stop)
+    await_kernels(part_of(spec), stop)
     if isinstance(spec, SelfplaySpec):
         run_selfplay(spec, stop.emit, stop)
     elif isinstance(spec, GauntletSpec):
@@ -103,6 +103,24 @@ def run(spec: AnySpec, stop: JobControl) -> None:
         from ringrift_core.jobs.training import run_training  # noqa: PLC0415 - torch takes seconds to import
 
         run_training(spec, stop.emit, stop)
+
+
+def await_kernels(part: KernelSet, stop: JobControl) -> None:
+    """Compile the kernels or wait for the process that does, and report how many are ready."""
+    if not can_cache() or is_compiled(part):
+        ensure_compiled(part, log, stop)  # it may have a warning
+        return
+    reported, count = None, progress(part)[1]
+
+    def beat() -> bool:
+        nonlocal reported
+        if (ready := progress(part)[0]) != reported:
+            reported = ready
+            stop.emit({"event": "compiling", "compiled": ready, "kernels": count})
+        return stop()
+
+    ensure_compiled(part, log, beat)
+    stop.emit({"event": "compiling", "compiled": count, "kernels": count})
 
 
 def part_of(spec: AnySpec) -> KernelSet:

@@ -22,7 +22,7 @@ from pydantic import BaseModel
 
 from config.environment import let_waiting_threads_sleep
 from ringrift_core.errors import RingriftError, RulesError
-from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled
+from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled, progress
 from ringrift_core.play.against import decided, match_of
 from ringrift_core.play.records import GamesAnswer, LiveAnswer, PlayEndAnswer, Recording, SeatRow
 from ringrift_core.play.shelf import Folders, GamesQuery, MissingGameError, Shelf
@@ -35,7 +35,7 @@ STATUSES: Mapping[type[RingriftError], int] = {
     ConflictError: 409,
     RulesError: 400,
 }  # all others: 503
-WITHOUT_KERNELS = frozenset({"games"})
+NEEDS = {"games": None, "live": KernelSet.REPLAY, "game": KernelSet.REPLAY}  # other requests need all kernels
 
 logger = logging.getLogger(__name__)
 
@@ -51,14 +51,16 @@ class RequestHandler:
         self._shelf = Shelf(folders, wall)
         thinker = Thinker(np.random.default_rng())
         self.tables = Tables(folders.node, folders.games, settings["bytes_max"], thinker, wall)
-        self.compiling = ""  # progress of the kernels that are compiled first; "" once they are ready
+        self.missing: set[KernelSet] = set()  # kernels that are not compiled yet
 
     def answer(self, request: dict[str, Any]) -> tuple[int, bytes]:
         """The HTTP status and the JSON of the answer."""
         what = request.pop("do")
-        if self.compiling and what not in WITHOUT_KERNELS:
+        if (needed := NEEDS.get(what, KernelSet.ALL)) is not None and needed in self.missing:
+            ready, count = progress(needed)
             return 503, error(
-                f"preparing the game engine, only once on each machine ({self.compiling}); try again in a minute"
+                f"preparing the game engine, only once on each machine ({ready} of {count} parts are ready); "
+                "try again in a minute"
             )
         try:
             found: BaseModel = getattr(self, f"do_{what}")(**request)
@@ -75,13 +77,9 @@ class RequestHandler:
 
     def compile(self) -> None:
         """Compile the kernels, or wait until another process has."""
-
-        def note(line: str) -> None:
-            self.compiling = line
-            print(line, file=sys.stderr, flush=True)  # noqa: T201
-
-        ensure_compiled(KernelSet.ALL, note)
-        self.compiling = ""
+        for part in (KernelSet.REPLAY, KernelSet.ALL):
+            ensure_compiled(part, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
+            self.missing.discard(part)
 
     # ---- recorded games ----
 
@@ -172,7 +170,7 @@ def main() -> None:
     threading.excepthook = end_process
     room = RequestHandler(json.loads(sys.argv[1]))
     if can_cache() and not is_compiled(KernelSet.ALL):
-        room.compiling = "starting"
+        room.missing = {part for part in KernelSet if not is_compiled(part)}
         threading.Thread(target=room.compile, daemon=True).start()
     threading.Thread(target=room.tables.run, daemon=True).start()
     serve(room, sys.stdin.buffer, answers)

@@ -312,7 +312,7 @@ class Cluster:
         claimed = {"type": "WORK_CLAIMED", "weight": "step", "text": f"{name} was assigned to node-020"}
         event = self._event(1).model_copy(update=claimed)
         return JobAnswer(
-            **dict(found), priority=1, cores=4, attempts_max=3, losses=0, fence=7, ended_at=None, spec={}, outcome=None,
+            **dict(found), priority=1, cores=4, attempts_max=3, losses=0, fence=7, spec={}, outcome=None,
             history=(event,), why="runs on node-020, the fastest that was free",
         )  # fmt: skip
 

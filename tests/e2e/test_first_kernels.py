@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from ringrift_core.game.rules import jit
-from ringrift_core.kernel_cache import FIRST_GAMES
+from ringrift_core.kernel_cache import FIRST_GAMES, REPLAY
 
 GAMES = """
 import sys
@@ -18,12 +18,22 @@ from ringrift_core.jobs.spec import SelfplaySpec
 spec = SelfplaySpec(game="hex8_2p", model="heuristic", sims=2, games=2, out=Path(sys.argv[1]), seed=1)
 run_selfplay(spec, lambda report: None, lambda: False)
 print(*(name for name, entry in jit.ENTRIES.items() if entry.compiled.signatures))
+
+from ringrift_core.play.shelf import Folders, GamesQuery, Shelf
+
+folder = Path(sys.argv[1]).parent
+shelf = Shelf(Folders("here", folder / "games", folder / "results", folder, folder / "fetched"), lambda: 0.0)
+assert shelf.recording(shelf.page(GamesQuery()).games[0].id).plies
+print(*(name for name, entry in jit.ENTRIES.items() if entry.compiled.signatures))
 """
 
 
 def test_games_of_the_heuristic_use_the_kernels_that_are_compiled_first(tmp_path: Path):
+    folder = str(tmp_path / "hex8_2p")
     done = subprocess.run(
-        [sys.executable, "-P", "-c", GAMES, str(tmp_path)], capture_output=True, text=True, check=True, timeout=280
+        [sys.executable, "-P", "-c", GAMES, folder], capture_output=True, text=True, check=True, timeout=280
     )
     first = [name for group in FIRST_GAMES for name in group]
-    assert sorted(done.stdout.split()) == sorted(first if jit.COMPILED else [])
+    for_games, with_replay = done.stdout.splitlines()
+    assert sorted(for_games.split()) == sorted(first if jit.COMPILED else [])
+    assert set(with_replay.split()) <= {*first, *REPLAY[0], *REPLAY[1]}, "a replay needs only what is compiled next"

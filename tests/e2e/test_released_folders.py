@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from managers.state.cluster_state import ClusterState
+from p2p.cli.report import report
 from p2p.membership.recovery import recoverable
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import digest_of
@@ -83,6 +84,18 @@ def test_three_nodes_go_on_with_their_champion(folders: Path):
     assert now.learners[GAME] == known.learners[GAME]
     assert known.jobs.finished.keys() <= now.jobs.finished.keys()
     assert all((cluster / path).exists() for path in results)
+
+
+@pytest.mark.parametrize("name", ["cluster", "cluster/node-2"])
+def test_a_stopped_cluster_has_a_report(folders: Path, name: str):
+    before, file = state_of(folders / "cluster" / "node-2"), folders / "run.html"
+    report(file, data_dir=folders / name)
+    answers = json.loads(file.read_text().split('id="record">')[1].split("</script>")[0])["answers"]
+    assert answers["status"]["champions"][GAME]["sha256"] == CHAMPION
+    assert answers["status"]["node_id"] == ("node-1" if name == "cluster" else "node-2")
+    assert answers[f"curves?game={GAME}"]["gauntlets"][0]["share"] > 0.6
+    assert any(route.startswith("games/") and "plies" in it for route, it in answers.items())
+    assert state_of(folders / "cluster" / "node-2") == before
 
 
 def test_a_cluster_of_one_goes_on_learning(folders: Path):

@@ -14,7 +14,7 @@ from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus, No
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT, PROTOCOL
 from managers.deciders.gauntlet_parts import AheadChunk
-from managers.jobs.job_progress import JobProgress
+from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
 from managers.runtime.machine_lacks import Lack
 from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
@@ -216,7 +216,12 @@ class Member:
         return canary_outcome(rated=digest(5))
 
     def _report(self, mine: Sequence[Job]) -> NodeReport:
-        word, ahead = JobProgress(progress="step 3 of 9", silent_s=1.0), (AheadChunk(row=1, first=8, last=16),)
+        gauge = JobGauge(
+            share=0.3, per_s=2.0, run=RunTime(low_s=4.0, likely_s=5.0, high_s=6.0), compiled=0.5, unsaved_games=3,
+            loss=2.0, heuristic_share=0.7,
+        )  # fmt: skip
+        word = JobProgress(progress="step 3 of 9", silent_s=1.0, gauge=gauge)
+        ahead = (AheadChunk(row=1, first=8, last=16),)
         gpu = GpuRow(
             index=0, name="H100", uuid="GPU-1", memory_bytes=80 << 30, memory_free_bytes=70 << 30, busy_percent=50.0,
             trouble="", jobs=tuple(it.id for it in mine[:1]), celsius=60.0, slowed_by_heat=False,

@@ -14,6 +14,7 @@ import pytest
 
 from ringrift_core import kernel_cache
 from ringrift_core.game.rules import jit
+from ringrift_core.jobs.__main__ import await_kernels
 from ringrift_core.kernel_cache import (
     FIRST_GAMES,
     FOLDERS_KEPT,
@@ -188,3 +189,31 @@ def test_a_user_is_told_where_kernels_are_kept_instead(
     monkeypatch.setattr(kernel_cache, "can_cache", lambda: False)
     assert "every process has to compile them again" in kernel_cache.cache_warning()
     assert len(compiled) == 1
+
+
+def test_what_replays_games_is_compiled_before_the_rest(compiled: list[object], monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(os, "nice", lambda _by: compiled.append("at the lowest priority"))
+    monkeypatch.setattr(kernel_cache, "compile_entries", lambda _names: compiled.append("the rest"))
+    kernel_cache.compile_everything(print)
+    assert compiled == [FIRST_GAMES, kernel_cache.REPLAY, "at the lowest priority", "the rest"]
+
+
+@pytest.mark.usefixtures("compiled")
+def test_a_job_that_waits_reports_how_far_another_process_has_compiled(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(kernel_cache, "CHECK_S", 0.0)
+    monkeypatch.setattr("ringrift_core.jobs.__main__.can_cache", lambda: True)
+    names, reports = [name for group in FIRST_GAMES for name in group], []
+
+    class Control:
+        emit = staticmethod(reports.append)
+
+        def __call__(self) -> bool:
+            kernel_cache.mark_ready(names.pop())
+            if not names:
+                kernel_cache.mark_compiled(KernelSet.FIRST)
+            return False
+
+    count = len(names)
+    with compiling():
+        await_kernels(KernelSet.FIRST, Control())
+    assert reports == [{"event": "compiling", "compiled": it, "kernels": count} for it in range(count + 1)]

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from ringrift_core.kernel_cache import KernelSet
 from ringrift_core.play.__main__ import RequestHandler
 
 
@@ -20,14 +21,18 @@ def asked(room: RequestHandler, what: str, **arguments: object) -> tuple[int, di
     return status, json.loads(content)
 
 
-def test_while_the_rules_are_compiled_games_are_listed_but_not_replayed(tmp_path: Path):
+def test_while_the_rules_are_compiled_games_are_listed_but_not_replayed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     room = room_in(tmp_path)
-    room.compiling = "kernels: 7 of 21"
+    monkeypatch.setattr("ringrift_core.play.__main__.progress", lambda _part: (7, 21))
+    room.missing = {KernelSet.REPLAY, KernelSet.ALL}
     assert asked(room, "games", after=None) == (200, {"games": [], "next": None})
     status, found = asked(room, "live")
     assert (status, "7 of 21" in found["message"]) == (503, True)
-    room.compiling = ""
-    assert asked(room, "live") == (200, {"games": []})
+    room.missing = {KernelSet.ALL}
+    assert asked(room, "live") == (200, {"games": []}), "games can be watched long before they can be played"
+    assert asked(room, "hint", table="any")[0] == 503
 
 
 def test_a_fault_costs_one_answer_and_not_the_games_in_play(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

@@ -156,7 +156,7 @@ def test_before_the_first_champion_it_says_what_happens_and_when_one_can_be_ther
     assert headline(status(board(step=step, milestones=(begins,)))).second == (
         "First candidate begins to train: in about 10 min."
     )
-    unknown = status(board(step=step))
+    unknown = status(board(step=step, milestones=()))
     assert headline(unknown).second == "It is too early to say when the first champion will be ready."
     ahead = board("square8_2p", step=Step(number=1, share=None, text="Training a candidate"))
     assert "square8_2p: Training a candidate." in words(status(board(step=step), ahead))

@@ -2,15 +2,18 @@
 
 import pytest
 
-from managers.jobs.job_progress import progress_text, training_left_s
-from managers.report.game_rate import PARTS, SHARD_S, WINDOW_S, GameRate
-from managers.report.milestones import UNKNOWN, VERDICTS_LEAST, GamesRate, Outlook, chance_of, milestones_of, span
-from managers.state.commands import HaltAll
+from config.schema import Settings
+from managers.jobs.job_progress import JobGauge, RunTime, progress_text
+from managers.report.estimate import UNKNOWN, Estimate
+from managers.report.first_guess import FirstGuess
+from managers.report.game_rate import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
+from managers.report.milestones import VERDICTS_LEAST, GamesRate, Outlook, chance_of, milestones_of, span
+from managers.state.commands import HaltAll, Join
 from tests.loop_states import GAME, Loop
 
 
-def expected(loop: Loop, missing: int, per_h: float | None, **reports: object) -> list[tuple[str, float | None]]:
-    outlook = Outlook(loop.state, loop.now, {str(name): report for name, report in reports.items()})  # type: ignore[misc]
+def expected(loop: Loop, missing: int, per_h: float | None, **gauges: JobGauge) -> list[tuple[str, float | None]]:
+    outlook = Outlook(loop.state, loop.now, gauges)
     return [(it.what, it.in_s) for it in milestones_of(outlook, GAME, missing, GamesRate(per_h))]
 
 
@@ -66,11 +69,32 @@ def test_a_range_goes_from_the_shortest_to_the_longest_that_was_measured():
     assert found[0].text == "next training starts: in 50 s to 3 min"
 
 
-def test_a_range_is_unknown_while_too_little_was_measured():
-    unknown = (None, None)
-    few = ranges(taught(50, 80), 100, GamesRate(3600.0, (1800.0, 7200.0)))
-    assert few == {"training": (50.0, 200.0), "candidate": unknown, "verdict": unknown}
-    assert ranges(taught(50, 80, 60), 100, GamesRate(3600.0))["training"] == unknown
+def test_a_range_is_wider_while_little_was_measured():
+    few = ranges(taught(60, 80), 100, GamesRate(3600.0, (1800.0, 7200.0)))
+    assert few == {"training": (50.0, 200.0), "candidate": (90.0, 320.0), "verdict": (170.0, 560.0)}
+    assert ranges(taught(50, 80, 60), 90, GamesRate(3600.0))["training"] == (60.0, 135.0)
+
+
+def guessed(loop: Loop, game: str = GAME) -> list[Estimate]:
+    outlook = Outlook(loop.state, loop.now, guess=FirstGuess(loop.state, Settings(games=(game,))))
+    return [Estimate(it.in_s, it.in_s_low, it.in_s_high) for it in milestones_of(outlook, game, 8000, GamesRate())]
+
+
+def test_before_any_measurement_the_cores_and_the_board_give_a_range():
+    loop = Loop()
+    first = guessed(loop)
+    assert len(first) == 3
+    assert all(0 < it.low_s < it.likely_s < it.high_s for it in first)
+    assert first[-1].low_s < 19 * 60 / 2 < first[-1].high_s, "it took 19 core-minutes (docs/measurements.md)"
+    assert guessed(loop, "hexagonal_2p")[-1].likely_s > 5 * first[-1].likely_s
+    loop.do(Join(node="large", session=1, cores=32))
+    assert guessed(loop)[-1].likely_s < first[-1].likely_s / 2
+
+
+def test_a_measurement_replaces_the_guess():
+    loop = taught(50, 80, 60)
+    outlook = Outlook(loop.state, loop.now, guess=FirstGuess(loop.state, Settings()))
+    assert outlook.duration(GAME, "training") == Estimate(60.0, 50.0, 80.0)
 
 
 def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
@@ -79,9 +103,9 @@ def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
     loop.begin(job)
     loop.now += 130
     left = Outlook(loop.state, loop.now).left(loop.state.jobs.active[job])
-    assert (left.likely_s, left.low_s) == (30.0, None), "one of three took longer than this: that is no range"
-    loop.now += 1000
-    assert Outlook(loop.state, loop.now).left(loop.state.jobs.active[job]).likely_s == 0.0
+    assert (left.likely_s, left.low_s) == (30.0, 0.0), "one of three took longer than this: the range is wide"
+    loop.now += 870
+    assert Outlook(loop.state, loop.now).left(loop.state.jobs.active[job]) == Estimate(250.0, 0.0, 1000.0)
 
 
 def test_the_chance_of_a_verdict_is_that_of_the_latest_candidates():
@@ -109,8 +133,10 @@ def test_a_training_that_runs_says_itself_when_it_is_done():
     job = loop.queue_training()
     loop.begin(job)
     assert expected(loop, 100, 1.0) == [("candidate", None), ("verdict", None)]
-    report = {"step": 40, "steps": 100, "samples_per_s": 256.0}
-    assert expected(loop, 100, 1.0, **{job: report}) == [("candidate", 60.0), ("verdict", None)]
+    gauge = JobGauge(run=RunTime(low_s=50.0, likely_s=60.0, high_s=90.0))
+    assert expected(loop, 100, 1.0, **{job: gauge}) == [("candidate", 60.0), ("verdict", None)]
+    loop.now += 15
+    assert expected(loop, 100, 1.0, **{job: gauge})[0] == ("candidate", 45.0), "an old gauge is as good as a new one"
 
 
 def test_the_next_training_waits_for_the_verdict_and_for_its_games():
@@ -127,16 +153,6 @@ def test_a_halted_loop_expects_nothing():
     loop = Loop()
     loop.do(HaltAll(by="admin", reason="a test"))
     assert expected(loop, 10, 3600.0) == []
-
-
-@pytest.mark.parametrize(
-    "report",
-    [{}, {"step": "1", "steps": 2, "samples_per_s": 3}, {"step": 1, "steps": 2, "samples_per_s": 0},
-     {"step": 1, "steps": float("inf"), "samples_per_s": 1}, {"step": True, "steps": 2, "samples_per_s": 1},
-     {"step": 10**400, "steps": 2, "samples_per_s": 1}, {"step": 1, "steps": 2, "samples_per_s": float("nan")}],
-)  # fmt: skip
-def test_a_strange_report_says_nothing(report: dict[str, object]):
-    assert training_left_s(report, 256) is None
 
 
 def test_progress_in_words():
@@ -182,3 +198,16 @@ def test_what_was_long_ago_counts_no_more():
     for step in range(100):
         rate.record(1000.0 + 30 * step, 1000 + 10 * step)
     assert rate.per_h(1000.0 + 30 * 99) == pytest.approx(1200.0)
+
+
+def test_a_rate_is_zero_soon_after_selfplay_has_ended_and_the_pause_is_not_measured():
+    rate = GameRate()
+    rate.record(0.0, 0)
+    rate.record(60.0, 60)
+    rate.record(60.0 + IDLE_S, 60, is_playing=False)
+    assert rate.per_h(60.0 + IDLE_S) == 3600.0, "the next job may be about to start"
+    rate.record(61.0 + IDLE_S, 60, is_playing=False)
+    assert rate.per_h(61.0 + IDLE_S) == 0.0
+    rate.record(300.0, 60, is_playing=False)
+    rate.record(330.0, 120)
+    assert rate.per_h(330.0) == 7200.0

@@ -28,7 +28,7 @@ VIEWERS = (
     "/status", "/metrics", "/events", "/jobs", "/jobs/17", "/models", f"/models/{'a' * 64}", "/nodes", "/elo",
     "/openapi.json", "/advice", "/jobs/17/log", "/jobs/17/curve", "/games", "/games/live", "/games/live/1",
     "/games/1", "/costs", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
-    f"/models/{'a' * 64}/against/{'b' * 64}",
+    f"/models/{'a' * 64}/against/{'b' * 64}", "/curves",
 )  # fmt: skip
 READERS = ("/config", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")
 PLAYERS = (

@@ -8,9 +8,9 @@ from pydantic import ValidationError
 
 from managers.cluster.leader_summary import LeaderSummary
 from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus
-from managers.cluster.sightings import NodeReport
+from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
-from managers.jobs.job_progress import JobProgress
+from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.log.local_consensus import LocalConsensus
 from managers.state.bounds import OUT_OF_BOUNDS
 from managers.state.cluster_state import ClusterState, Result
@@ -18,7 +18,7 @@ from managers.state.commands import Body, Command, Found, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from p2p.api.heartbeat_api import LeaderContext, heartbeat_handlers
-from p2p.membership.heartbeat import BAD_BODY, Clocks, Heartbeat, HeartbeatAnswer, HeartbeatTimes
+from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, Heartbeat, HeartbeatAnswer, HeartbeatTimes
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.mesh_nodes import WALL, Mesh
 from tests.unit.p2p.membership.released_forms import Answer, Report
@@ -39,6 +39,8 @@ GPUS = NodeGpus(devices=(GPU,))
 ODD_GPU = GPU.model_copy(update={"memory_bytes": 1 << 63}).model_dump_json().encode()
 MACHINE = MachineReport(cores=4, unreached={"c": "it is down"})
 
+MEASURED = JobProgress(progress="step 3 of 9", gauge=JobGauge(share=0.3))
+
 
 class Cluster:
     """A state in memory, and a leader that answers what it is told to."""
@@ -49,6 +51,7 @@ class Cluster:
         self.heard: list[tuple[str, LeaderSummary | None]] = []
         self.down = self.refuses = self.calm = False
         self.released: set[str] = set()  # leaders of the released version
+        self.without_gauges: set[str] = set()  # leaders that read all but these
         self.refused = 0
         self.sequence = 0
         self.wall = WALL + 3.25
@@ -66,7 +69,7 @@ class Cluster:
     async def ask(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
-        assert (method, path) == ("POST", "/cluster/heartbeat")
+        assert (method, path) == ("POST", "/cluster/heartbeat?gauges=1")
         if self.down:
             raise Unreachable(node, "it is down")
         if self.refuses:
@@ -82,7 +85,8 @@ class Cluster:
                 raise CallRefused(node, 400, "bad_request", "the request body has invalid fields", {}) from None
         self.asked.append((node, NodeReport.model_validate_json(body)))
         await asyncio.sleep(0.5)
-        return HeartbeatAnswer(epoch=1, wall=self.wall, known=True).model_dump_json().encode()
+        is_new = node not in self.released | self.without_gauges
+        return HeartbeatAnswer(epoch=1, wall=self.wall, known=True, reads_gauges=is_new).model_dump_json().encode()
 
 
 def leads(node: str, term: int) -> TakeRole:
@@ -100,6 +104,7 @@ def run(test: Callable[[Cluster, Heartbeat], Awaitable[None]]) -> None:
                     versions=PRESENT,
                     round_trip_s=measured.round_trip_s,
                     clock_ahead_s=measured.clock_ahead_s,
+                    jobs=(RunningJob(job="j", fence=1, word=MEASURED),),
                     gpus=GPUS,
                     machine=MACHINE,
                 )
@@ -254,6 +259,38 @@ def test_a_released_leader_gets_what_it_can_read_and_the_next_one_everything():
         assert (node, report.gpus) == ("v", GPUS), "it has been updated"
 
     run(test)
+
+
+def test_gauges_go_only_to_a_leader_that_has_said_that_it_reads_them():
+    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+        cluster.without_gauges = {"u"}
+        for term, leader in enumerate("vu", start=1):
+            await cluster.do(leads(leader, term))
+            await heartbeat.send()
+            await heartbeat.send()
+        assert [report.jobs[0].word.gauge for _, report in cluster.asked] == [None, MEASURED.gauge, None, None]
+        assert all(report.gpus == GPUS for _, report in cluster.asked), "nothing else is left out for them"
+
+    run(test)
+
+
+def test_gauges_go_only_to_nodes_that_ask_for_them():
+    mesh, summary = Mesh(), LeaderSummary(jobs={"j": MEASURED})
+    mesh.join("v", "w")
+    side = LeaderContext(
+        lambda: mesh.state, lambda: True, lambda *_: False, lambda *_: None, lambda *_: summary, lambda: WALL, lambda: 7
+    )
+    content = NodeReport(session=1, versions=PRESENT).model_dump_json().encode()
+
+    async def body() -> list[bytes]:
+        async with mesh.serving("v", heartbeat_handlers(side)), mesh.calls("w") as calls:
+            paths = ("/cluster/heartbeat", PATH)
+            return [await calls.ask("v", "POST", it, content, timeout_s=60.0, bytes_max=4096) for it in paths]
+
+    for_released, for_present = asyncio.run(body())
+    assert Answer.model_validate_json(for_released).word.jobs["j"].progress == "step 3 of 9"
+    answer = HeartbeatAnswer.model_validate_json(for_present)
+    assert (answer.word, answer.reads_gauges) == (summary, True)
 
 
 def test_a_released_node_reads_the_answer_and_is_read():

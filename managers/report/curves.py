@@ -1,0 +1,113 @@
+"""Curves: games, loss and the win rate against the heuristic of one configuration over time; pure.
+
+Finished trainings and gauntlets come from the replicated state. What changes from second to second is sampled by each
+node since its start, ever more thinly, so that a curve has at most POINTS_MAX points.
+"""
+
+from collections.abc import Iterator
+
+from managers.report.model_history import thresholds_of
+from managers.report.status_records import GameStatus, JobStatusRow
+from managers.state.cluster_state import ClusterState
+from managers.state.record import StateRecord
+from managers.state.tasks import GateForm, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
+
+POINTS_MAX = 200
+EVERY_S = 4.0  # between the first samples
+
+
+class Sample(StateRecord):
+    """A configuration at one moment; None: not measured then."""
+
+    at: int  # unix seconds
+    games: int  # ever played, with those that running jobs have not saved yet
+    games_per_h: int | None = None
+    loss: float | None = None  # of the training that was running
+    heuristic_share: float | None = None  # of the games won so far in the gauntlet that was running
+
+
+class TrainedNet(StateRecord):
+    """A finished training."""
+
+    at: int
+    job: str
+    version: int
+    games: int  # that had been played when it was queued
+    queued_at: int
+    loss: float | None  # on games that are never trained on
+
+
+class TestedNet(StateRecord):
+    """The games of a finished gauntlet against the heuristic."""
+
+    at: int
+    job: str
+    version: int | None
+    share: float
+    low: float  # 95 % interval
+    high: float
+
+
+class Curves(StateRecord):
+    """How a configuration has developed; each list has the oldest first."""
+
+    game: str
+    samples: tuple[Sample, ...]
+    trainings: tuple[TrainedNet, ...]
+    gauntlets: tuple[TestedNet, ...]
+    heuristic_needed: float | None  # the share that a candidate must exceed
+
+
+class Sampler:
+    """Keeps the samples of one configuration."""
+
+    def __init__(self) -> None:
+        self.samples: tuple[Sample, ...] = ()
+        self._every_s = EVERY_S
+
+    def record(self, at: float, game: GameStatus, jobs: tuple[JobStatusRow, ...]) -> None:
+        """Take a sample if one is due; `jobs` are the active ones of all configurations."""
+        if self.samples and at - self.samples[-1].at < self._every_s:
+            return
+        own = [it for it in jobs if it.game == game.game]
+        loss = next((it.loss for it in own if it.loss is not None), None)
+        share = next((it.heuristic_share for it in own if it.heuristic_share is not None), None)
+        sample = Sample(
+            at=int(at),
+            games=game.games + game.unsaved_games,
+            games_per_h=None if game.games_per_h is None else round(game.games_per_h),
+            loss=None if loss is None else round(loss, 3),
+            heuristic_share=None if share is None else round(share, 3),
+        )
+        if len(self.samples) >= POINTS_MAX:
+            self.samples, self._every_s = self.samples[::2], 2 * self._every_s
+        self.samples = (*self.samples, sample)
+
+
+def curves_of(state: ClusterState, game: str, samples: tuple[Sample, ...], gate: GateForm) -> Curves:
+    """The curves of a configuration; looks through all finished jobs, so call it in a thread."""
+    found = list(_results(state, game))
+    return Curves(
+        game=game,
+        samples=samples,
+        trainings=tuple(it for it in found if isinstance(it, TrainedNet))[-POINTS_MAX:],
+        gauntlets=tuple(it for it in found if isinstance(it, TestedNet))[-POINTS_MAX:],
+        heuristic_needed=thresholds_of(game, gate).get("heuristic"),
+    )
+
+
+def _results(state: ClusterState, game: str) -> Iterator[TrainedNet | TestedNet]:
+    for job in (it for it in state.jobs.finished.values() if it.game == game):
+        at = int(job.ended_at or job.queued_at)
+        match job.task, job.outcome:
+            case TrainingTask() as task, TrainingOutcome() as outcome:
+                loss = outcome.losses.get("total")
+                yield TrainedNet(
+                    at=at, job=job.id, version=outcome.version, games=task.games_made, queued_at=int(job.queued_at),
+                    loss=None if loss is None else round(loss, 3),
+                )  # fmt: skip
+            case GauntletTask() as task, GauntletOutcome() as outcome:
+                version = state.learner(game).version_of(task.candidate)
+                for row in (it for it in outcome.rows if it.opponent == "heuristic"):
+                    shares = {name: round(getattr(row, name), 3) for name in ("share", "low", "high")}
+                    yield TestedNet(at=at, job=job.id, version=version, **shares)

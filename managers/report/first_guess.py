@@ -1,0 +1,77 @@
+"""Guesses how long games, trainings and gauntlets take before the cluster has measured any; pure.
+
+The costs are those of one core of a server on square8, and grow with the number of cells as they do up to the largest
+board (docs/measurements.md).
+"""
+
+from dataclasses import dataclass
+
+from config.schema import Settings
+from managers.deciders.learning_pace import BATCH_LEAST, BEGIN_S
+from managers.jobs.job_meter import Row, roles_of
+from managers.report.estimate import UNKNOWN, Estimate
+from managers.state.cluster_state import ClusterState
+from managers.state.jobs import Job
+from managers.state.tasks import TrainingTask
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.geometry import SHAPES, cells_of
+
+CELLS = 64  # of the board on which the costs were measured
+HEURISTIC_GAME = (0.025, 1.9)  # seconds, and the power of the number of cells with which they grow
+NET_GAME = (0.4, 1.3)  # of selfplay
+GAUNTLET_GAME = (0.5, 1.3)  # against a player without a net
+STEP = (0.15, 1.0)  # of BATCH_LEAST samples
+USUAL_STEPS = 2500  # of a run that makes as many as its rows allow
+THREADS_POWER = 0.6  # a training gains less than the number of its cores
+COMPILE_S = 90.0  # for all kernels of the first games
+FASTER, SLOWER = 2.0, 3.0  # by which machines and their loads differ from the measured one
+GPU_FASTER = 20.0  # how much faster a GPU may be than a core
+
+
+@dataclass(frozen=True, slots=True)
+class FirstGuess:
+    """The times that the settings and the members' cores suggest."""
+
+    state: ClusterState
+    settings: Settings
+
+    def games(self, game: str, count: int) -> Estimate:
+        """Until so many games are played; unknown without cores."""
+        cores = sum(it.cores for it in self.state.members.values() if not it.draining)
+        if not cores:
+            return UNKNOWN
+        by_net = self.state.learner(game).current is not None
+        each_s = _cost_s(game, NET_GAME if by_net else HEURISTIC_GAME)
+        return self._around(count * each_s * len(self.settings.games) / cores, by_net=by_net)
+
+    def duration(self, game: str, kind: str, job: Job | None = None) -> Estimate:
+        """How long a training or a gauntlet takes: this job, or the next one."""
+        if kind == "training":
+            return self._around(self._training_s(game, job))
+        if kind != "gauntlet":
+            return UNKNOWN
+        rows = map(Row.ahead, roles_of(has_champion=self.state.learner(game).champion is not None, anchors=0))
+        return self._around(sum(it.likely * it.cost for it in rows) * _cost_s(game, GAUNTLET_GAME))
+
+    def compiling(self, share: float) -> Estimate:
+        """Until the kernels are compiled, of which this share is ready."""
+        return self._around((1 - share) * COMPILE_S, by_net=False)
+
+    def _training_s(self, game: str, job: Job | None) -> float:
+        if job is not None and isinstance(job.task, TrainingTask):
+            steps, cores = job.task.steps * job.task.batch / BATCH_LEAST, job.cores
+        else:
+            training, most = self.settings.training, max((it.cores for it in self.state.members.values()), default=1)
+            steps = training.bootstrap_steps or USUAL_STEPS
+            cores = training.threads or (most if len(self.settings.games) == 1 else 1)
+        return float(steps * _cost_s(game, STEP) / max(1, cores) ** THREADS_POWER)
+
+    def _around(self, seconds: float, *, by_net: bool = True) -> Estimate:
+        on_gpu = by_net and any(it.gpus for it in self.state.members.values())
+        low_s = seconds / (GPU_FASTER if on_gpu else FASTER)
+        return Estimate(BEGIN_S + seconds, low_s, SLOWER * (BEGIN_S + seconds))
+
+
+def _cost_s(game: str, cost: tuple[float, float]) -> float:
+    seconds, power = cost
+    return float(seconds * (len(cells_of(SHAPES[ConfigKey.parse(game).board_type])) / CELLS) ** power)

@@ -1,0 +1,84 @@
+"""What a node measures of its jobs: a share that never falls, a speed, and an end with a range."""
+
+import math
+
+import pytest
+from pydantic import ValidationError
+
+from managers.jobs.job_meter import FINISH_S, JobMeter
+from managers.jobs.job_progress import JobGauge, progress_of
+from managers.state.tasks import CanaryTask, GateForm, GauntletTask, SelfplayTask, Task, TrainingTask
+from tests.loop_states import GAME, digest
+
+TRAINING = TrainingTask(game=GAME, seed=1, steps=1500, rows_made=1, games_made=1)
+GAUNTLET = GauntletTask(game=GAME, candidate=digest(1), champion=None, candidate_number=1, seed=1, form=GateForm())
+SELFPLAY = SelfplayTask(game=GAME, model="heuristic", sims=16)
+CANARY = CanaryTask(game=GAME, model=digest(1), opponents=("heuristic",), number=0, games=2, seed=1)
+
+
+def gauges(task: Task, *reports: tuple[float, dict[str, object]]) -> list[JobGauge]:
+    meter, found = JobMeter(task), []
+    for spent_s, report in reports:
+        meter.record({"event": "progress", **report}, spent_s)
+        found.append(meter.gauge)
+    return found
+
+
+def row(opponent: str, games: int, llr: float) -> dict[str, object]:
+    return {"opponent": opponent, "games": games, "wins": games // 2, "cap": 400, "llr": llr, "low": -3.0, "high": 3.0}
+
+
+def test_the_bar_of_a_training_shows_its_steps_even_when_it_slows_down():
+    steps = {"steps": 1500, "samples_per_s": 2560.0, "total": 2.5}
+    fast, slow = gauges(TRAINING, (60.0, {"step": 600, **steps}), (110.0, {"step": 650, **steps}))
+    assert (fast.share, slow.share) == (600 / 1500, 650 / 1500)
+    assert (fast.per_s, slow.per_s, slow.loss) == (10.0, 1.0, 2.5)
+    assert (fast.run.likely_s, slow.run.likely_s) == (60 + 90 + FINISH_S, 110 + 850 + FINISH_S)
+    assert slow.run.low_s < slow.run.likely_s < slow.run.high_s
+
+
+def test_a_resumed_training_begins_at_its_checkpoint():
+    assert gauges(TRAINING, (3.0, {"event": "resumed", "step": 750, "steps": 1500}))[0].share == 0.5
+
+
+def test_the_bar_of_a_gauntlet_waits_when_a_row_takes_longer_than_expected():
+    reports = [row("random", 50, 2.0), row("random", 114, 4.0), row("heuristic", 50, 2.0), row("heuristic", 114, 0.1)]
+    found = gauges(GAUNTLET, *((20.0 * number, it) for number, it in enumerate(reports, start=1)))
+    shares = [it.share for it in found]
+    assert shares == sorted(shares)
+    assert shares[0] < shares[2] == shares[3] < 1
+    assert found[3].run.likely_s > 2 * found[2].run.likely_s, "the forecast does say that it takes longer"
+    assert [it.heuristic_share for it in found] == [None, None, 0.5, 0.5]
+
+
+def test_games_of_an_earlier_attempt_do_not_count_as_speed():
+    resumed = (1.0, {"event": "resumed", "games": 50})
+    _, replayed, played = gauges(GAUNTLET, resumed, (2.0, row("random", 50, 2.0)), (34.0, row("random", 114, 4.0)))
+    assert (replayed.run, played.per_s) == (None, 2.0)
+
+
+def test_selfplay_has_a_speed_and_unsaved_games_but_no_end():
+    _, found = gauges(SELFPLAY, (1.0, {"games": 3, "written_games": 1}), (11.0, {"games": 333, "written_games": 1}))
+    assert found == JobGauge(per_s=33.0, unsaved_games=332)
+
+
+def test_a_job_says_that_it_is_waiting_for_the_compiler_until_it_has_the_kernels():
+    waiting, ready = gauges(SELFPLAY, *((1.0, {"event": "compiling", "compiled": it, "kernels": 4}) for it in (1, 4)))
+    assert progress_of("selfplay", {}, None, 60.0, waiting).progress.endswith("25%")
+    assert progress_of("selfplay", {}, None, 60.0, ready).progress == ""
+
+
+@pytest.mark.parametrize("task", [TRAINING, GAUNTLET, SELFPLAY, CANARY], ids=lambda it: it.kind)
+def test_no_strange_number_in_a_report_breaks_the_meter(task: Task):
+    sound = {"step": 1, "steps": 2, "samples_per_s": 3, "total": 1.0, "written_games": 1, "met": 1, "opponents": 2}
+    sound |= row("heuristic", 50, 1.0)
+    for name in sound:
+        for value in ("1", True, None, [], 0, -1, -1e15, 1e15, 5e-324, 10**400, math.inf, math.nan):
+            last = gauges(task, (0.0, {**sound, name: value}), (1.0, sound), (2.0, {**sound, name: value}))[-1]
+            assert JobGauge.model_validate_json(last.model_dump_json()) == last, (name, value)
+
+
+@pytest.mark.parametrize("fields", ['"share":1.5', '"per_s":-1', '"per_s":1e300', '"unsaved_games":1000000000'])
+def test_a_gauge_beyond_its_bounds_is_refused(fields: str):
+    with pytest.raises(ValidationError):
+        JobGauge.model_validate_json(f"{{{fields}}}")

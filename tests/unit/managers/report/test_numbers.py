@@ -1,0 +1,116 @@
+"""The numbers that all nodes show of jobs and games, and their curves."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from config.schema import Settings
+from managers.cluster.leader_summary import JOBS_MAX
+from managers.cluster.sightings import NodeReport, RunningJob
+from managers.cluster.versions import PRESENT
+from managers.events.outcomes import outcomes_of
+from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
+from managers.report.curves import EVERY_S, POINTS_MAX, Sampler, curves_of
+from managers.report.job_view import JobFilter, job_rows
+from managers.report.milestones import Outlook
+from managers.report.status import JobActivity, Sight, status_of
+from managers.state.commands import Assign, Join, Release, Start
+from managers.state.tasks import GateForm, TrainingTask
+from tests.loop_states import GAME, NODE, Loop, digest
+from tests.unit.managers.cluster.test_membership import led_by
+from tests.unit.managers.deciding import selfplay
+from tests.unit.managers.test_pipeline import pipeline_of
+
+HALF = JobGauge(share=0.5, per_s=2.0, run=RunTime(low_s=90.0, likely_s=100.0, high_s=150.0), loss=2.5)
+
+
+def sight(loop: Loop, **gauges: JobGauge) -> Sight:
+    """As on a node that has none of the jobs."""
+    work = {job: JobActivity(job_progress=JobProgress(gauge=it)) for job, it in gauges.items()}
+    return Sight(loop.state, Settings(games=(GAME,)), loop.now, (GAME,), running=True, work=work)
+
+
+def test_a_job_of_another_node_has_its_bar_its_speed_and_its_end():
+    loop = Loop()
+    job = loop.queue_training()
+    loop.begin(job)
+    loop.now += 40
+    status = status_of(sight(loop, **{job: HALF}))
+    (row,), (game,) = status.jobs, status.games
+    assert (row.share, row.per_s, row.left_s_low, row.left_s, row.left_s_high) == (0.5, 2.0, 50.0, 60.0, 110.0)
+    assert (game.step.share, game.milestones[0].in_s) == (0.5, 60.0)
+    assert all(it.in_s_low is not None for it in game.milestones)
+
+
+def test_the_leader_passes_on_a_training_however_many_jobs_play(tmp_path: Path):
+    cluster = led_by("a")
+    cluster.do(Join(node="large", session=1, cores=2 * JOBS_MAX))
+    training = TrainingTask(game=GAME, seed=1, steps=9, rows_made=0, games_made=0)
+    names = [cluster.queued(it) for it in (*[selfplay()] * JOBS_MAX, training)]
+    jobs = (RunningJob(job=it, fence=cluster.leased(it, "large"), word=JobProgress(gauge=HALF)) for it in names)
+    membership = pipeline_of(cluster, tmp_path).membership
+    membership._leads = lambda: True
+    membership.hear_report("large", NodeReport(session=1, versions=PRESENT, jobs=tuple(jobs)), 1.0)
+    told = membership.summary(cluster.state, 2.0).jobs
+    assert (len(told), told[names[-1]].gauge) == (JOBS_MAX, HALF)
+
+
+def test_games_count_before_their_shard_does_and_the_count_never_falls():
+    loop = Loop()
+    job = loop.selfplay()
+    loop.count(1, 100)
+    (early,) = status_of(sight(loop, **{job: JobGauge(per_s=10.0, unsaved_games=332)})).games
+    assert (early.step.text, early.games_per_h) == ("333 of 8,000 new games", 36_000.0)
+    saved = {job: JobGauge(per_s=10.0, unsaved_games=5)}
+    (between,) = status_of(replace(sight(loop, **saved), before=(early,))).games
+    assert between.step == early.step, "its shard is saved, but not counted yet"
+    loop.count(340, 34_000)
+    (late,) = status_of(replace(sight(loop, **saved), before=(between,))).games
+    assert late.step.text == "345 of 8,000 new games"
+
+
+def test_a_finished_job_has_its_end_and_is_found_by_its_net_and_its_node():
+    loop = Loop()
+    loop.crown(1)
+    loop.selfplay()
+
+    def found(**asked: str) -> list[tuple[str, float | None]]:
+        rows, _ = job_rows(Outlook(loop.state, loop.now), {}, JobFilter(**asked), 10)
+        return [(it.kind, it.ended_at and it.ended_at - it.started_at) for it in rows]
+
+    assert found(net=digest(1)) == [("gauntlet", 120.0), ("training", 60.0)]
+    assert (len(found(node=NODE)), found(node="another"), found(net=digest(2))) == (3, [], [])
+
+
+def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_anew():
+    loop = Loop()
+    job = loop.queue_training()
+    fence = loop.begin(job)
+    (first,) = outcomes_of(loop.state, loop.results[-1])
+    loop.do(Release(job=job, fence=fence, reason="the node is stopping"))
+    loop.do(Join(node=NODE, session=2, cores=2))
+    started = loop.do(Start(job=job, fence=loop.do(Assign(job=job, node=NODE, session=2)).seq))
+    (second,) = outcomes_of(loop.state, started)
+    assert first.text == "training started: 100 steps from random weights"
+    assert second.text == "training of 100 steps is running, from its last checkpoint if it has one"
+
+
+def test_curves_begin_with_the_first_status_and_stay_short():
+    loop, sampler = Loop(), Sampler()
+    job = loop.queue_training()
+    loop.begin(job)
+    status = status_of(sight(loop, **{job: HALF}))
+    for number in range(20 * POINTS_MAX):
+        sampler.record(number * EVERY_S, status.games[0], status.jobs)
+    samples = sampler.samples
+    assert POINTS_MAX / 2 <= len(samples) <= POINTS_MAX
+    assert (samples[0].at, samples[0].loss) == (0, 2.5)
+    assert samples[-1].at > 19 * POINTS_MAX * EVERY_S
+
+
+def test_curves_have_the_finished_trainings_from_the_state():
+    loop = Loop()
+    loop.crown(1)
+    loop.crown(2)
+    found = curves_of(loop.state, GAME, (), GateForm())
+    assert [(it.version, it.loss) for it in found.trainings] == [(1, 2.5), (2, 2.5)]
+    assert found.heuristic_needed == 0.6

@@ -1,0 +1,55 @@
+"""A local cluster that has its champion ends, or says where to play it and continues."""
+
+import asyncio
+import signal
+from collections.abc import Iterable
+from pathlib import Path
+
+import pytest
+
+from config.sections import NodeSettings
+from managers.runtime.service import Beat, Service
+from p2p.local_cluster.nodes import ClusterOrder, ClusterResult, LocalCluster
+from p2p.local_cluster.plan import plan_of
+from p2p.node.stop import Stop
+from tests.virtual_time import run_virtual
+
+MINUTES = 60.0
+
+
+class Screen:
+    def __init__(self) -> None:
+        self.messages: list[str] = []
+
+    def show_message(self, text: str) -> None:
+        self.messages.append(text)
+
+
+class Crowned(LocalCluster):
+    """Has no nodes, and its champion at once."""
+
+    def _services(self) -> Iterable[Service]:
+        async def crown(_beat: Beat) -> None:
+            self._reached.set()
+
+        yield Service(name="CROWN", run=crown, once=True)
+
+
+@pytest.mark.parametrize("stays", [False, True])
+def test_only_a_cluster_that_stays_outlives_its_champion_and_its_time_limit(tmp_path: Path, stays: bool):
+    plans = plan_of(NodeSettings(data_dir=tmp_path), 1, 1, many_hosts=False, tls=False)
+    order = ClusterOrder(plans, {"node-1": []}, {}, ("hex8_2p",), 1.0, MINUTES, until_champion=True, stays=stays)
+    screen, results = Screen(), list[ClusterResult]()
+
+    async def body() -> None:
+        stop = Stop()
+        running = asyncio.ensure_future(Crowned(order, screen, None).run(stop))
+        await asyncio.sleep(2 * 60 * MINUTES)
+        assert running.done() is not stays
+        stop.signalled(signal.SIGINT, screen)
+        results.append(await running)
+
+    run_virtual(body())
+    assert (results[0].code, results[0].reached) == (0, True)
+    assert (f"Your champion is ready: play it at {plans[0].url}/dashboard" in screen.messages[0]) is stays
+    assert bool(results[0].view.ready) is stays
