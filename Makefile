@@ -86,6 +86,7 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.e2e.dashboard_cluster $(OUT)/dashboard/cluster
 	$(BIN)/python -m tests.e2e.dashboard_games $(OUT)/dashboard/games
 	$(BIN)/python -m tests.e2e.dashboard_page
+	$(BIN)/python -m tests.e2e.first_minutes $(OUT)/dashboard/first
 	sh tests/get_web_servers.sh $(VENV)/web
 	$(BIN)/python -m tests.e2e.proxied_dashboard $(OUT)/dashboard/proxied
 	$(BIN)/python -m tests.e2e.dashboard_load $(OUT)/dashboard/load

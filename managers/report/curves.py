@@ -12,7 +12,8 @@ from managers.state.cluster_state import ClusterState
 from managers.state.record import StateRecord
 from managers.state.tasks import GateForm, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 
-POINTS_MAX = 200
+POINTS_MAX = 120  # a page asks for them every few seconds
+RESULTS_MAX = 60  # the latest trainings, and the latest gauntlets
 EVERY_S = 4.0  # between the first samples
 
 
@@ -30,7 +31,6 @@ class TrainedNet(StateRecord):
     """A finished training."""
 
     at: int
-    job: str
     version: int
     games: int  # that had been played when it was queued
     queued_at: int
@@ -41,7 +41,6 @@ class TestedNet(StateRecord):
     """The games of a finished gauntlet against the heuristic."""
 
     at: int
-    job: str
     version: int | None
     share: float
     low: float  # 95 % interval
@@ -90,8 +89,8 @@ def curves_of(state: ClusterState, game: str, samples: tuple[Sample, ...], gate:
     return Curves(
         game=game,
         samples=samples,
-        trainings=tuple(it for it in found if isinstance(it, TrainedNet))[-POINTS_MAX:],
-        gauntlets=tuple(it for it in found if isinstance(it, TestedNet))[-POINTS_MAX:],
+        trainings=tuple(it for it in found if isinstance(it, TrainedNet))[-RESULTS_MAX:],
+        gauntlets=tuple(it for it in found if isinstance(it, TestedNet))[-RESULTS_MAX:],
         heuristic_needed=thresholds_of(game, gate).get("heuristic"),
     )
 
@@ -103,11 +102,11 @@ def _results(state: ClusterState, game: str) -> Iterator[TrainedNet | TestedNet]
             case TrainingTask() as task, TrainingOutcome() as outcome:
                 loss = outcome.losses.get("total")
                 yield TrainedNet(
-                    at=at, job=job.id, version=outcome.version, games=task.games_made, queued_at=int(job.queued_at),
+                    at=at, version=outcome.version, games=task.games_made, queued_at=int(job.queued_at),
                     loss=None if loss is None else round(loss, 3),
                 )  # fmt: skip
             case GauntletTask() as task, GauntletOutcome() as outcome:
                 version = state.learner(game).version_of(task.candidate)
                 for row in (it for it in outcome.rows if it.opponent == "heuristic"):
                     shares = {name: round(getattr(row, name), 3) for name in ("share", "low", "high")}
-                    yield TestedNet(at=at, job=job.id, version=version, **shares)
+                    yield TestedNet(at=at, version=version, **shares)

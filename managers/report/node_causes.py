@@ -89,7 +89,7 @@ class CauseFinder:
     def hardware(self, row: NodeRow) -> str:
         """A short description of a machine; comparable machines have the same one."""
         machine = self._place.seen.machines.get(row.node_id)
-        cores = f"{row.cores or 'no'} core{'' if row.cores == 1 else 's'}"
+        cores = f"{row.cores} core{'' if row.cores == 1 else 's'}" if row.cores else "no cores for jobs"
         gpus = gpu_names(row.gpu_devices) or ([f"{row.gpus} GPUs"] if row.gpus else [])
         return ", ".join([*([machine.processor] if machine is not None and machine.processor else []), cores, *gpus])
 

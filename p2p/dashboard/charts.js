@@ -1,95 +1,54 @@
 // Charts as SVG, drawn in the width in which they are shown. What is drawn is also in the label.
 import { now } from './node.js';
 import { html, useWidth } from './parts.js';
-import { clock, isKnown, num, percent, rating, span } from './words.js';
+import { Level, Plot, through, ticks } from './plot.js';
+import { clock, isKnown, netName, num, percent, rating, span } from './words.js';
 
-const LEFT = 34;
-const RIGHT = 10;
-const TOP = 16;
-const BOTTOM = 20;
-const DIAMOND = 'l4.5 4.5-4.5 4.5-4.5-4.5z';
+export const HEURISTIC_ELO = 1200;
+const LEAST_S = 600; // that the Elo chart covers
+const STEPS = { ticks, text: num };
 
-/** Round steps, at most `most` between two values. */
-function ticks(low, high, most) {
-  const rough = (high - low) / most;
-  const power = 10 ** Math.floor(Math.log10(rough));
-  const step = [1, 2, 5, 10].map((factor) => factor * power).find((it) => it >= rough);
-  const found = [];
-  for (let value = Math.ceil(low / step) * step; value <= high; value += step) found.push(value);
-  return found;
-}
+export const Diamond = ({ x, y }) => html`<path d="M${x} ${y - 4.5}l4.5 4.5-4.5 4.5-4.5-4.5z" class="champion" />`;
 
-/** Full hours between two times, at most `most`. */
-function hours(from, until, most) {
-  const step = [1, 2, 3, 6, 12, 24, 48, 96, 168, 336, 720].find((it) => (until - from) / 3600 / it <= most) * 3600;
-  const offset = new Date(until * 1000).getTimezoneOffset() * 60;
-  const found = [];
-  for (let at = Math.ceil((from - offset) / step) * step + offset; at < until; at += step) found.push(at);
-  return found;
-}
+const ratedPoint = (net, x, what) => ({ x, y: net.elo, low: net.elo - (net.elo_margin ?? 0),
+  high: net.elo + (net.elo_margin ?? 0), text: `${netName(net)} · ${rating(net.elo, net.elo_margin)} Elo · ${what}` });
 
 /**
  * Champions as steps with their 95 %, candidates that did not pass as hollow rings, the next verdict as a band.
- * All boards get the same `height_elo`, so that 20 Elo look like 20 Elo.
+ * All boards get the same `heightElo`, so that 20 Elo look like 20 Elo. With an infinite `sinceS` it fits all nets.
  */
 export function EloChart({ game, reigns, failed, next, sinceS, heightElo, height = 176 }) {
-  const [box, width] = useWidth();
   const end = now();
-  const ahead = Math.max(sinceS / 8, 1);
-  const from = end - sinceS;
-  const x = (at) => LEFT + ((at - from) / (sinceS + ahead)) * (width - LEFT - RIGHT);
-  const shown = reigns.filter((it) => (it.until ?? end) > from);
-  const rejected = failed.filter((it) => it.at > from && isKnown(it.elo));
-  const values = [...shown,
-    ...rejected].filter((it) => isKnown(it.elo)).flatMap((it) => [it.elo - (it.elo_margin ?? 0),
-      it.elo + (it.elo_margin ?? 0)]);
-  if (values.length === 0) return html`<div ref=${box}
-    class="chart none f">No rating in the last ${span(sinceS)}</div>`;
-  const middle = (Math.min(...values) + Math.max(...values)) / 2;
-  const low = middle - heightElo / 2;
-  const high = middle + heightElo / 2;
-  const y = (elo) => TOP + ((high - elo) / heightElo) * (height - TOP - BOTTOM);
-  const line = shown
-    .map((it, index) => `${index ? 'V' : `M${x(Math.max(it.from, from))} `}${y(it.elo)}H${x(it.until ?? end)}`)
-    .join('');
-  const label = `Elo of ${game} in the last ${span(sinceS)}: ${shown
+  const shown = reigns.filter((it) => (it.until ?? end) > end - sinceS);
+  const rejected = failed.filter((it) => it.at > end - sinceS && isKnown(it.elo));
+  if (shown.length + rejected.length === 0) return html`<div class="chart none f">No rating in this period</div>`;
+  const isAll = sinceS === Infinity;
+  const oldest = Math.min(...shown.map((it) => it.from), ...rejected.map((it) => it.at));
+  const lengthS = isAll ? Math.max(LEAST_S, 1.05 * (end - oldest)) : sinceS;
+  const from = isAll ? oldest - lengthS / 21 : end - sinceS;
+  const points = [
+    ...shown.map((it) => ratedPoint(it, Math.max(it.from, from), `champion from ${clock(it.from)}`)),
+    ...rejected.map((it) => ratedPoint(it, it.at, 'did not pass')),
+  ].sort((a, b) => a.x - b.x);
+  const label = `Elo of ${game} in the last ${span(end - from)}: ${shown
     .map((it) => `v${it.version} ${rating(it.elo, it.elo_margin)} from ${clock(it.from)}`)
     .join('; ')}. ${num(rejected.length)} candidates did not pass.`;
-  return html`<div ref=${box} class="chart">
-    <svg width=${width} height=${height} role="img" aria-label=${label}>
-      ${ticks(low, high, 4).map(
-        (elo) => html`<path d="M${LEFT} ${y(elo)}H${width - RIGHT}" class="grid" /><text x=${LEFT - 6} y=${y(elo) + 4}
-          class="end">${elo}</text>`,
-      )}
-      ${hours(from, end, width > 300 ? 3 : 2)
-        .filter((at) => x(at) > LEFT + 10 && x(at) < x(end) - 40)
-        .map((at) => html`<text x=${x(at)} y=${height - 3}
-          class="mid">${clock(at).replace(/, 00:00$/, '').slice(-6)}</text>`)}
-      <path d="M${x(end)} ${TOP - 6}V${height - BOTTOM}" class="now" />
-      <text x=${x(end)} y=${height - 3} class="mid soft">now</text>
-      ${next &&
-      x(end + next.from) < width - 8 &&
-      html`<rect x=${x(end + next.from)} y=${TOP}
-        width=${Math.max(5, Math.min(width - 2, x(end + next.until)) - x(end + next.from))}
-        height=${height - BOTTOM - TOP} rx="2" class="ahead" />
-        <text x=${Math.min(width - 12, x(end + next.from) + 2)} y=${TOP - 5} class="mid accent">next</text>`}
-      ${shown
-        .filter((it) => isKnown(it.elo_margin))
-        .map(
-          (it) => html`<rect x=${x(Math.max(it.from, from))} y=${y(it.elo + it.elo_margin)} class="doubt"
-            width=${Math.max(3, x(it.until ?? end) - x(Math.max(it.from, from)))}
-            height=${y(it.elo - it.elo_margin) - y(it.elo + it.elo_margin)} />`,
-        )}
-      ${rejected.map(
-        (it) => html`<path d="M${x(it.at)} ${y(it.elo + (it.elo_margin ?? 0))}V${y(it.elo - (it.elo_margin ?? 0))}"
-          class="whisker" />
-          <circle cx=${x(it.at)} cy=${y(it.elo)} r="3" class="failed" />`,
-      )}
-      <path d=${line} class="line" />
-      ${shown.filter((it) => it.from >= from).map((it) => html`<path d="M${x(it.from)} ${y(it.elo) - 4.5}${DIAMOND}"
-        class="champion" />`)}
-    </svg>
-  </div>`;
+  const draw = ({ x, y, top, bottom }) => html`
+    <${Level} value=${HEURISTIC_ELO} name="heuristic" y=${y} />
+    <path d="M${x(end)} ${top}V${bottom}" class="now" />
+    ${next && html`<rect x=${x(end + next.from)} y=${bottom - 4} height="4" rx="2" class="ahead"
+      width=${Math.max(5, x(end + next.until) - x(end + next.from))} />`}
+    ${shown.filter((it) => isKnown(it.elo_margin)).map((it) => html`<rect x=${x(it.from)} y=${y(it.elo + it.elo_margin)}
+      class="doubt" width=${Math.max(3, x(it.until ?? end) - x(it.from))}
+      height=${y(it.elo - it.elo_margin) - y(it.elo + it.elo_margin)} />`)}
+    ${rejected.map((it) => html`<path class="whisker"
+      d="M${x(it.at)} ${y(it.elo + (it.elo_margin ?? 0))}V${y(it.elo - (it.elo_margin ?? 0))}" />
+      <circle cx=${x(it.at)} cy=${y(it.elo)} r="3" class="failed" />`)}
+    <path class="line"
+      d=${shown.map((it, index) => `${index ? 'V' : `M${x(it.from)} `}${y(it.elo)}H${x(it.until ?? end)}`).join('')} />
+    ${shown.map((it) => html`<${Diamond} x=${x(it.from)} y=${y(it.elo)} />`)}`;
+  return html`<${Plot} key=${sinceS} points=${points} whole=${[from, from + 1.125 * lengthS]} label=${label} draw=${draw}
+    also=${isAll ? [HEURISTIC_ELO] : []} tall=${heightElo} height=${height} />`;
 }
 
 /** The Elo between the lowest and the highest value of a board, with their margins. */
@@ -112,35 +71,19 @@ export function GateBar({ row }) {
       <path d="M${x(0)} 14H${x(1)}" class="grid" />
       ${isKnown(threshold) && html`<path d="M${x(threshold)} 3V25" class="limit" />`}
       <path d="M${x(low)} 14H${x(high)}" class="interval" />
-      <path d="M${x(share)} 9.5${DIAMOND}" class="champion" />
+      <${Diamond} x=${x(share)} y=${14} />
     </svg>
   </div>`;
 }
 
 /** Losses over steps. `runs`: at most two, the second dotted; each `{name, points: [[step, loss]]}`. */
-export function LossChart({ runs, steps, height = 180 }) {
-  const [box, width] = useWidth(600);
-  const all = runs.flatMap((run) => run.points.map(([, loss]) => loss));
-  const low = Math.min(...all);
-  const high = Math.max(...all);
-  const x = (step) => LEFT + (step / steps) * (width - LEFT - 60);
-  const y = (loss) => TOP + ((high - loss) / (high - low || 1)) * (height - TOP - BOTTOM);
+export function LossChart({ runs, steps }) {
+  const lines = runs.map((run, index) => run.points.map(([step, loss]) => ({ x: step, y: loss,
+    text: `${index ? `${run.name} · ` : ''}step ${num(step)} · loss ${loss.toFixed(3)}` })));
   const label = runs.map((run) =>
     `${run.name} from ${run.points[0][1].toFixed(3)} to ${run.points.at(-1)[1].toFixed(3)}`).join('; ');
-  return html`<div ref=${box} class="chart">
-    <svg width=${width} height=${height} role="img" aria-label="Loss over ${num(steps)} steps: ${label}">
-      ${ticks(low, high, 4).map(
-        (loss) => html`<path d="M${LEFT} ${y(loss)}H${width - 60}" class="grid" /><text x=${LEFT - 6} y=${y(loss) + 4}
-          class="end">${+loss.toFixed(3)}</text>`,
-      )}
-      ${ticks(0, steps, 4).map((step) => html`<text x=${x(step)} y=${height - 3} class="mid">${num(step)}</text>`)}
-      ${runs.map(
-        (run, index) => html`<path
-          d="M${run.points.map(([step, loss]) => `${x(step).toFixed(1)} ${y(loss).toFixed(1)}`).join('L')}"
-          class="line ${index ? 'other' : ''}" />
-          <text x=${x(run.points.at(-1)[0]) + 6} y=${y(run.points.at(-1)[1]) + 4 + (index ? 12 : 0)}
-            class=${index ? 'soft' : 'accent'}>${run.points.at(-1)[1].toFixed(2)}</text>`,
-      )}
-    </svg>
-  </div>`;
+  const draw = (scale) => lines.map((line, index) => html`<path d=${through(line, scale)}
+    class="line ${index ? 'other' : ''}" />`);
+  return html`<${Plot} points=${lines.flat().sort((a, b) => a.x - b.x)} whole=${[0, steps]} across=${STEPS} draw=${draw}
+    label="Loss over ${num(steps)} steps: ${label}" />`;
 }

@@ -1,6 +1,6 @@
 // What happened while I slept? Outcomes and troubles; steps on request. Alike events in a row are one line.
 import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
-import { Refused, ask, now, useEvents } from './node.js';
+import { Refused, ask, now, useAnswer, useEvents } from './node.js';
 import { Ago, Lead, Missing, Sign, html, useKept } from './parts.js';
 import { record } from './recorded.js';
 import { capital, clock, count, listed, num } from './words.js';
@@ -76,10 +76,14 @@ function placeOf({ payload }) {
   return payload.config_key ? `models/${payload.config_key}` : null;
 }
 
-function Row({ row, times }) {
+/** A text with the version of each net before its digest, as in the other views. */
+const named = (text, versions) =>
+  text.replace(/\b[0-9a-f]{10}\b/g, (digest) => (versions.get(digest) ? `v${versions.get(digest)} (${digest})` : digest));
+
+function Row({ row, times, versions }) {
   if (row.gap) return html`<tr class="group"><td colspan="3">Events before <${Ago} at=${row.timestamp}
     /> are missing.</td></tr>`;
-  const text = row.text || capital(row.type.toLowerCase().replaceAll('_', ' '));
+  const text = named(row.text ?? '', versions) || capital(row.type.toLowerCase().replaceAll('_', ' '));
   const place = placeOf(row);
   return html`<tr>
     <td class="s nw time"><time
@@ -97,6 +101,8 @@ export function Events() {
   const [text, setText] = useState('');
   const [limit, setLimit] = useState(SHOWN);
   const history = useHistory(withSteps ? 'outcome,trouble,step' : 'outcome,trouble');
+  const models = useAnswer('models', 60).data?.models;
+  const versions = useMemo(() => new Map((models ?? []).map((it) => [it.sha256.slice(0, 10), it.version])), [models]);
   const isLoaded = history.rows !== null;
   useEffect(() => {
     if (isLoaded) keepSeen(now());
@@ -124,7 +130,7 @@ export function Events() {
     ${lines.length > 0
       ? html`<section
       class="panel rows events"><table><tbody>${lines.slice(0, limit).map(({ row, times }) => html`<${Row}
-      key=${row.event_id} row=${row} times=${times} />`)}</tbody></table></section>`
+      key=${row.event_id} row=${row} times=${times} versions=${versions} />`)}</tbody></table></section>`
       : html`<p class="wait f">${wanted ? 'No matching events.' : 'Nothing to show yet.'}</p>`}
     ${lines.length > limit && html`<button class="b q" onClick=${() => setLimit(limit + SHOWN)}>Show older events</button>`}`;
 }

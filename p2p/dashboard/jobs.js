@@ -2,13 +2,15 @@
 import { useEffect, useRef, useState } from './vendor/hooks.mjs';
 import { LossChart } from './charts.js';
 import { Act } from './dialog.js';
+import { GauntletGames } from './links.js';
 import { Refused, ask, useAnswer } from './node.js';
-import { Ago, Head, Lead, Missing, html, useCalm } from './parts.js';
-import { capital, count, isKnown, listed, num, span } from './words.js';
+import { Ago, Bar, Head, Lead, Missing, html, useCalm } from './parts.js';
+import { capital, count, isKnown, listed, netName, num, percent, span } from './words.js';
 
 const LOG_MS = 2000;
 const LINES_MAX = 2000; // of a log that are kept
 const ENDED = 10;
+const KINDS = ['selfplay', 'training', 'gauntlet', 'part', 'canary'];
 
 const HALT = {
   title: 'Halt all jobs',
@@ -23,23 +25,42 @@ const HALT = {
 /** Waits for no machine: the job is there, but something else must come first. */
 const isWaiting = (job) => job.status === 'queued';
 
+const Machine = ({ name }) => html`<a href="#machines/${name}">${name}</a>`;
+
+/** When a job has ended or will end; else when it began to run or to wait. */
+function When({ job }) {
+  if (job.ended_at) return html`ended <${Ago} at=${job.ended_at} />${job.started_at && html`<br /><span
+    class="t f">ran for ${span(job.ended_at - job.started_at)}</span>`}`;
+  if (!isKnown(job.left_s)) return html`${job.started_at ? 'started' : 'queued'} <${Ago}
+    at=${job.started_at ?? job.queued_at} />`;
+  const [low, high] = [job.left_s_low, job.left_s_high].map((it) => span(it ?? job.left_s));
+  return html`${job.left_s < 1 ? 'almost done' : `about ${span(job.left_s)} left`}${low !== high && html`<br /><span
+    class="t f">${job.left_s_low < 1 ? 'up' : low} to ${high}</span>`}`;
+}
+
+const Done = ({ share }) => isKnown(share) && html`<span class="done"><${Bar} share=${share} /><span
+  class="t">${percent(share)}</span></span>`;
+
 function Job({ job, isShown, note }) {
   return html`<tr class=${isShown ? 'shown' : ''}>
     <td><a href="#jobs/${job.id}" aria-current=${isShown ? 'true' : undefined}><b>${job.kind} ${job.game}</b></a><br
-      /><span class="t f">${job.node ?? (isWaiting(job) ? 'not assigned yet' : job.id)}</span></td>
-    <td class="wy s">${note}</td>
-    <td class="r s hid"><${Ago} at=${job.started_at ?? job.queued_at} /></td>
+      /><span class="t f">${job.node ? html`<${Machine} name=${job.node} />` : isWaiting(job) ? 'not assigned yet'
+        : job.id}</span></td>
+    <td class="wy s">${note}<${Done} share=${job.share} /></td>
+    <td class="r s"><${When} job=${job} /></td>
   </tr>`;
 }
 
-/** Selfplay is one line for each board: all its jobs do the same. */
-function Selfplay({ game, jobs, perHour }) {
+/** Selfplay is one line for each board: all its jobs do the same. It has no end, so its bar is that of the next training. */
+function Selfplay({ game, jobs, board }) {
   const nodes = new Set(jobs.map((it) => it.node));
+  const step = board?.step?.number === 0 ? board.step : null;
   return html`<tr>
     <td><a href="#jobs/${jobs[0].id}"><b>selfplay ${game}</b></a><br /><span
-      class="t f">${count(nodes.size, 'machine')}</span></td>
-    <td class="wy s">${jobs.length === 1 ? jobs[0].progress : `${num(jobs.length)} jobs`}</td>
-    <td class="r s hid">${isKnown(perHour) ? `${num(perHour)} games/h` : ''}</td>
+      class="t f">${count(jobs.length, 'job')} on ${count(nodes.size, 'machine')}</span></td>
+    <td class="wy s">${step?.text ?? (jobs.length === 1 ? jobs[0].progress : 'playing games for the next training')}<${Done}
+      share=${step?.share} /></td>
+    <td class="r s">${isKnown(board?.games_per_h) ? `${num(board.games_per_h)} games/h` : ''}</td>
   </tr>`;
 }
 
@@ -118,14 +139,27 @@ function Curve({ job }) {
       </select></label>`}`;
 }
 
+const speedOf = ({ kind, per_s: perS }) =>
+  (kind === 'training' ? `${perS.toPrecision(perS < 100 ? 2 : 3)} steps per second` : `${num(3600 * perS)} games per hour`);
+
+function NetLink({ sha256 }) {
+  const net = useAnswer(`models/${sha256}`, 300).data;
+  return html`<a href="#models/${sha256}">${netName(net ?? { sha256 })}</a>`;
+}
+
 function Detail({ id }) {
   const answer = useAnswer(`jobs/${id}`);
   const job = answer.data;
   if (!job) return html`<${Missing} what="this job" answer=${answer} />`;
   const facts = [
-    ['Machine', job.node ?? 'not assigned yet'],
-    ['Progress', job.progress || capital(job.status)],
+    ['Machine', job.node ? html`<${Machine} name=${job.node} />` : 'not assigned yet'],
+    ['Net', job.net && html`<${NetLink} sha256=${job.net} />`],
+    ['Continues from', job.spec.parent && html`<${NetLink} sha256=${job.spec.parent} />`],
+    ['Part of', job.spec.gauntlet && html`<a href="#jobs/${job.spec.gauntlet}">${job.spec.gauntlet}</a>`],
+    ['Progress', html`${job.progress || capital(job.status)}<${Done} share=${job.share} />`],
+    ['Speed', isKnown(job.per_s) && speedOf(job)],
     [job.started_at ? 'Started' : 'Queued', html`<${Ago} at=${job.started_at ?? job.queued_at} />`],
+    ['End', (job.ended_at || isKnown(job.left_s)) && html`<${When} job=${job} />`],
     ['Failed attempts', job.attempts ? `${num(job.attempts)} of ${num(job.attempts_max)}` : null],
     ['Last activity', isKnown(job.silent_s) ? `${span(job.silent_s)} ago` : null],
     ['Device', job.device],
@@ -143,6 +177,7 @@ function Detail({ id }) {
         path: `admin/jobs/${job.id}/cancel`, body: { reason: 'cancelled on the dashboard' },
           after: `${job.id} was cancelled.` }}>Cancel job<//>`}
     ${job.kind === 'training' && html`<${Curve} job=${job} />`}
+    ${job.kind === 'gauntlet' && job.net && html`<${GauntletGames} net=${job.net} />`}
     ${job.history.length > 0 &&
     html`<${Head} title="History" /><ul class="lately">${job.history.map((it) => html`<li key=${it.event_id}><span
       class="t f"><${Ago} at=${it.timestamp}
@@ -159,52 +194,66 @@ function sentence(running, waiting) {
   return waiting.length ? `${first} ${capital(count(waiting.length, 'more', 'more'))} ${are(waiting)} waiting.` : first;
 }
 
+/** A list to choose one value of a filter from, or all. */
+const Choice = ({ label, all, values, value, onChoose }) => html`<select class="b" aria-label=${label} value=${value}
+  onChange=${(event) => onChoose(event.target.value)}>
+  <option value="">${all}</option>${values.map((it) => html`<option>${it}</option>`)}</select>`;
+
+const Rows = ({ children, ...more }) => html`<section class="panel rows jobs" ...${more}><table><tbody>
+  ${children}</tbody></table></section>`;
+
+/** The address is `jobs/ID` for one job, or `jobs/on/MACHINE`. */
 export function Jobs({ place, status }) {
+  const isOn = place[1] === 'on';
+  const id = isOn ? undefined : place[1];
+  const [asked, setAsked] = useState({ kind: '', game: '', node: (isOn && place[2]) || '' });
+  const filters = Object.entries(asked).filter(([, value]) => value);
+  const fits = (job) => filters.every(([name, value]) => job[name] === value);
   const active = useAnswer('jobs?status=active&limit=1000');
-  const ended = useAnswer(`jobs?status=ended&limit=${ENDED}`, 15);
+  const ended = useAnswer(`jobs?${new URLSearchParams([['status', 'ended'], ['limit', ENDED], ...filters])}`, 15);
   const jobs = active.data?.jobs ?? [];
   const running = jobs.filter((it) => !isWaiting(it));
-  const [waiting, calm] = useCalm(jobs.filter(isWaiting), (it) => it.id);
+  const [waiting, calm] = useCalm(jobs.filter((it) => isWaiting(it) && fits(it)), (it) => it.id);
   if (!active.data) return html`<h1 class="vh">Jobs</h1><${Missing} what="the jobs" answer=${active} />`;
-  const selfplay = Map.groupBy(running.filter((it) => it.kind === 'selfplay'), (it) => it.game);
-  const others = running.filter((it) => it.kind !== 'selfplay');
-  const perHour = Object.fromEntries((status.data?.games ?? []).map((it) => [it.game, it.games_per_h]));
+  const boards = status.data?.games ?? [];
+  const shown = running.filter(fits);
+  const isGrouped = (job) => job.kind === 'selfplay' && !asked.kind && !asked.node;
   const waits = status.data?.waits ?? [];
-  const waitOf = (job) => waits.find((it) => it.game === job.game && it.what.includes(job.kind));
-  const soon = (status.data?.games ?? []).flatMap((game) => game.milestones.filter((it) =>
+  const isFor = (wait, job) => wait.game === job.game && wait.what.includes(job.kind);
+  const reasons = waits.filter((it) => !jobs.some((job) => isFor(it, job) && job.kind !== 'selfplay')
+    && fits({ game: it.game, kind: it.what }));
+  const soon = boards.flatMap((game) => game.milestones.filter((it) =>
     isKnown(it.in_s)).map((it) => ({ ...it, game: game.game }))).sort((a, b) => a.in_s - b.in_s)[0];
-  const id = place[1];
+  const nodes = [...new Set([asked.node, ...[...jobs, ...(ended.data?.jobs ?? [])].map((it) => it.node)])].filter(Boolean);
+  const choice = (name, label, all, values) => html`<${Choice} label=${label} all=${all} values=${values}
+    value=${asked[name]} onChoose=${(value) => setAsked({ ...asked, [name]: value })} />`;
+  const row = (job, note) => html`<${Job} key=${job.id} job=${job} isShown=${job.id === id} note=${note} />`;
   return html`
-    <${Lead} text=${sentence(running, waiting)}
+    <${Lead} text=${sentence(running, jobs.filter(isWaiting))}
       second=${soon ? `${soon.game}: ${soon.text}.` : waits[0] ? `${capital(waits[0].why)}.` : ''} />
     <div class=${id ? 'split' : ''}>
       <div>
+        <div class="acts lower filters" role="group" aria-label="Filters">
+          ${choice('kind', 'Kind of job', 'All kinds', KINDS)}
+          ${boards.length > 1 && choice('game', 'Board', 'All boards', boards.map((it) => it.game))}
+          ${choice('node', 'Machine', 'All machines', nodes.sort())}
+        </div>
         <${Head} title="Running">${!status.data?.halt && html`<${Act} kind="q" request=${HALT} />`}<//>
-        <section class="panel rows jobs"><table><tbody>
-          ${others.map((job) => html`<${Job} key=${job.id} job=${job} isShown=${job.id === id}
-            note=${job.progress || 'starting'} />`)}
-          ${[...selfplay].map(([game, them]) => html`<${Selfplay} key=${game} game=${game} jobs=${them}
-            perHour=${perHour[game]} />`)}
-          ${running.length === 0 && html`<tr><td>No jobs are running.${waits[0] ? ` ${capital(waits[0].why)}.` : ''}</td></tr>`}
-        </tbody></table></section>
-        ${(waiting.length > 0 || waits.length > 0) &&
-        html`<${Head} title="Waiting" />
-          <section class="panel rows jobs" ...${calm}><table><tbody>
-            ${waiting.map((job) => html`<${Job} key=${job.id} job=${job} isShown=${job.id === id}
-              note=${capital(job.reason || waitOf(job)?.why || 'waiting for a free core')} />`)}
-            ${waits.filter((it) => !waiting.some((job) => job.game === it.game
-              && it.what.includes(job.kind))).map((it) => html`<tr
-              key=${it.game + it.what}><td><b>${it.what} ${it.game}</b></td><td class="wy s">${capital(it.why)}</td><td
-              class="hid"></td></tr>`)}
-          </tbody></table></section>`}
-        ${ended.data?.jobs.length > 0 &&
-        html`<${Head} title="Recently finished" />
-          <section class="panel rows jobs"><table><tbody>
-            ${ended.data.jobs.map((job) => html`<${Job} key=${job.id} job=${job} isShown=${job.id === id}
-              note=${capital(job.reason || job.status)} />`)}
-          </tbody></table></section>`}
+        <${Rows}>
+          ${shown.filter((it) => !isGrouped(it)).map((job) => row(job, job.progress || 'starting'))}
+          ${[...Map.groupBy(shown.filter(isGrouped), (it) => it.game)].map(([game, them]) => html`<${Selfplay} key=${game}
+            game=${game} jobs=${them} board=${boards.find((it) => it.game === game)} />`)}
+          ${shown.length === 0 && html`<tr><td>${running.length ? 'No running job matches the filters.'
+            : 'No jobs are running.'}</td></tr>`}
+        <//>
+        ${waiting.length > 0 && html`<${Head} title="Waiting" /><${Rows} ...${calm}>${waiting.map((job) =>
+          row(job, capital(job.reason || waits.find((it) => isFor(it, job))?.why || 'waiting for a free core')))}<//>`}
+        ${reasons.length > 0 && html`<${Head} title="Not queued, and why" /><${Rows}>${reasons.map((it) => html`<tr
+          key=${it.game + it.what}><td><b>${it.what} ${it.game}</b></td><td class="wy s">${capital(it.why)}</td><td
+          class="hid"></td></tr>`)}<//>`}
+        ${ended.data?.jobs.length > 0 && html`<${Head} title="Recently finished" /><${Rows}>${ended.data.jobs.map((job) =>
+          row(job, capital(job.reason || job.status)))}<//>`}
       </div>
       ${id && html`<${Detail} key=${id} id=${id} />`}
     </div>`;
 }
-

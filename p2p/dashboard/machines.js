@@ -1,5 +1,5 @@
-// Who plays less than it should, and why? Machines that running as expected are one line.
-import { useMemo, useState } from './vendor/hooks.mjs';
+// Who plays less than it should, and why? Machines that are running as expected are one line.
+import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
 import { Act, Remedy, confirm } from './dialog.js';
 import { freshness, useAnswer } from './node.js';
 import { Ago, Bar, Head, Lead, Missing, Sign, html, useCalm } from './parts.js';
@@ -13,6 +13,7 @@ const FIELDS = [
 ];
 const ROWS = 60;
 const MANY = 20; // reasons, from which on there is a row for each cause
+const ADD = '+'; // in the address, in place of a name: how to add a machine
 const LOW = 0.9; // share of the expected speed that needs no explanation
 const CAUSES = {
   silent: 'Silent',
@@ -32,10 +33,11 @@ const causesOf = (node) => node.causes ?? (node.unfit ? [{ kind: node.alive ? 'w
 const isPaused = (node) => causesOf(node).some((it) => it.remedy?.path === `/admin/nodes/${node.node_id}/resume`);
 /** Whether anything but its owner's wish holds it back. */
 const hasReason = (node) => causesOf(node).length > 0 && !isPaused(node);
+const isMeasured = (node) => node.alive === false || isKnown(node.games_per_h);
 /** Its speed against the same hardware: measured games, else the speed at its jobs. */
-const shareOf = (node) => (node.expected_per_h ? (node.games_per_h ?? 0) / node.expected_per_h : node.alive === false
-  ? 0 : (node.speed ?? null));
-const lostOf = (node) => Math.max(0, (node.expected_per_h ?? 0) - (node.games_per_h ?? 0));
+const shareOf = (node) => (node.alive === false ? 0 : !node.expected_per_h ? (node.speed ?? null)
+  : isMeasured(node) ? node.games_per_h / node.expected_per_h : null);
+const lostOf = (node) => (isMeasured(node) ? Math.max(0, (node.expected_per_h ?? 0) - (node.games_per_h ?? 0)) : 0);
 const sum = (rows, value) => rows.reduce((total, row) => total + value(row), 0);
 
 /** Games per hour that are lost, by the first cause of each machine. */
@@ -113,7 +115,8 @@ const ORDERS = [
 function show(node) {
   const facts = [
     ['Hardware', node.hardware],
-    ['Games per hour', `${num(node.games_per_h)} of ${num(node.expected_per_h)} expected`],
+    ['Games per hour', isKnown(node.games_per_h)
+      && `${num(node.games_per_h)}${node.expected_per_h ? ` of ${num(node.expected_per_h)} expected` : ''}`],
     ['Last contact', node.self ? 'this node' : isKnown(node.heard_ago_s) ? `${span(node.heard_ago_s)} ago`
       : 'unknown'],
     ['Health', node.health],
@@ -134,14 +137,15 @@ function show(node) {
         ([order, verb, text]) => html`<${Act}
           request=${{ title: `${verb} ${name}`, verb, text, path: `admin/nodes/${name}/${order}`,
           after: `${name}: done.` }} />`,
-      )}</div>`,
+      )}<a class="b q" href="#jobs/on/${name}"
+        onClick=${(event) => event.target.closest('dialog').close()}>Show its jobs</a></div>`,
   });
 }
 
 function Speed({ actual, expected, share }) {
   return html`<td class="speed r ${share !== null && share < LOW ? 'low' : ''}">
     ${share === null
-      ? html`<b>${num(actual)}</b>`
+      ? isKnown(actual) ? html`<b>${num(actual)}</b>` : html`<span class="f">not measured yet</span>`
       : html`<span class="nw"><b>${percent(share)}</b> ${expected ? html`<span
       class="t f">${num(actual)} of ${num(expected)}</span>` : ''}</span>
           <${Bar} share=${share * LOW} mark=${LOW} />`}
@@ -153,6 +157,14 @@ const Cause = ({ cause, isCostly }) => html`<p class="cause">
   <span class="s">${capital(cause.text)}</span>
 </p>`;
 
+/** What to say about a machine without a problem. */
+function remarkOn(node, share) {
+  if (node.cores === 0) return node.voter ? 'only votes, and runs no jobs' : 'runs no jobs';
+  if (node.expected_per_h === 0 && !node.draining) return 'busy with other jobs than selfplay';
+  if (share === null) return 'no comparison yet';
+  return share < LOW ? 'slower than comparable machines; no cause was found' : 'as expected';
+}
+
 function Row({ node }) {
   const causes = causesOf(node);
   const [first] = causes;
@@ -161,10 +173,11 @@ function Row({ node }) {
     <td><button class="name" onClick=${() => show(node)}
       aria-haspopup="dialog">${node.node_id}</button>${node.draining && html` <span class="t s">draining</span>`}<br
       /><span class="t f">${node.hardware || `${num(node.cores)} cores`}</span></td>
-    <${Speed} actual=${node.games_per_h} expected=${node.expected_per_h} share=${share} />
+    ${node.cores === 0 ? html`<td class="speed r f">–</td>`
+      : html`<${Speed} actual=${node.games_per_h} expected=${node.expected_per_h} share=${share} />`}
     <td class="wy">${causes.length
       ? causes.map((cause) => html`<${Cause} cause=${cause} isCostly=${share === null || share < LOW} />`)
-      : html`<span class="s">${node.cores === 0 ? 'runs no jobs' : share === null ? 'no comparison yet' : 'as expected'}</span>`}</td>
+      : html`<span class="s">${remarkOn(node, share)}</span>`}</td>
     <td class="r act"><${Remedy} remedy=${first?.remedy} about=${first && capital(first.text)} /></td>
   </tr>`;
 }
@@ -183,13 +196,17 @@ function CauseRow({ kind, nodes, onPick }) {
   </tr>`;
 }
 
-/** For a cluster of one: how to add a machine. */
-function AddOne({ status }) {
+/** How to add a machine; `isAsked`: a link has led here. */
+function AddOne({ status, isAsked }) {
+  const section = useRef(null);
+  useEffect(() => {
+    if (isAsked) requestAnimationFrame(() => section.current?.scrollIntoView());
+  }, [isAsked]);
   const [host, port] = (status?.self.addresses[0] ?? ':8770').split(/:(?=\d+$)/);
   const isReached = host && !/^(127\.|localhost|\[::1\])/.test(host);
   const address = `${isReached && host !== '0.0.0.0' ? host : 'THIS-MACHINE'}:${port}`;
   const command = `ringrift-p2p --host 0.0.0.0 --peers ${address} --data-dir data`;
-  return html`<section class="panel pad stack lower"><h2>Add another machine</h2>
+  return html`<section ref=${section} class="panel pad stack lower"><h2>Add another machine</h2>
     ${!isReached
       && html`<p>This node accepts local connections only. Restart it with <code>--host 0.0.0.0</code>, an admin token and a cluster token.</p>`}
     <p class="s">Run this command on the other machine, with the same two tokens set. The nodes then share the work automatically.</p>
@@ -206,13 +223,24 @@ function copy(element) {
 
 function sentence(nodes, expected, actual) {
   const who = `${capital(count(nodes.length, 'machine'))} ${nodes.length === 1 ? 'is' : 'are'}`;
-  return expected ? `${who} running at ${percent(actual / expected)} of ${nodes.length === 1 ? 'its' : 'their'} expected speed.`
-    : `${who} playing ${num(actual)} games per hour.`;
+  if (expected) return `${who} running at ${percent(actual / expected)} of ${nodes.length === 1 ? 'its' : 'their'} expected speed.`;
+  const played = sum(nodes, (it) => it.games_per_h ?? 0);
+  return played ? `${who} playing ${num(played)} games per hour.` : `${who} in the cluster.`;
+}
+
+/** Who accounts for the games that are `missing`, or what the first sentence leaves out. */
+function secondSentence(nodes, slow, missing) {
+  const who = (rows, one, many) => `${capital(count(rows.length, 'machine'))} ${rows.length === 1 ? one : many}`;
+  if (slow.length > 0 && missing > 0) return `${who(slow, 'accounts', 'account')} for the missing ${num(missing)} games per hour.`;
+  const unmeasured = nodes.filter((it) => it.cores > 0 && !isMeasured(it));
+  if (unmeasured.length > 0) return `${who(unmeasured, 'has', 'have')} not been measured yet.`;
+  if (nodes.every((it) => !it.games_per_h)) return 'No selfplay games are being played right now.';
+  return nodes.length > 1 && !nodes.some(hasReason) ? 'No machine reports a problem.' : '';
 }
 
 export function Machines({ place, status }) {
   const answer = useAnswer(`nodes?limit=${MOST}&fields=${FIELDS}`, 10);
-  const [text, setText] = useState(place[1] ?? '');
+  const [text, setText] = useState(place[1] === ADD ? '' : (place[1] ?? ''));
   const [isOpen, open] = useState(false);
   const nodes = answer.data?.nodes ?? [];
   const { isOld } = freshness();
@@ -223,8 +251,9 @@ export function Machines({ place, status }) {
   const withReason = nodes.filter(hasReason).sort((a, b) => lostOf(b) - lostOf(a));
   const [reasons, calm] = useCalm(withReason.filter(isFound), (it) => it.node_id);
   if (!answer.data) return html`<h1 class="vh">Machines</h1><${Missing} what="the machines" answer=${answer} />`;
-  const expected = answer.data.expected_per_h ?? sum(nodes, (it) => it.expected_per_h ?? 0);
-  const actual = answer.data.games_per_h ?? sum(nodes, (it) => it.games_per_h ?? 0);
+  const compared = nodes.filter((it) => it.expected_per_h && isMeasured(it));
+  const expected = sum(compared, (it) => it.expected_per_h);
+  const actual = sum(compared, (it) => it.games_per_h ?? 0);
   const slow = withReason.filter((it) => (shareOf(it) ?? 1) < LOW);
   const fine = nodes.filter((it) => !hasReason(it) && isFound(it));
   const groups = Map.groupBy(reasons, (it) => causesOf(it)[0].kind);
@@ -232,15 +261,13 @@ export function Machines({ place, status }) {
   const total = answer.data.total ?? nodes.length;
   return html`
     <${Lead} text=${sentence(nodes, expected, actual)}
-      second=${slow.length > 0 && expected > actual ? `${capital(count(slow.length, 'machine'))} ${slow.length === 1
-      ? 'accounts' : 'account'} for the missing ${num(expected - actual)} games per hour.` : expected > 0 && nodes.length > 1
-      ? 'No machine reports a problem.' : ''} />
+      second=${secondSentence(nodes, slow, expected - actual)} />
     <${Losses} losses=${lossesOf(slow)} expected=${expected} />
     ${nodes.length > 1 && html`<${Head} title=${`All ${num(total)}`}
       note="height: speed compared with the same hardware · outlined: explained below" />
       ${fleet}`}
     ${total > nodes.length && html`<p class="t f">Showing the first ${num(nodes.length)}.</p>`}
-    <div class="head"><h2>${reasons.length ? 'Needs attention' : 'Machines'}</h2>
+    <div class="head"><h2>Machines</h2>${reasons.length > 0 && html`<span class="t f">those with a problem first</span>`}
       <input type="search" aria-label="Find a machine" placeholder="Find a machine" value=${text}
         onInput=${(event) => setText(event.target.value)} /></div>
     <section class="panel rows" ...${calm}><table>
@@ -254,8 +281,8 @@ export function Machines({ place, status }) {
         ${(isOpen || wanted || nodes.length <= 3) && fine.slice(0, ROWS).map((node) => html`<${Row} key=${node.node_id}
           node=${node} />`)}
         ${nodes.length > 3 && html`<tr class="group"><td colspan="4"><button class="b q" aria-expanded=${isOpen}
-          onClick=${() => open(!isOpen)}>${isOpen ? '▾' : '▸'} ${num(fine.length)} running as expected</button></td></tr>`}
+          onClick=${() => open(!isOpen)}>${isOpen ? '▾' : '▸'} ${num(fine.length)} without a problem</button></td></tr>`}
       </tbody>
     </table></section>
-    ${nodes.length === 1 && !record && html`<${AddOne} status=${status.data} />`}`;
+    ${!record && html`<${AddOne} status=${status.data} isAsked=${place[1] === ADD} />`}`;
 }

@@ -26,6 +26,7 @@ const KEYS = [
   ['← →', 'previous or next move, while a game is shown'],
   ['↑ ↓', 'previous or next turn'],
   ['space', 'play or pause the replay'],
+  ['← →, + -', 'on a chart: previous or next value, zoom in, zoom out'],
   ['h', 'show the moves that the search considered'],
   ['v', 'read out the chances of winning'],
   ['arrows, q e z c', 'on the board: move along rows and diagonals'],
@@ -109,9 +110,9 @@ function Banner({ status, advice, isOverview }) {
     const others = (status?.alive_hosts ?? []).slice(0, 3);
     return html`<section class="panel pad banner" role="status">
       <b>${status?.node_id ?? 'The node'} has not responded for ${span(ageS)}.</b> This page shows the state at
-      ${' '}${clock(now() - ageS)}. Training continues without this page.
-      ${others.length > 0 &&
-      html` Open the dashboard on another node: ${others.map((host) => html`<a
+      ${' '}${clock(now() - ageS)}. The node may have stopped, or the connection is down.
+      ${others.length === 0 ? ' If it has stopped, training resumes when you start it again.'
+      : html` If other nodes are still running, you can open their dashboards: ${others.map((host) => html`<a
         href="${location.protocol}//${host}/dashboard">${host}</a> `)}`}
     </section>`;
   }
@@ -218,7 +219,7 @@ function Page() {
       ${!isKnown ? null
       : !mayLook ? html`<${SignIn} />`
       : html`<${Banner} status=${status.data} advice=${advice.data} isOverview=${place[0] === 'overview'} />
-          ${View && html`<${View} key=${place[0]} place=${place} status=${status} advice=${advice}
+          ${!View ? html`<p class="wait f" aria-busy="true">Loading this view…</p>` : html`<${View} key=${place[0]} place=${place} status=${status} advice=${advice}
             session=${session.data} say=${say} />`}`}
     </main>
     <p class="said ${said ? 'on' : ''}" role="status" aria-live="polite">${said}</p>

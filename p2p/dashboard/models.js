@@ -3,6 +3,7 @@ import { useState } from './vendor/hooks.mjs';
 import { Board, SeatSign } from './board.js';
 import { GateBar } from './charts.js';
 import { Act } from './dialog.js';
+import { GauntletGames, JobOf } from './links.js';
 import { now, useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, html } from './parts.js';
 import { stateAt } from './record.js';
@@ -11,6 +12,7 @@ import { capital, clock, digits, isKnown, netName, num, percent, plural, rating,
 const SHOWN = 12;
 const AWAITED_SHOWN = 3; // machines without the champion that are named
 const PARENTS = 3;
+const OPPONENTS = { heuristic: 'the heuristic', random: 'the random player', champion: 'the champion' };
 const STANDINGS = { champion: 'champion', previous: 'previous champion', blocked: 'rolled back',
   current: 'used for selfplay', candidate: 'candidate' };
 
@@ -72,6 +74,7 @@ function Gate({ gate, nets }) {
         <td class="r"><b>${percent(row.share)}</b></td></tr>`)}
     </tbody></table>
     ${gate.data.reason && html`<p class="s">${capital(gate.data.reason)}</p>`}
+    <${GauntletGames} net=${gate.data.sha256} />
   </section>`;
 }
 
@@ -138,11 +141,15 @@ function awaited(installed) {
   return texts.length ? ` Not yet installed on ${texts.join(', ')}${more ? ` and ${num(more)} more` : ''}.` : '';
 }
 
+/** The match that decided: the one that a net did not pass, else the one against its strongest opponent. */
+const decisiveOf = (rows) => rows.find((it) => it.outcome === 'failed')
+  ?? ['champion', 'heuristic'].map((who) => rows.find((it) => it.opponent === who)).find(Boolean) ?? rows.at(-1);
+
 /** The sentence about a net: the match that decided, or why there is none. */
 function sentence(net, gate, decisive, old) {
   const name = `${net.game} ${netName(net)}`;
   if (decisive) {
-    const against = old ? netName(old) : decisive.opponent;
+    const against = old ? netName(old) : (OPPONENTS[decisive.opponent] ?? decisive.opponent);
     const verb = decisive.outcome === 'passed' || decisive.share > decisive.threshold ? 'beat' : 'did not beat';
     return `${name} ${verb} ${against}: ${percent(decisive.share)} of ${num(decisive.games)} games.`;
   }
@@ -178,7 +185,7 @@ export function Models({ place, status }) {
   }
   const byDigest = new Map(nets.map((it) => [it.sha256, it]));
   const rows = gate.data?.rows ?? [];
-  const decisive = rows.find((it) => it.opponent === 'champion') ?? rows.find((it) => it.sha256) ?? rows.at(-1);
+  const decisive = decisiveOf(rows);
   const old = decisive?.sha256 ? byDigest.get(decisive.sha256) : null;
   const distribution = status.data?.model_distribution ?? {};
   const installed = distribution[net.sha256];
@@ -194,9 +201,11 @@ export function Models({ place, status }) {
     ${old && html`<${Positions} net=${net} old=${old} />`}
     <div class="two lower"><div class="stack"><${Gate} gate=${gate} nets=${byDigest} />
     <div class="acts">
-      ${champion && old && net.role === 'champion' && old.role !== 'blocked' && html`<${Act}
+      ${champion && old?.reigns?.length > 0 && net.role === 'champion' && old.role !== 'blocked' && html`<${Act}
         request=${rollbackOf(old, champion)}>Roll back to ${netName(old)}<//>`}
       <a class="b" href="#games/new">${net.role === 'champion' ? `Play against ${netName(net)}` : 'Play a game'}</a>
+      <${JobOf} net=${net.sha256} kind="training">Training job<//>
+      <${JobOf} net=${net.sha256} kind="gauntlet">Gauntlet job<//>
     </div></div><${Lineage} key=${net.sha256} net=${net} /></div>
     <${Versions} nets=${nets} champion=${champion} shown=${net} distribution=${distribution} pace=${pace} />`;
 }

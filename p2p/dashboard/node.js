@@ -1,9 +1,9 @@
 // Asks the node that served this page.
 //
-// A view names the route it needs with useAnswer. The route is asked again every EVERY_S, or earlier when an event tells
-// that something changed, and never in a hidden tab. A failed request leaves the old answer.
+// A view names the route it needs with useAnswer. The route is asked again every EVERY_S, or earlier after an outcome or a
+// trouble, and never in a hidden tab. A failed request leaves the old answer, and is repeated after EVERY_S at the latest.
 import { useEffect, useReducer } from './vendor/hooks.mjs';
-import { record, recorded } from './recorded.js';
+import { parsed, record, recorded } from './recorded.js';
 
 const ROOT = new URL('.', document.baseURI);
 const TICK_MS = 250;
@@ -48,7 +48,7 @@ export async function ask(path, { method = 'GET', body } = {}) {
   } catch {
     throw new Refused('The node is not responding.', 0);
   }
-  const content = await answer.json().catch(() => null);
+  const content = await answer.text().then(parsed).catch(() => null);
   heardAt = performance.now();
   aheadMs = Date.parse(answer.headers.get('Date') ?? '') - Date.now() || 0;
   if (answer.status === 401) renew('session');
@@ -114,7 +114,8 @@ function isDue(found) {
   if (found.isAsking || found.users.size === 0 || found.error?.status === 404) return false;
   const sinceMs = performance.now() - found.askedAt;
   const pauseMs = Math.max(PAUSE_MS, 10 * found.tookMs);
-  return sinceMs >= found.everyS * 1000 || (changedAt > found.askedAt && sinceMs >= pauseMs);
+  const everyS = found.error ? Math.min(found.everyS, EVERY_S) : found.everyS;
+  return sinceMs >= everyS * 1000 || (changedAt > found.askedAt && sinceMs >= pauseMs);
 }
 
 setInterval(() => {
@@ -157,8 +158,8 @@ export function listen() {
   if (document.hidden || record || stream !== null) return;
   stream = new EventSource(urlOf('events'));
   stream.onmessage = (message) => {
-    changed();
     const event = JSON.parse(message.data);
+    if (event.weight !== 'step') changed();
     for (const listener of listeners) listener(event);
   };
   stream.onerror = () => {

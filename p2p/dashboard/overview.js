@@ -1,19 +1,24 @@
 // Is it getting stronger? What is wrong, and what does it cost?
-import { useState } from './vendor/hooks.mjs';
+import { useEffect, useState } from './vendor/hooks.mjs';
 import { Board } from './board.js';
-import { EloChart, eloNeeded } from './charts.js';
+import { EloChart, HEURISTIC_ELO, eloNeeded } from './charts.js';
+import { Curves } from './curves.js';
 import { Remedy, Resume } from './dialog.js';
 import { Money } from './money.js';
 import { now, useAnswer } from './node.js';
 import { Ago, Lead, Missing, Sign, html } from './parts.js';
 import { didSomething, seatNames, stateAt, useGrowing } from './record.js';
+import { record } from './recorded.js';
 import { capital, clock, count, elo, isKnown, num, percent, rating, span } from './words.js';
 
 const STEPS = ['Games', 'Training', 'Gauntlet', 'Champion'];
 const SHOWN = 3; // troubles; the others on request
 const STILL_S = 6 * 3600; // without a new champion
 const MANY = 5; // boards, from which on the charts are small
+const STARTING_S = 120; // in which a node's troubles are those of its start
+const PLY_MS = 700; // of a game that is replayed
 const RANGES = [
+  [Infinity, 'All time'],
   [24, '24 hours'],
   [168, '7 days'],
   [720, '30 days'],
@@ -75,11 +80,17 @@ function Steps({ step }) {
   </ol>`;
 }
 
+/** What a board is doing, as a link to the job that does it. */
+const Doing = ({ game }) => (game.step?.job ? html`<a href="#jobs/${game.step.job}">${game.step.text}</a>`
+  : (game.step?.text ?? game.training));
+
 function forecast(game) {
   const verdict = game.milestones.find((it) => it.what === 'verdict');
   if (!verdict) return 'No forecast yet.';
   const { in_s_low: low, in_s_high: high, chance } = verdict;
-  const when = isKnown(low) && isKnown(high) ? `Verdict ${clock(now() + low)} to ${clock(now() + high)}` : verdict.text;
+  const [first, last] = [low, high].map((it) => isKnown(it) && clock(now() + it));
+  const when = !first || !last ? capital(verdict.text)
+    : `Gauntlet result expected ${first === last ? `at ${last}` : `between ${first} and ${last}`}`;
   return `${when}${isKnown(chance) ? `, ${percent(chance)} likely to pass` : ''}.`.replace(/\.\.$/, '.');
 }
 
@@ -98,51 +109,83 @@ function GameCard({ game, history, sinceS, heightElo, isSmall }) {
             height=${isSmall ? 112 : 176} />`
       : html`<div class="big"><strong class="f">No champion yet</strong></div>`}
     ${game.step && html`<${Steps} step=${game.step} />`}
-    <p class="next">${game.step?.text ?? game.training}${!isSmall && html`<br /><span
+    <p class="next"><${Doing} game=${game} />${!isSmall && html`<br /><span
       class="s">${forecast(game)}</span>`}</p>
   </article>`;
 }
 
-/** A game that is played somewhere now. */
-function LiveBoard({ title }) {
-  const live = useAnswer('games/live', 3);
-  const row = live.data?.games[0];
-  const game = useGrowing(row ? `games/live/${row.id}` : null);
-  if (!game || !row) return null; // the game of a row that is gone stays for a moment
-  const { cells } = stateAt(game, game.plies.length);
-  const last = game.plies.findLast(didSomething);
+/** A game after so many plies, with a link to it. */
+function SmallGame({ title, note, game, plies, place }) {
+  const { cells } = stateAt(game, plies);
+  const last = game.plies.slice(0, plies).findLast(didSomething);
   return html`<section class="panel pad small">
-    <div class="head"><h2>${title}</h2><span class="t f">${row.game} on ${row.node}</span></div>
-    <${Board} board=${game.board} cells=${cells} last=${last?.text} label="${row.game}, move ${game.plies.length}" />
-    <div class="acts"><a class="b" href="#games/live/${row.id}">Watch this game</a><span
+    <div class="head"><h2>${title}</h2><span class="t f">${note}</span></div>
+    <${Board} board=${game.board} cells=${cells} last=${last?.text} label="${game.game}, move ${plies}" />
+    <div class="acts"><a class="b" href="#${place}">Watch this game</a><span
       class="t s">${last && `${seatNames(game)[last.seat - 1]} ${last.says}`}</span></div>
   </section>`;
 }
 
-function Lately({ recent }) {
-  const rows = recent.filter((it) => it.weight === 'outcome').slice(-6).reverse();
+/** A game that is being played somewhere; `otherwise` while there is none. */
+function LiveBoard({ otherwise = null }) {
+  const row = useAnswer('games/live').data?.games[0];
+  const game = useGrowing(row ? `games/live/${row.id}` : null);
+  if (!game || !row) return otherwise; // the game of a row that is gone stays for a moment
+  return html`<${SmallGame} title="Live game" note="${row.game} on ${row.node}" game=${game} plies=${game.plies.length}
+    place="games/live/${row.id}" />`;
+}
+
+/** Replays the latest recorded game, and after it the one that is the latest then. */
+function LatestGame() {
+  const latest = useAnswer('games?limit=1', 10).data?.games[0]?.id;
+  const [{ id, plies }, setShown] = useState({ id: null, plies: 0 });
+  const answer = useAnswer(id ? `games/${id}` : null, 3600);
+  const game = answer.data;
+  const isStill = matchMedia('(prefers-reduced-motion: reduce)').matches;
+  useEffect(() => {
+    const next = game ? game.plies.findIndex((it, index) => index >= plies && didSomething(it)) + 1 : 0;
+    if (!latest || (id === latest && !game) || (isStill && game)) return undefined;
+    const timer = setTimeout(() => setShown(next ? { id, plies: next } : { id: latest, plies: 0 }), id ? PLY_MS : 0);
+    return () => clearTimeout(timer);
+  }, [latest, id, game, plies]);
+  if (game) return html`<${SmallGame} title="A recent game" note=${game.game} game=${game} place="games/${id}"
+    plies=${isStill ? game.plies.length : plies} />`;
+  return html`<section class="panel pad small"><h2>A recent game</h2>
+    <p class="chart none f">${answer.error?.message ?? 'The first game appears here as soon as it has been played.'}</p>
+  </section>`;
+}
+
+/** The latest outcomes. A node knows only those since its start, so champions from before it are added. */
+function Lately({ status }) {
+  const began = status.at - status.uptime_s;
+  const champions = status.games.filter((it) => it.champion?.since < began).map(({ game, champion }) => ({
+    at: champion.since, text: `${game}: v${champion.version} became champion` }));
+  const outcomes = status.recent.filter((it) => it.weight === 'outcome'
+    && !(it.event === 'recovered' && it.at < began + STARTING_S));
+  const rows = [...champions, ...outcomes].sort((a, b) => a.at - b.at).slice(-6).reverse();
   if (rows.length === 0) return null;
   return html`<section class="panel pad">
     <div class="head"><h2>Recent events</h2><a class="t f" href="#events">all events</a></div>
     <ul class="lately">
       ${rows.map((it) => html`<li key=${it.at + it.text}><span class="t f"><${Ago} at=${it.at}
-        /></span>${it.text}</li>`)}
+        /></span>${it.job ? html`<a href="#jobs/${it.job}">${capital(it.text)}</a>` : capital(it.text)}</li>`)}
     </ul>
   </section>`;
 }
 
 /** What a newcomer sees while there is no champion. */
-const FirstMinutes = ({ games }) => html`<div class="two lower">
-  <${LiveBoard} title="Live game" />
+const FirstMinutes = ({ games }) => html`<div class="two lower start">
   <section class="panel pad">
     <h2>What is happening now</h2>
     ${games.map((game) => html`<div class="first"><h3>${game.game}</h3>${game.step && html`<${Steps} step=${game.step}
-      />`}<p class="s">${game.step?.text ?? game.training}</p></div>`)}
+      />`}<p class="next"><${Doing} game=${game} /></p>
+      <ul class="s">${game.milestones.map((it) => html`<li>${capital(it.text)}</li>`)}</ul></div>`)}
     <p>The machines play against themselves and learn from these games. Then a new net has to beat the heuristic in a gauntlet. The first net that wins becomes champion.</p>
-    <p class="s">You can close this page and stop the node at any time. It continues where it left off.</p>
-    <div class="acts"><a class="b p" href="#games/new">Play a game while you wait</a><a class="b"
-      href="#machines">Add a machine</a></div>
+    ${!record && html`<p class="s">You can close this page and stop the node at any time. It continues where it left off.</p>
+      <div class="acts"><a class="b p" href="#games/new">Play a game while you wait</a><a class="b"
+        href="#machines/+">Add a machine</a></div>`}
   </section>
+  <${LiveBoard} otherwise=${html`<${LatestGame} />`} />
 </div>`;
 
 /** A headline for nodes that have no advice. */
@@ -162,14 +205,16 @@ export function Overview({ status, advice }) {
   const headline = advice.data?.headline ?? { text: advice.error ? ownHeadline(data.games) : '\u00a0', second: '' };
   const isFirst = data.games.every((it) => it.champion === null);
   const sinceS = range * 3600;
+  const names = data.games.map((it) => it.game);
   const histories = Object.fromEntries(data.games.map((it) => [it.game, historyOf(it.game,
     models.data?.models ?? [])]));
   const inRange = (game) => {
     const { reigns, failed } = histories[game];
     const from = now() - sinceS;
-    return [...reigns.filter((it) => (it.until ?? Infinity) > from), ...failed.filter((it) => it.at > from)];
+    return [...reigns.filter((it) => (it.until ?? Infinity) > from), ...failed.filter((it) => it.at > from),
+      ...(range === Infinity ? [{ elo: HEURISTIC_ELO }] : [])];
   };
-  const heightElo = Math.max(120, ...data.games.map((it) => eloNeeded(inRange(it.game)) * 1.06));
+  const heightElo = Math.max(120, ...data.games.map((it) => eloNeeded(inRange(it.game)) * 1.08));
   const isSmall = data.games.length >= MANY;
   const games = isSmall ? [...data.games].sort((a, b) => (a.champion?.since ?? 0) - (b.champion?.since ?? 0))
     : data.games;
@@ -178,11 +223,11 @@ export function Overview({ status, advice }) {
     <div class="resume"><${Resume} status=${data} /></div>
     ${advice.data && html`<${Troubles} advice=${advice.data} />`}
     ${isFirst
-      ? html`<${FirstMinutes} games=${data.games} /><${Money} />`
+      ? html`<${FirstMinutes} games=${data.games} /><${Curves} games=${names} /><${Money} />`
       : html`<div class="head">
             <h2>Strength</h2>
             <span class="t f legend"><span><b
-              class="accent">◆</b> champion</span> <span>○ did not pass</span> <span>bands and bars: 95% interval</span> <span>heuristic = 1200</span></span>
+              class="accent">◆</b> champion</span> <span>○ did not pass</span> <span>bands and bars: 95% interval</span></span>
             <select class="b" aria-label="Time shown" value=${range}
               onChange=${(event) => setRange(Number(event.target.value))}>
               ${RANGES.map(([hours, name]) => html`<option value=${hours}>${name}</option>`)}
@@ -193,8 +238,9 @@ export function Overview({ status, advice }) {
             ${games.map((game) => html`<${GameCard} key=${game.game} game=${game} history=${histories[game.game]}
               sinceS=${sinceS} heightElo=${heightElo} isSmall=${isSmall} />`)}
           </div>
+          <${Curves} games=${names} />
           <${Money} />
-          <div class="two lower"><${Lately} recent=${data.recent} /><${LiveBoard} title="Live game" /></div>`}
+          <div class="two lower"><${Lately} status=${data} /><${LiveBoard} /></div>`}
   `;
 }
 

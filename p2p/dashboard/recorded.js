@@ -3,8 +3,11 @@ const element = document.getElementById('record');
 const REST = { error: { message: "This report contains only part of the node's data." } };
 const ENDED = ['succeeded', 'failed', 'cancelled', 'lost'];
 
+/** JSON in which long seeds are texts, because a number of JavaScript would lose their last digits. */
+export const parsed = (text) => JSON.parse(text.replace(/("seed": ?)(\d{16,})/g, '$1"$2"'));
+
 /** `at` (when it was written, in the node's time) and `answers` by route; null on a page that a node serves. */
-export const record = element && JSON.parse(element.textContent);
+export const record = element && parsed(element.textContent);
 
 /** The recorded games as a list, the newest first. */
 const listed = () => Object.entries(record.answers)
@@ -18,12 +21,13 @@ if (record) record.answers.games = { games: listed() };
 export function recorded(path) {
   const [route, query] = path.split('?');
   const asked = Object.fromEntries(new URLSearchParams(query));
-  const found = record.answers[route];
+  const found = record.answers[path] ?? record.answers[route];
   if (!found || asked.since || Number(asked.from)) return [404, REST];
   if (found.error) return [404, found];
   if (!Array.isArray(found[route])) return [200, found];
   const rows = found[route].filter((row) =>
-    ['game', 'kind', 'weight'].every((name) => !asked[name] || asked[name].split(',').includes(row[name]))
+    ['game', 'kind', 'weight', 'node'].every((name) => !asked[name] || asked[name].split(',').includes(row[name]))
+    && (!asked.model || row.net === asked.model || row.seats?.some((seat) => seat.sha256 === asked.model))
     && (!asked.status || (asked.status === 'ended') === ENDED.includes(row.status)));
   return [200, { ...found, [route]: rows.slice(0, asked.limit), next: rows.length > asked.limit ? 'more' : null }];
 }

@@ -17,6 +17,7 @@ from managers.rental.ledger import Phase
 from managers.report.advice_records import Advice, AdviceLine, Headline
 from managers.report.advice_records import Remedy as Button
 from managers.report.cause import Cause, Remedy
+from managers.report.curves import Curves, Sample, TestedNet, TrainedNet
 from managers.report.model_history import Ancestor, GateRow
 from managers.report.model_rows import ModelRow, ReignRow
 from managers.report.status_records import (
@@ -96,6 +97,8 @@ EVENTS: tuple[tuple[str, Weight, str], ...] = (
     ("WORK_LOST", "trouble", "node-028 is not responding; its selfplay went to node-004"),
     ("MODEL_PROMOTION_FAILED", "outcome", "square19_2p: candidate 7 did not pass: 48 % ± 3 against v2"),
 )
+FILTERS = ("kind", "game", "node")
+SEED = 866_630_545_622_727_277  # more digits than a number of JavaScript has
 State = Literal["fine", "empty", "failing", "split"]  # failing: all but the session; split: without a majority
 Query = Mapping[str, str]
 
@@ -221,6 +224,23 @@ class Cluster:
         at = self.now - (9 - number) * 2800
         return OutcomeLine(at=at, event="champion_promoted", game=GAMES[0], weight="outcome", text=text)
 
+    def on_curves(self, _name: str, query: Query) -> BaseModel:
+        """Ten minutes of games, and unless the cluster is empty a training and a gauntlet."""
+        began, count = int(self.now) - 600, 10 if self.is_empty else 60
+        samples = tuple(
+            Sample(
+                at=began + 10 * it, games=35 * it, games_per_h=12_600 + it % 7 * 100 if it else None,
+                loss=2 + 9 / (it - 15) if 20 <= it < 45 else None, heuristic_share=0.8 if 50 <= it < 56 else None,
+            )
+            for it in range(count)
+        )  # fmt: skip
+        trained = TrainedNet(at=began + 450, version=6, games=700, queued_at=began + 190, loss=2.4)
+        tested = TestedNet(at=began + 560, version=6, share=0.792, low=0.741, high=0.836)
+        return Curves(
+            game=query["game"], samples=samples, trainings=() if self.is_empty else (trained,),
+            gauntlets=() if self.is_empty else (tested,), heuristic_needed=0.6,
+        )  # fmt: skip
+
     # ---- machines ----
 
     def on_nodes(self, _name: str, query: Query) -> BaseModel:
@@ -286,7 +306,9 @@ class Cluster:
         if name:
             return self._detail(name)
         found = [] if self.is_empty else self._ended() if query.get("status") == "ended" else self._active()
-        jobs = tuple(it for it in found if query.get("kind") in {None, it.kind})
+        if "model" in query:
+            found = [it for it in self._ended() if it.net == query["model"]]
+        jobs = tuple(it for it in found if all(query.get(name) in {None, getattr(it, name)} for name in FILTERS))
         return JobsAnswer(jobs=jobs, total=len(jobs))
 
     def _active(self) -> list[JobStatusRow]:
@@ -294,8 +316,11 @@ class Cluster:
             job("selfplay", GAMES[it % 3], f"s{it}", self.now - 7 * HOUR_S, node=name_of(it), progress="1,204 games")
             for it in range(min(self.machines, 200))
         ]
+        measured = {"share": 0.7, "per_s": 1.7, "left_s": 1050.0, "left_s_low": 840.0, "left_s_high": 1580.0}
         return [
-            job("training", "square8_2p", "t1", self.now - 2460, node="node-020", progress="step 4,210 of 6,000"),
+            job(
+                "training", "square8_2p", "t1", self.now - 2460, node="node-020", progress="step 4,210 of 6,000"
+            ).model_copy(update=measured),
             job("gauntlet", "square8_2p", "g1", self.now - 1080, node="node-011", progress="412 games: 54 % ± 4"),
             *selfplay,
             job("training", "hex8_2p", "t2", self.now - 60, status="queued", reason="3,120 of 8,000 new games"),
@@ -303,7 +328,14 @@ class Cluster:
         ]
 
     def _ended(self) -> list[JobStatusRow]:
-        return [job("training", "hex8_2p", f"t{it}", self.now - it * HOUR_S, status="succeeded") for it in (3, 4)]
+        """Jobs that began hours ago; the gauntlet of the champion has just ended."""
+        found = (("gauntlet", "g3", 6, 300), ("training", "t3", 6, 2 * HOUR_S), ("training", "t4", 5, 3 * HOUR_S))
+        return [
+            job(kind, "hex8_2p", name, self.now - 4 * HOUR_S, status="succeeded", node="node-011").model_copy(
+                update={"ended_at": self.now - ago_s, "net": digest("hex8_2p", version)}
+            )
+            for kind, name, version, ago_s in found
+        ]
 
     def _detail(self, name: str) -> BaseModel | None:
         found = next((it for it in [*self._active(), *self._ended()] if it.id == name), None)
@@ -355,7 +387,7 @@ class Cluster:
                 opponent=who, sha256=old if who == "champion" else "f" * 64, games=games, wins=int(games * share),
                 share=share, low=low, high=high, threshold=limit, outcome="passed",
             )
-            for who, share, low, high, limit, games in GATE
+            for who, share, low, high, limit, games in GATE[: 2 if found.version == 1 else None]
         )  # fmt: skip
         return GateAnswer(
             sha256=found.sha256, game=found.game, version=found.version, outcome="passed", at=found.at, rows=rows,
@@ -371,7 +403,7 @@ class Cluster:
             nets=tuple(
                 Ancestor(
                     sha256=digest(found.game, it), version=it, game=found.game, steps=6000, games=48210, rows=1_904_000,
-                    shards=96, seed=41, rules="afb2fb8b" * 8, at=self.now - (9 - it) * HOUR_S,
+                    shards=96, seed=SEED, rules="afb2fb8b" * 8, at=self.now - (9 - it) * HOUR_S,
                 )
                 for it in range(found.version or 1, 0, -1)
             )

@@ -1,0 +1,127 @@
+"""What the views say of jobs, nets and machines, how they lead to each other, and charts under the pointer."""
+
+from pydantic import BaseModel
+
+from tests.browser.chromium import Page
+from tests.browser.prepared import SEED, Cluster, digest
+from tests.browser.server import Prepared
+from tests.browser.test_dashboard import browse, go
+
+MAIN = "document.querySelector('main').innerText"
+PLOT = "document.querySelector('.curve .plot')"
+LATER = "{ const real = performance.now.bind(performance); performance.now = () => real() + 40000 }"
+
+
+async def shows(page: Page, text: str) -> None:
+    await page.until(f"{MAIN}.includes({text!r})")
+
+
+async def follow(page: Page, text: str, place: str) -> None:
+    """Use the link with this text, which leads to that place."""
+    link = f"[...document.querySelectorAll('main a, dialog a')].find(it => it.innerText === {text!r})"
+    await page.until(f"{link} ? ({link}.click(), true) : false")
+    await page.until(f"location.hash === '#{place}'")
+
+
+async def jobs_have_a_bar_their_end_and_filters(page: Page) -> None:
+    await go(page, "jobs")
+    for text in ("70%", "about 18 minutes left", "14 minutes to 26 minutes", "ended 5 minutes ago", "ran for 4 hours"):
+        await shows(page, text)
+    assert await page.js("document.querySelector('.done .bar i').style.width") == "70%"
+    heads = "[...document.querySelectorAll('main h2')].find(it => it.innerText === 'Waiting').parentElement"
+    assert await page.js(f"{heads}.nextElementSibling.querySelectorAll('tr').length") == 2, "as the sentence counts"
+    await page.js("document.querySelector('.filters select').focus()")
+    await page.press("g")
+    await page.until(
+        "[...document.querySelectorAll('.jobs b')].map(it => it.innerText.split(' ')[0]) == 'gauntlet,gauntlet'"
+    )
+
+
+async def all_is_linked(page: Page) -> None:
+    await go(page, "models")
+    await shows(page, f"seed {SEED}")
+    await follow(page, "Training job", "jobs/training-hex8_2p-t3")
+    await follow(page, "v6", f"models/{digest('hex8_2p', 6)}")
+    await follow(page, "Gauntlet job", "jobs/gauntlet-hex8_2p-g3")
+    await page.until("document.querySelector('.job .links a')?.hash.startsWith('#games/')")
+    await follow(page, "node-011", "machines/node-011")
+    await page.until("document.querySelector('.name')?.innerText === 'node-011'")
+    await page.js("document.querySelector('.name').click()")
+    await follow(page, "Show its jobs", "jobs/on/node-011")
+    await shows(page, "412 games")
+    assert "step 4,210" not in await page.js(MAIN), "that job is on another machine"
+    assert not await page.js("!!document.querySelector('dialog[open]')")
+    await go(page, f"models/{digest('hex8_2p', 1)}")
+    await shows(page, "hex8_2p v1 beat the heuristic: 79% of 242 games.")
+
+
+async def charts_answer(page: Page) -> None:
+    await go(page, "overview")
+    await page.until("document.querySelector('.game .plot')?.textContent.includes('heuristic')")
+    box = (
+        f"({PLOT}.scrollIntoView({{ block: 'center' }}), {PLOT}.querySelector('svg').getBoundingClientRect().toJSON())"
+    )
+    found = await page.until(f"{PLOT} && {box}")
+    middle = found["top"] + found["height"] / 2
+
+    async def mouse(event: str, x: float) -> None:
+        await page.call("Input.dispatchMouseEvent", type=event, x=x, y=middle, button="left", clickCount=1)
+
+    await mouse("mouseMoved", found["right"] - 2)
+    await page.until(f"{PLOT}.innerText.includes('2,065 games')")
+    await mouse("mousePressed", found["right"] - 2)
+    await mouse("mouseMoved", found["right"] - 60)
+    await page.until(f"{PLOT}.querySelector('.doubt')")
+    await mouse("mouseReleased", found["right"] - 60)
+    lowest = f"{PLOT}.querySelector('text.end').textContent"
+    await page.until(f"{PLOT}.querySelector('button') && {lowest} !== '0'")
+    await page.js(f"{PLOT}.querySelector('svg').focus()")
+    await page.press("-")
+    await page.until(f"!{PLOT}.querySelector('button') && {lowest} === '0'")
+    before = await page.js(f"{PLOT}.querySelector('.readout').innerText.split(' · ')[1]")
+    await page.press("ArrowLeft")
+    await page.until(f"{PLOT}.querySelector('.readout').innerText.split(' · ')[1] !== {before!r}")
+
+
+def test_jobs_nets_and_machines_have_their_numbers_and_lead_to_each_other():
+    async def use(page: Page, prepared: Prepared) -> None:
+        await page.look(1280)
+        await page.open(prepared.url)
+        await jobs_have_a_bar_their_end_and_filters(page)
+        await all_is_linked(page)
+        await charts_answer(page)
+
+    browse(use)
+
+
+def after_the_demo(found: BaseModel, path: str) -> object:
+    """A node that has just restarted; its second machine is not measured yet, and its third only votes."""
+    answer = found.model_dump(mode="json", by_alias=True)
+    if path == "/nodes":
+        answer["nodes"][1] |= {"games_per_h": None}
+        answer["nodes"][2] |= {"games_per_h": None, "expected_per_h": 0, "cores": 0, "causes": [], "speed": None}
+    elif path == "/status":
+        over = {"at": answer["at"] - 6, "event": "recovered", "weight": "outcome", "text": "Resolved: it had no leader"}
+        answer |= {"uptime_s": 10, "recent": [over]}
+    return answer
+
+
+def test_a_small_cluster_claims_nothing_that_it_does_not_know():
+    async def use(page: Page, prepared: Prepared) -> None:
+        prepared.cluster, prepared.changed = Cluster(machines=3), after_the_demo
+        await page.open(prepared.url)
+        await shows(page, "hex8_2p: v6 became champion")
+        assert "Resolved" not in await page.js(MAIN)
+        await go(page, "machines/+")
+        await shows(page, "running at 95% of their expected speed.")
+        shown = await page.js(MAIN)
+        for text in ("One machine has not been measured yet.", "only votes", "Add another machine"):
+            assert text in shown
+        assert [it for it in ("unknown", "\n0%", "Needs attention") if it in shown] == []
+        prepared.is_silent = True
+        await page.until(f"document.querySelector('.banner') || (() => {LATER})()")
+        await shows(page, "The node may have stopped")
+        assert "Training continues" not in await page.js(MAIN)
+        page.errors = [it for it in page.errors if "net::ERR" not in it]
+
+    browse(use)
