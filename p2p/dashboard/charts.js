@@ -33,10 +33,10 @@ export function EloChart({ game, reigns, failed, next, sinceS, heightElo, height
   const label = `Elo of ${game} in the last ${span(end - from)}: ${shown
     .map((it) => `v${it.version} ${rating(it.elo, it.elo_margin)} from ${clock(it.from)}`)
     .join('; ')}. ${num(rejected.length)} candidates did not pass.`;
-  const draw = ({ x, y, top, bottom }) => html`
-    <${Level} value=${HEURISTIC_ELO} name="heuristic" y=${y} />
+  const draw = ({ x, y, top, bottom, right }) => html`
+    <${Level} value=${HEURISTIC_ELO} name="heuristic" y=${y} right=${right} isRight />
     <path d="M${x(end)} ${top}V${bottom}" class="now" />
-    ${next && html`<rect x=${x(end + next.from)} y=${bottom - 4} height="4" rx="2" class="ahead"
+    ${next && html`<rect x=${x(end + next.from)} y=${top} height=${bottom - top} rx="2" class="ahead"
       width=${Math.max(5, x(end + next.until) - x(end + next.from))} />`}
     ${shown.filter((it) => isKnown(it.elo_margin)).map((it) => html`<rect x=${x(it.from)} y=${y(it.elo + it.elo_margin)}
       class="doubt" width=${Math.max(3, x(it.until ?? end) - x(it.from))}

@@ -21,7 +21,7 @@ function Curve({ title, empty, line, marks = [], whole, level, valueText, also =
   const points = [...line, ...marks].sort((a, b) => a.x - b.x);
   const latest = points.length > 0 ? valueText(points.at(-1).y) : '';
   const draw = (scale) => html`
-    ${level && html`<${Level} ...${level} y=${scale.y} />`}
+    ${level && html`<${Level} ...${level} ...${scale} />`}
     <path d=${through(line, scale)} class="line" />
     ${marks.map((it) => html`${isKnown(it.low) && html`<path d="M${scale.x(it.x)} ${scale.y(it.low)}V${scale.y(it.high)}"
       class="whisker" />`}<${Diamond} x=${scale.x(it.x)} y=${scale.y(it.y)} />`)}`;

@@ -34,8 +34,9 @@ function When({ job }) {
   if (!isKnown(job.left_s)) return html`${job.started_at ? 'started' : 'queued'} <${Ago}
     at=${job.started_at ?? job.queued_at} />`;
   const [low, high] = [job.left_s_low, job.left_s_high].map((it) => span(it ?? job.left_s));
+  const least = job.left_s_low < 1 ? 'up' : low.replace(high.replace(/^\d+/, ''), ''); // one unit for both
   return html`${job.left_s < 1 ? 'almost done' : `about ${span(job.left_s)} left`}${low !== high && html`<br /><span
-    class="t f">${job.left_s_low < 1 ? 'up' : low} to ${high}</span>`}`;
+    class="t f">${least} to ${high}</span>`}`;
 }
 
 const Done = ({ share }) => isKnown(share) && html`<span class="done"><${Bar} share=${share} /><span

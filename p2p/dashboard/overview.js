@@ -227,7 +227,7 @@ export function Overview({ status, advice }) {
       : html`<div class="head">
             <h2>Strength</h2>
             <span class="t f legend"><span><b
-              class="accent">◆</b> champion</span> <span>○ did not pass</span> <span>bands and bars: 95% interval</span></span>
+              class="accent">◆</b> champion</span> <span>○ did not pass</span> <span>▮ next result</span> <span>bands and bars: 95% interval</span></span>
             <select class="b" aria-label="Time shown" value=${range}
               onChange=${(event) => setRange(Number(event.target.value))}>
               ${RANGES.map(([hours, name]) => html`<option value=${hours}>${name}</option>`)}

@@ -47,7 +47,7 @@ function rangeOf(points, [from, until], also, tall) {
 /**
  * `points`: `{x, y, text}` in the order of x, at least one; `low` and `high` give one a margin. `whole`: the first and the
  * last x. `also`: values that stay in sight until one zooms; `tall`: the least range of values until then.
- * `draw({x, y, top, bottom})` returns the marks.
+ * `draw({x, y, top, bottom, right})` returns the marks.
  */
 export function Plot({ points, whole, label, draw, across = TIME, valueText = String, also = [], tall = 0, height = 176 }) {
   const [box, width] = useWidth();
@@ -101,7 +101,7 @@ export function Plot({ points, whole, label, draw, across = TIME, valueText = St
       ${across.ticks(from, until, Math.max(2, inner / LABEL_PX)).filter((it) => x(it) < width - 18).map((it) => html`<text
         x=${x(it)} y=${height - 3} class="mid">${across.text(it)}</text>`)}
       <svg x=${LEFT - 5} width=${inner + 10} height=${bottom + 4} viewBox="${LEFT - 5} 0 ${inner + 10} ${bottom + 4}">
-        ${draw({ x, y, top: TOP, bottom })}
+        ${draw({ x, y, top: TOP, bottom, right: width - RIGHT })}
         ${grabbed !== null && pointed !== null && html`<rect x=${x(Math.min(grabbed, pointed))} y=${TOP}
           width=${Math.abs(x(pointed) - x(grabbed))} height=${bottom - TOP} class="doubt" />`}
         ${near && html`<path d="M${x(near.x)} ${TOP}V${bottom}" class="now" /><circle cx=${x(near.x)} cy=${y(near.y)}
@@ -116,5 +116,5 @@ export const through = (points, { x, y }) =>
   points.map((it, index) => `${index && !it.begins ? 'L' : 'M'}${x(it.x)} ${y(it.y)}h0`).join('');
 
 /** A value to compare with, as a dashed line with its name. */
-export const Level = ({ value, name, y }) => html`<path d="M${LEFT} ${y(value)}h9999" class="now" /><text x=${LEFT + 4}
-  y=${y(value) < 2 * TOP ? y(value) + 14 : y(value) - 4}>${name}</text>`;
+export const Level = ({ value, name, y, right, isRight }) => html`<path d="M${LEFT} ${y(value)}H${right}" class="now" /><text
+  x=${isRight ? right : LEFT + 4} class=${isRight ? 'end' : ''} y=${y(value) < 2 * TOP ? y(value) + 14 : y(value) - 4}>${name}</text>`;

@@ -118,6 +118,7 @@ class Cluster:
     may: Sequence[str] = ("look", "play", "change")
     stranger: str = ""  # stands in names and reasons that come from others
     now: float = 0.0
+    began: int = 0  # of the curves, which stay as they were first asked for
     orders: list[str] = field(default_factory=list)
     happened: int = 0  # events since the first forty
 
@@ -226,7 +227,8 @@ class Cluster:
 
     def on_curves(self, _name: str, query: Query) -> BaseModel:
         """Ten minutes of games, and unless the cluster is empty a training and a gauntlet."""
-        began, count = int(self.now) - 600, 10 if self.is_empty else 60
+        self.began = self.began or int(self.now) - 600
+        began, count = self.began, 10 if self.is_empty else 60
         samples = tuple(
             Sample(
                 at=began + 10 * it, games=35 * it, games_per_h=12_600 + it % 7 * 100 if it else None,

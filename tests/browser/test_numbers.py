@@ -25,7 +25,7 @@ async def follow(page: Page, text: str, place: str) -> None:
 
 async def jobs_have_a_bar_their_end_and_filters(page: Page) -> None:
     await go(page, "jobs")
-    for text in ("70%", "about 18 minutes left", "14 minutes to 26 minutes", "ended 5 minutes ago", "ran for 4 hours"):
+    for text in ("70%", "about 18 minutes left", "14 to 26 minutes", "ended 5 minutes ago", "ran for 4 hours"):
         await shows(page, text)
     assert await page.js("document.querySelector('.done .bar i').style.width") == "70%"
     heads = "[...document.querySelectorAll('main h2')].find(it => it.innerText === 'Waiting').parentElement"
@@ -56,12 +56,11 @@ async def all_is_linked(page: Page) -> None:
 
 
 async def charts_answer(page: Page) -> None:
+    await page.look(1280, 2000)  # nothing has to be scrolled
     await go(page, "overview")
     await page.until("document.querySelector('.game .plot')?.textContent.includes('heuristic')")
-    box = (
-        f"({PLOT}.scrollIntoView({{ block: 'center' }}), {PLOT}.querySelector('svg').getBoundingClientRect().toJSON())"
-    )
-    found = await page.until(f"{PLOT} && {box}")
+    svg = f"{PLOT}?.querySelector('svg')"
+    found = await page.until(f"{svg}?.clientWidth <= {PLOT}?.clientWidth + 1 && {svg}.getBoundingClientRect().toJSON()")
     middle = found["top"] + found["height"] / 2
 
     async def mouse(event: str, x: float) -> None:
