@@ -79,7 +79,8 @@ from ringrift_core.errors import RingriftError, StorageError
 PASS_S = 1.0  # between two passes of a controller while the state does not change
 PASS_LEAST_S = 0.05  # between two passes while it changes often
 TOGETHER_MAX = 128  # commands of a decision that the leader proposes at the same time
-REST_S = 5.0  # between checks of the disk and the machine while the node is idle; also how long it must be idle
+REST_S = 5.0  # between checks of the disk while the node is idle; also how long it must be idle
+MEASURE_S = 4.0  # between two measurements of the machine: one for each heartbeat
 STEP_TIMEOUT_S = 120.0  # for one pass; disks are slow at times
 ROLLBACK_S = 5.0  # between two evaluations of the canary games; each costs some milliseconds
 CHECK_S = 30.0  # between two checks of the canonical files against the champions' digests
@@ -171,7 +172,7 @@ class Pipeline:
         self._wakes: set[asyncio.Event] = set()
         self._was_member = False
         self._worked_at = time.monotonic()  # when a job last ran here
-        self._settled: ClusterState | None = None  # the state whose champions are all installed
+        self._settled: object = None  # what the state said of champions when they were all installed
         self.local_status = LocalStatus()
         self._done_at = {"job folders": time.monotonic()}  # by task; not at the start: the state may lack jobs then
         self._weights: Mapping[str, float] = {}  # of the curriculum, as last published
@@ -343,7 +344,7 @@ class Pipeline:
             self._service("JOB_REAPER", self._reap_jobs),
             self._service("MODEL_DISTRIBUTION", self._install_champions),
             self._service("DATA_COUNTER", self._count_data, wake=False),
-            self._service("RESOURCE_WATCH", self._watch_resources, wake=False),
+            self._service("RESOURCE_WATCH", self._watch_resources, wake=False, interval_s=MEASURE_S),
             self._service("OWN_SELFPLAY", self._run_own_selfplay, wake=False),
             Service(name="PROMOTION_DESK", run=self.promotion.run),
             self.evidence.service,
@@ -398,11 +399,6 @@ class Pipeline:
             return False
         self._done_at[task] = now
         return True
-
-    def _is_worth(self, look: str) -> bool:
-        """Whether to check the disk and the machine now: in every pass, but rarely while no job is running here."""
-        rests = time.monotonic() - self._worked_at >= REST_S
-        return self._is_due(look, REST_S - PASS_S / 2 if rests else 0.0)
 
     # ---- controllers: they decide while this node leads ----
 
@@ -480,14 +476,13 @@ class Pipeline:
             count = await asyncio.to_thread(self.data.discard_leftovers, self.clock())
             if count:
                 logger.info("removed %d unfinished files left by killed processes", count)
-        if not self._is_worth("data"):
+        rests = time.monotonic() - self._worked_at >= REST_S
+        if not (self.data.is_due and self._is_due("data", REST_S - PASS_S / 2 if rests else 0.0)):
             return
         decision = await asyncio.to_thread(self.data.decide, self.consensus.state)
         await self._carry_out("DATA_COUNTER", self.proposer("DATA_COUNTER"), decision)
 
     async def _watch_resources(self) -> None:
-        if not self._is_worth("resources"):
-            return
         before, self.local_status.resources = (
             self.local_status.resources,
             await asyncio.to_thread(self._resources.measure),
@@ -509,7 +504,8 @@ class Pipeline:
 
     async def _install_champions(self) -> None:
         state, now = self.consensus.state, self.clock()
-        if state is self._settled and not self._is_worth("champions"):
+        champions = [(it.game, it.reign, it.blocked, it.rollbacks) for it in state.learners.values()]
+        if champions == self._settled and not self._is_due("champions", REST_S - PASS_S / 2):
             return
         found = await asyncio.to_thread(self.installer.install, state, now)
         if self._is_due("canonical files", CHECK_S):
@@ -517,7 +513,7 @@ class Pipeline:
         for finding in (*found, *self._damaged):
             self._report_finding(finding)
         self.local_status.findings = (*(it for it in found if it.what != "installed"), *self._damaged)
-        self._settled = None if self.local_status.findings else state
+        self._settled = None if self.local_status.findings else champions
 
     def _report_finding(self, finding: Finding) -> None:
         """Log a new finding, and emit an event for a damaged file; one that differs only in its text is not new."""

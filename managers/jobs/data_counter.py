@@ -32,7 +32,9 @@ SCANNED_MAX = 1000  # new shards in one pass, so that none takes too long where 
 # Between two reports of a guest. Voters refuse them, because others count for it, but those of earlier releases do not.
 GUEST_S = 60.0
 # Every node applies every report, so the nodes of a larger cluster report less often.
-COUNTS_PER_S = 2.0  # of all nodes together
+COUNTS_PER_S = 0.5  # of all nodes together, until each node waits PAUSE_S on average
+PAUSE_S = 45.0
+COUNTS_PER_S_MAX = 2.0  # from here on the pauses grow again
 UNPACED_MAX = 5  # members; up to this size every count is reported at once
 INCOMING_AGE_S = 86_400.0  # without a change, before an unfinished download is deleted
 
@@ -49,8 +51,8 @@ def no_guests(_game: str) -> Mapping[str, DataCount]:
 
 def count_pause_s(state: ClusterState, node: str) -> float:
     """How long a node waits after it has reported a count; it varies, so that nodes do not report in waves."""
-    share = seed_of(node, state.seq) / (1 << SEED_BITS)
-    return 2 * share * max(0, len(state.members) - UNPACED_MAX) / COUNTS_PER_S
+    paced, share = max(0, len(state.members) - UNPACED_MAX), seed_of(node, state.seq) / (1 << SEED_BITS)
+    return 2 * share * paced / min(COUNTS_PER_S_MAX, max(COUNTS_PER_S, paced / PAUSE_S))
 
 
 class MissingShards(StateRecord):
@@ -98,18 +100,25 @@ class DataCounter:
         self.missing = missing
         self.guests = guests
         self._next_at = 0.0  # when this node may report again, in monotonic seconds
+        self._waits: tuple[Wait, ...] = ()  # of the latest count
         self._counted: dict[str, _Counted] = {}  # folders that have not changed between two scans, by configuration
+
+    @property
+    def is_due(self) -> bool:
+        """Whether the pause after the latest report is over; does not read the disk."""
+        return time.monotonic() >= self._next_at
 
     def decide(self, state: ClusterState) -> Decision:
         """The counts that have grown beyond the state's, and waits for games that cannot be counted yet."""
+        if not self.is_due:
+            return Decision(waits=self._waits)
         learners = [state.learner(game) for game in self._settings.games]
         own = sum(map(self._decide, learners), Decision())
         least_s = GUEST_S
         if not is_guest(self._settings.node.node_id):
             own += Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))
             least_s = 0.0
-        if time.monotonic() < self._next_at:
-            return Decision(waits=own.waits)
+        self._waits = own.waits
         if own.bodies:
             pause_s = len(own.bodies) * count_pause_s(state, self._settings.node.node_id)
             self._next_at = time.monotonic() + max(least_s, pause_s)

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from managers.cluster.sightings import Seen
+from managers.cluster.size import is_large
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.pipeline import Pipeline
 from managers.report.advice import troubles_of
@@ -27,6 +28,8 @@ from managers.state.line import one_line
 SETTLED_S = 120.0  # after the start; until then other nodes may join, and make their copies of the state
 AILING_MAX = 20  # nodes that `/health` names
 FRESH_S = 1.0  # requests get a status that is as old as this
+NODE_S = 0.5  # of age that each member adds to a status that nobody asks for, in a large cluster
+UNASKED_MAX_S = 60.0
 PATIENCE_S = 1.0  # for a new one; then requests get the latest
 Monotonic = Callable[[], float]
 Services = Callable[[], Iterable[ServiceStatus]]
@@ -134,6 +137,12 @@ class StatusBoard:
     def samples(self, game: str) -> tuple[Sample, ...]:
         """How a configuration has developed since this node started."""
         return self._samplers[game].samples if game in self._samplers else ()
+
+    @property
+    def unasked_s(self) -> float:
+        """How old the status may get without a request: its cost grows with the cluster. The leader's stays fresh."""
+        is_spared = is_large(self.state) and not self._pipeline.leadership.leads
+        return min(UNASKED_MAX_S, NODE_S * len(self.state.members)) if is_spared else 0.0
 
     async def freshen(self) -> None:
         """Rebuild the status for a request, unless it is new or that takes too long."""

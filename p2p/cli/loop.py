@@ -1,5 +1,6 @@
 """`ringrift loop`: runs selfplay, training, gauntlets and promotion on this machine; shows, halts and resumes them."""
 
+import gc
 import sys
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import ExitStack
@@ -148,6 +149,7 @@ def run(
             screen.show_message(
                 f"training {', '.join(settings.games)} in {settings.node.data_dir.absolute()}; press Ctrl-C to stop"
             )
+            gc.freeze()  # a full collection would stop the node for 0.1 s to look at modules, which stay anyway
             return answer_of(run_node(settings, limits, screen, loaded.provenance))
     except InUseError:
         refuse_second(settings)

@@ -20,6 +20,7 @@ from typing import Protocol, Self
 
 from pydantic import ValidationError
 
+from managers.cluster.size import is_large
 from managers.log.replica import Machine, Replica
 from managers.runtime.task_group import leave_group
 from managers.state.cluster_state import ClusterState, Result
@@ -129,6 +130,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         self._awaited = 0  # the version that includes the latest command of this node
         self._hurry = asyncio.Event()  # set when that version rises
         self._renews = False
+        self._spared = 0  # the latest epoch whose leader this node has left for another voter
         self.outdated = OutdatedNodes()
         self._limit: asyncio.Timeout | None = None  # deadline for the first state
         self._poll: tuple[str, asyncio.Timeout] | None = None  # the voter that is asked for news, and the deadline
@@ -277,12 +279,23 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
                 failed = 1
                 continue
             voter, asked_s = voters[self._reach.turn % len(voters)], loop.time()
-            if await self._follow(voter):
+            if self._spares(voter):
+                self._reach.turn += 1
+            elif await self._follow(voter):
                 pause_s, failed = timing.pause_min_s, 0
                 await self._rest(asked_s)
             else:
                 self._reach.turn += 1
                 failed += 1
+
+    def _spares(self, voter: str) -> bool:
+        """Whether to turn to the next voter: in a large cluster each follower leaves a new leader once."""
+        leadership = self._state.roles.get(LEADER)
+        if leadership is None or leadership.node != voter or self._spared == self._state.epoch:
+            return False
+        if is_large(self._state):
+            self._spared = self._state.epoch
+        return self._spared == self._state.epoch
 
     async def _rest(self, asked_s: float) -> None:
         """Wait before the next request: longer in a large cluster, unless a command of this node is not applied yet."""

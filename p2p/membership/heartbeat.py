@@ -38,6 +38,7 @@ BAD_BODY = 400  # status with which a leader refuses a report that it cannot rea
 GAUGES = "gauges"  # in the query
 PATH = f"/cluster/heartbeat?{GAUGES}=1"
 NO_GAUGES: Mapping[str, Any] = {"jobs": {"__all__": {"word": {"gauge"}}}}  # to exclude from a report
+UNHEARD = "heartbeats of this node are not reaching the leader"
 
 logger = logging.getLogger(__name__)
 
@@ -201,7 +202,7 @@ class Heartbeat:
     def _failed(self, why: str) -> None:
         self._pause = 0
         if not self.trouble:
-            logger.warning("heartbeats of this node are not reaching the leader: %s", why)
+            logger.warning("%s: %s", UNHEARD, why)
         self.trouble = why
 
     def _jumped(self, _version: int, before: ClusterState, after: ClusterState) -> None:

@@ -6,6 +6,7 @@ or no node could try before), `moved` is set: the node then ends its session cle
 
 import asyncio
 import logging
+from bisect import bisect
 from collections.abc import Awaitable, Callable, Sequence
 
 from pydantic import ValidationError
@@ -106,7 +107,8 @@ class Whereabouts:
     def _some(self, others: Sequence[str]) -> list[str]:
         """Choose the members to ask, different ones each time."""
         count = 1 if self._is_sure else min(ASKED_MAX, len(others))
-        some = [others[(self._turn + place) % len(others)] for place in range(count)]
+        first = self._turn + bisect(others, self._node.node_id)  # so that not all nodes ask the same ones
+        some = [others[(first + place) % len(others)] for place in range(count)]
         self._turn += count
         return some
 

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, Protocol, Self
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
+from aiohttp.client_reqrep import ConnectionKey
 from yarl import URL
 
 from p2p.net.segments import limited_socket
@@ -59,6 +60,12 @@ class _Connector(aiohttp.TCPConnector):
     def __init__(self, dialler: Dialler | None, **settings: Any) -> None:  # noqa: ANN401 - passed on unchanged
         super().__init__(**settings)
         self._dialler = dialler
+
+    def _release(self, key: ConnectionKey, protocol: ResponseHandler, *, should_close: bool = False) -> None:
+        """Reuse the latest connection first. aiohttp uses them in turn, so spare ones would never expire."""
+        super()._release(key, protocol, should_close=should_close)
+        if (idle := self._conns.get(key)) and idle[-1][0] is protocol:
+            idle.rotate()
 
     async def _create_connection(
         self,

@@ -369,7 +369,7 @@ class NodeServer:
 
     async def _keep_status(self, beat: Beat) -> None:
         async def refresh_status() -> None:
-            await self.board.refresh()
+            await self.board.refresh(0.0 if self._screen.live else self.board.unasked_s)
             self._screen.show(self.board.status)
 
         interval_s = LIVE_REFRESH_S if self._screen.live else REFRESH_S

@@ -24,6 +24,7 @@ from typing import Any
 
 import psutil
 
+from p2p.membership.heartbeat import UNHEARD
 from tests.e2e.pretending_node import SHARD_GAMES, SHARD_S
 from tests.exchange_files import GAME
 
@@ -36,7 +37,6 @@ AT_ONCE = 8  # nodes that start together
 SETTLED_S = 75.0  # until then voters are added
 WAIT_S = 600.0
 SAMPLE_S = 5.0
-LATE = "the leader does not hear this node"
 
 
 def ask(number: int, path: str = "/status") -> dict[str, Any]:
@@ -135,7 +135,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the nodes end, too
 
     def late() -> int:
-        return sum(path.read_text().count(LATE) for path in wish.folder.glob("n*/logs/*.log"))
+        return sum(path.read_text().count(UNHEARD) for path in wish.folder.glob("n*/logs/*.log"))
 
     with running(wish.folder, wish.nodes, wish.cores) as nodes:
         sleep(SETTLED_S)

@@ -57,6 +57,24 @@ def test_a_member_is_asked_under_its_own_name_with_the_query_as_it_was_signed():
     run(mesh(), test)
 
 
+def test_calls_in_a_row_use_one_connection_so_that_those_of_a_burst_expire():
+    ports: list[int] = []
+
+    async def note_port(request: web.Request) -> web.StreamResponse:
+        ports.append(request.get_extra_info("peername")[1])
+        return web.Response()
+
+    async def test() -> None:
+        made = mesh()
+        async with made.serving("b", {"GET /jobs": note_port}), made.calls("a") as calls:
+            await asyncio.gather(*(ask(calls) for _ in range(3)))
+            for _ in range(3):
+                await ask(calls)
+
+    asyncio.run(test())
+    assert (len({*ports[:3]}), len({*ports[3:]})) == (3, 1)
+
+
 def test_a_refusal_has_status_code_and_words():
     async def test(calls: NodeCalls) -> None:
         with pytest.raises(CallRefused) as caught:
