@@ -30,12 +30,12 @@ CORES = 16
 JOB_S = 2400.0  # of selfplay whose net has changed meanwhile
 
 
-def month_state(machines: int) -> ClusterState:
+def month_state(machines: int, now: float = NOW) -> ClusterState:
     """One team plays on each machine."""
     names, current = [f"gpu-{number:04d}" for number in range(machines)], digest(NETS_MAX)
 
     def job(number: int, ended_at: float | None) -> tuple[str, Job]:
-        name, began = f"selfplay-{GAME}-{10**7 + number}", NOW - 60 if ended_at is None else ended_at - JOB_S
+        name, began = f"selfplay-{GAME}-{10**7 + number}", now - 60 if ended_at is None else ended_at - JOB_S
         return name, Job(
             id=name, task=selfplay(model=current), priority=50, cores=CORES, attempts_max=3, fence=number, session=1,
             status=JobStatus.RUNNING if ended_at is None else JobStatus.CANCELLED, node=names[number % machines],
@@ -46,7 +46,7 @@ def month_state(machines: int) -> ClusterState:
         digest(number): NetRecord(
             sha256=digest(number), size_bytes=10**7, version=number, parent=digest(number - 1), job=None,
             samples_total=76_800 * number, evaluations=0,
-            at=NOW - 300 * (NETS_MAX - number), status=NetStatus.NOT_PASSED if number % 10 else NetStatus.PROMOTED,
+            at=now - 300 * (NETS_MAX - number), status=NetStatus.NOT_PASSED if number % 10 else NetStatus.PROMOTED,
         )
         for number in range(1, NETS_MAX + 1)
     }  # fmt: skip
@@ -55,17 +55,17 @@ def month_state(machines: int) -> ClusterState:
         Reign(sha256=it.sha256, seq=it.version, at=it.at, kind="gate", replaced=None, evidence=None, reason="passed")
         for it in champions
     ]
-    data = dict.fromkeys(names, DataCount(games=10**7, rows=6 * 10**8, newest_at=NOW))
+    data = dict.fromkeys(names, DataCount(games=10**7, rows=6 * 10**8, newest_at=now))
     answer = LatestAnswer(sequence=2, result=Result(accepted=True, seq=10**7))
     return ClusterState(
         seq=10**8,
-        now=NOW,
+        now=now,
         members={
             it: Member(node=it, session=1, cores=CORES, gpus=1, memory_bytes=1 << 36, joined_at=0) for it in names
         },
         jobs=Jobs(
             active=dict(job(FINISHED_MAX + it, None) for it in range(machines)),
-            finished=dict(job(it, NOW - (FINISHED_MAX - it) * JOB_S / machines) for it in range(FINISHED_MAX)),
+            finished=dict(job(it, now - (FINISHED_MAX - it) * JOB_S / machines) for it in range(FINISHED_MAX)),
         ),
         learners={GAME: Learner(game=GAME, nets=nets, current=current, reigns=tuple(reigns), data=data)},
         answered={f"gpu-0000/1790000000000/jobs/selfplay-{GAME}-{it}/1": answer for it in range(CLIENTS_MAX)},
