@@ -157,5 +157,5 @@ def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
     cluster.do(*counter.decide(cluster.state).bodies)
     put_shard(folder.shards(GAME), b"two")
     assert bool(counter.decide(cluster.state).bodies) != is_paced
-    now[0] += 2 * members / data_counter.COUNTS_PER_S
+    now[0] += 2 * members / data_counter.COUNTS_PER_S_MAX
     assert counter.decide(cluster.state).bodies

@@ -9,6 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from managers.cluster.size import SMALL_MAX
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, Found, HaltAll, Join, ResumeAll, SetVoters, TakeRole, encode
@@ -314,6 +315,25 @@ def test_the_voters_of_the_state_are_asked_then_the_leader_then_the_contacts():
             await found.do(SetVoters(voters=("n1", "n2")))
             await caught_up(follower, found)
             assert follower.voters == ("n1", "n2")
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(("members", "followed"), [(SMALL_MAX, "n1"), (SMALL_MAX + 1, "n2")])
+def test_in_a_large_cluster_the_leader_is_followed_only_if_no_other_voter_answers(members: int, followed: str):
+    async def run() -> None:
+        async with voters("n1", "n2") as found:
+            for number in range(members):
+                await found.do(joining(number))
+            await found.do(TakeRole(role=LEADER, node="n1", session=1, lease_s=60.0))
+            await found.do(SetVoters(voters=("n1", "n2")))
+            async with following(found) as follower:
+                await until(lambda: len(found.asked) > 1)
+                assert found.asked[1] == f"{followed} /cluster/watch"
+                found.down = {"n2"}
+                for body in (HaltAll(by="a", reason="b"), ResumeAll(by="a")):
+                    await found.do(body)
+                    await caught_up(follower, found)
 
     asyncio.run(run())
 
