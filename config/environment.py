@@ -104,7 +104,7 @@ def _name(text: str) -> str:
 
 
 BOOLEAN = ValueType("true or false", _boolean)
-SHARE = ValueType("a share above 0 and below 1, such as 0.85", _share)
+SHARE = ValueType("a fraction between 0 and 1, such as 0.85", _share)
 COUNT = ValueType("a number of games, such as 50", _count)
 NAME = ValueType(
     "a name of up to 64 letters, digits, dots, dashes and underscores, starting with a letter or digit", _name
@@ -135,7 +135,7 @@ VARIABLES = {
     "RINGRIFT_P2P_HOST": Variable("address on which this node listens", ADDRESS, "node.host"),
     "RINGRIFT_P2P_PEERS": Variable("nodes to contact first", ADDRESSES, "node.peers"),
     "RINGRIFT_IS_COORDINATOR": Variable(
-        "this node runs no jobs and is preferred as a voter", BOOLEAN, "node.coordinator"
+        "run no jobs on this node, and prefer it as a voter", BOOLEAN, "node.coordinator"
     ),
     "RINGRIFT_SWIM_ENABLED": Variable(
         "take part in gossip; otherwise only the leader hears from this node", BOOLEAN, "node.swim_enabled"
@@ -172,7 +172,7 @@ VARIABLES = {
         "copy each new champion to the staging folder", BOOLEAN, "promotion.sync_staging"
     ),
     "RINGRIFT_PROMOTION_RANDOM_WIN_RATE": Variable(
-        "share of two-player games that a candidate must provably exceed against random",
+        "share of two-player games that a candidate must win against random, with statistical confidence",
         SHARE,
         "promotion.random_win_rate",
     ),
@@ -180,7 +180,9 @@ VARIABLES = {
         "the same against heuristic-v1", SHARE, "promotion.heuristic_win_rate"
     ),
     "RINGRIFT_PROMOTION_VS_PREVIOUS_WIN_RATE": Variable(
-        "the same against the champion", SHARE, "promotion.vs_previous_win_rate"
+        "share of two-player games that a candidate must win against the champion, with statistical confidence",
+        SHARE,
+        "promotion.vs_previous_win_rate",
     ),
     "RINGRIFT_GAUNTLET_GAMES": Variable(
         "minimum number of games against each gauntlet opponent before a decision", COUNT, "evaluation.games"
@@ -189,7 +191,7 @@ VARIABLES = {
     "RINGRIFT_CACHE_DIR": Variable(
         "folder for compiled kernels",
         TEXT,
-        default="`ringrift` in `$XDG_CACHE_HOME` or `~/.cache`; without a home, among temporary files",
+        default="`ringrift` in `$XDG_CACHE_HOME` or `~/.cache`; without a home folder, in the temporary folder",
     ),
     "RINGRIFT_ADMIN_TOKEN": Variable(
         "token that allows changes; takes precedence over the file of `node.admin_token_file`",

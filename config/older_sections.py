@@ -7,7 +7,7 @@ _HOSTS = (
 )
 _EXCHANGE = "nodes exchange games, nets and ratings automatically; the section exchange has the limits"
 _MESH = "nodes find and monitor each other automatically; list their addresses in node.peers"
-_LEARNING = "RingRift learns without it; training.size chooses among nets of fixed sizes"
+_LEARNING = "RingRift does not need it; training.size chooses among nets of fixed sizes"
 _VERDICT = "gauntlets and shadow tournaments judge each net; see the sections evaluation and promotion"
 
 OLDER_SECTIONS: Mapping[str, str] = {
@@ -38,7 +38,7 @@ OLDER_SECTIONS: Mapping[str, str] = {
     "pipeline": "`ringrift loop` does all steps; the sections training, evaluation and promotion decide when",
     "plateau_detection": "learning continues unchanged until it is stopped",
     "proactive_monitoring": "`/advice` and the dashboard show what is wrong and what to do",
-    "protocols": "there is one for each purpose; node.swim_enabled and node.raft_enabled turn two off",
+    "protocols": "each purpose has its own protocol; node.swim_enabled and node.raft_enabled turn off gossip and Raft",
     "provider_detection": _MESH,
     "provider_timeouts": _MESH,
     "queue_populator": "the leader keeps every free core busy; the section scheduler has the weights",

@@ -104,8 +104,8 @@ class RentalSettings(RentalPlan):
         ge=1,
         le=DAY_S,
         description=(
-            "how long a new machine may be missing from its provider's list; also how long nothing is rented "
-            "after another node has taken over renting"
+            "how long a new machine may be missing from its provider's list; also how long renting pauses when "
+            "another node takes it over"
         ),
     )
     proof_seconds: float = Field(

@@ -36,7 +36,7 @@ ALIASES = {
 }
 CONFIGURATIONS = "configurations"  # an alternative form of `games`
 BACKENDS = {  # documented names that are no longer a choice, and what to use instead
-    "p2p": "every node works in its cluster; use auto",
+    "p2p": "jobs always run in the node's own cluster; use auto",
     "ssh": "machines that are reached over SSH are set up as nodes by deploy/deploy_cluster_resilience.py; use auto",
 }
 DIGITS = ("2", "3", "4")
@@ -91,7 +91,7 @@ class Settings(Section):
         default=1, ge=0, le=(1 << 63) - 1, description="seed from which the seeds of all jobs are derived"
     )
     execution_backend: Annotated[Literal["auto", "local", "slurm"], BeforeValidator(_of_this_version)] = Field(
-        default="auto", description="where jobs run: on this machine or through Slurm; auto: as slurm.enabled says"
+        default="auto", description="where jobs run: on this machine or through Slurm; auto: follow slurm.enabled"
     )
     node: NodeSettings = Field(default_factory=NodeSettings)
     selfplay: SelfplaySettings = SelfplaySettings()

@@ -103,7 +103,7 @@ class NodeSettings(Section):
     )
     disk_floor_gb: float = Field(default=2, ge=0, le=1e6, description="minimum free disk space for starting jobs")
     disable_local_tasks: bool = Field(default=False, description="make decisions and monitor, but start no jobs here")
-    coordinator: bool = Field(default=False, description="this node runs no jobs and is preferred as a voter")
+    coordinator: bool = Field(default=False, description="run no jobs on this node, and prefer it as a voter")
     metrics_port: int = Field(default=9090, ge=0, le=65_535, description="port of the metrics and `/health`; 0: none")
     health_port: int = Field(default=8780, ge=0, le=65_535, description="second port of `/health`; 0: none")
     admin_token_file: File | None = Field(
@@ -157,7 +157,12 @@ class NodeSettings(Section):
     forget_after_hours: float = Field(
         default=168, ge=0, le=1e6, description="time without contact after which the leader removes a node; 0: never"
     )
-    forget_spot_after_hours: float = Field(default=24, ge=0, le=1e6, description="the same for spot nodes")
+    forget_spot_after_hours: float = Field(
+        default=24,
+        ge=0,
+        le=1e6,
+        description="time without contact after which the leader removes a spot node; 0: never",
+    )
     swim_enabled: bool = Field(
         default=True, description="take part in gossip; otherwise only the leader hears from this node"
     )
@@ -210,7 +215,10 @@ class SelfplaySettings(Section):
         default=20,
         ge=0,
         le=100_000,
-        description="decisions of a game that are sampled from the search's result; later ones are the best found",
+        description=(
+            "number of decisions in a game that are sampled from the search's result; after that, the best one "
+            "is played"
+        ),
     )
     minutes_per_job: float = Field(default=10, gt=0, le=1440, description="length of a job")
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")
@@ -239,7 +247,7 @@ class TrainingSettings(Section):
     size: NetSize | Literal["auto"] = Field(
         default="auto",
         description=(
-            "size that the nets grow to; auto: nano at first, then larger when that plays better in the same time"
+            "size that the nets grow to; auto: nano at first, then a larger size when that learns more in the same time"
         ),
     )
     distilled_size: NetSize | None = Field(
@@ -349,10 +357,16 @@ class PromotionSettings(Section):
     )
     skip_gauntlet: bool = Field(default=False, description="promote every candidate without a gauntlet")
     random_win_rate: Rate = Field(
-        default=0.85, description="share of games that a candidate must provably win against random"
+        default=0.85, description="share of games that a candidate must win against random, with statistical confidence"
     )
-    heuristic_win_rate: Rate = Field(default=0.60, description="the same against the heuristic")
-    vs_previous_win_rate: Rate = Field(default=0.50, description="the same against the champion")
+    heuristic_win_rate: Rate = Field(
+        default=0.60,
+        description="share of games that a candidate must win against the heuristic, with statistical confidence",
+    )
+    vs_previous_win_rate: Rate = Field(
+        default=0.50,
+        description="share of games that a candidate must win against the champion, with statistical confidence",
+    )
     max_promotions_per_day: int | None = Field(
         default=None, ge=1, le=10_000, description="maximum promotions per configuration in 24 hours; null: no limit"
     )
@@ -386,7 +400,9 @@ class RollbackSettings(Section):
 class CurriculumSettings(Section):
     """Weights of the configurations by how well they learn."""
 
-    adaptive: bool = Field(default=True, description="false: every weight is 1")
+    adaptive: bool = Field(
+        default=True, description="adjust the weights of the configurations as they learn; false: every weight is 1"
+    )
     weight_max: float = Field(default=1.5, ge=1, le=100, description="largest weight")
     weight_min: float = Field(default=0.7, gt=0, le=1, description="smallest weight")
     ema_alpha: float = Field(default=0.3, gt=0, le=1, description="share of the new value when a weight is updated")
@@ -401,11 +417,18 @@ class ScoreWeights(Section):
     staleness: float = Field(
         default=0.30, ge=0, le=1000, description="weight of the time since the configuration's last games"
     )
-    elo_velocity: float = Field(default=0.20, ge=0, le=1000, description="weight of its Elo gain per hour")
-    curriculum: float = Field(default=0.20, ge=0, le=1000, description="weight of its curriculum weight")
-    quality: float = Field(default=0.15, ge=0, le=1000, description="weight of the quality of its data")
+    elo_velocity: float = Field(
+        default=0.20, ge=0, le=1000, description="weight of the configuration's Elo gain per hour"
+    )
+    curriculum: float = Field(
+        default=0.20, ge=0, le=1000, description="how much the configuration's curriculum weight counts"
+    )
+    quality: float = Field(default=0.15, ge=0, le=1000, description="weight of the quality of the configuration's data")
     data_deficit: float = Field(
-        default=0.15, ge=0, le=1000, description="weight of the games that it lacks compared with the others"
+        default=0.15,
+        ge=0,
+        le=1000,
+        description="weight of the games that the configuration lacks compared with the others",
     )
 
     @model_validator(mode="after")
@@ -447,11 +470,11 @@ MemoryGb = Annotated[float, Field(gt=0, le=10_000)] | Literal["auto"]
 class MemoryLimits(Section):
     """Memory at which a job is stopped, by its kind; auto: what its cores have of the machine's, and at least 4 GB."""
 
-    selfplay: MemoryGb = Field(default="auto", description="limit for a selfplay job")
-    training: MemoryGb = Field(default="auto", description="limit for a training run; auto: at least 8 GB")
+    selfplay: MemoryGb = Field(default="auto", description="memory limit for a selfplay job")
+    training: MemoryGb = Field(default="auto", description="memory limit for a training run; auto: at least 8 GB")
     gauntlet: MemoryGb = Field(default="auto", description="limit for a gauntlet")
-    part: MemoryGb = Field(default="auto", description="limit for a part of a gauntlet that another node judges")
-    canary: MemoryGb = Field(default="auto", description="limit for a shadow tournament")
+    part: MemoryGb = Field(default="auto", description="memory limit for a part of a gauntlet that another node runs")
+    canary: MemoryGb = Field(default="auto", description="memory limit for a shadow tournament")
 
 
 class JobSettings(Section):
@@ -479,7 +502,8 @@ class JobSettings(Section):
         description="least trusted machines that may train nets: only your own, rented ones too, or also invited ones",
     )
     judged_by: Trusted = Field(
-        default="rented", description="the same for gauntlets and shadow tournaments, which decide who is champion"
+        default="rented",
+        description="least trusted machines that may run gauntlets and shadow tournaments, which choose the champion",
     )
 
 
@@ -524,13 +548,13 @@ class ExchangeSettings(Section):
         default=10,
         ge=0,
         le=1e6,
-        description="space for old nets that neither were champion nor have a job; the oldest are deleted first",
+        description="space for old nets that were never champion and that no job uses; the oldest are deleted first",
     )
     bandwidth_mbit: float = Field(
         default=0,
         ge=0,
         le=1e6,
-        description="Mbit/s for background copies of shards, and as much for relaying; 0: no limit, 1 to 7 count as 8",
+        description="Mbit/s for background copies of shards, and also for relaying; 0: no limit, 1 to 7 count as 8",
     )
     backup_folder: Folder | None = Field(
         default=None,
@@ -546,10 +570,13 @@ class LogSettings(Section):
     """The durable log of the state."""
 
     snapshot_records: int = Field(
-        default=10_000, ge=1, le=10_000_000, description="records before a snapshot replaces them"
+        default=10_000, ge=1, le=10_000_000, description="number of log records after which a snapshot is written"
     )
     snapshot_bytes: int = Field(
-        default=1 << 24, ge=1 << 12, le=1 << 32, description="bytes before a snapshot replaces them"
+        default=1 << 24,
+        ge=1 << 12,
+        le=1 << 32,
+        description="size of the log in bytes after which a snapshot is written",
     )
 
 
@@ -570,7 +597,7 @@ class NotifySettings(Section):
 
     url: Annotated[SecretStr, AfterValidator(as_web_address)] | None = Field(
         default=None,
-        description="URL to which the leader posts problems and new champions; null: none; no node reveals it",
+        description="URL to which the leader posts problems and new champions; null: none; it is kept secret",
         json_schema_extra={"allowed": "an http:// or https:// URL or null"},
     )
 

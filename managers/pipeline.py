@@ -313,7 +313,7 @@ class Pipeline:
 
     def _note_write_problem(self, why: str) -> None:
         if why and not self.local_status.write_problem:
-            logger.error("the state cannot be saved; no new decisions are made until it can: %s", why)
+            logger.error("the state cannot be saved; no new decisions will be made until it can: %s", why)
         self.local_status.write_problem = why
 
     # ---- services ----
@@ -488,7 +488,7 @@ class Pipeline:
             await asyncio.to_thread(self._resources.measure),
         )
         if self._unfit and (before is None or not before.unfit):
-            logger.error("no jobs are started: %s", self._unfit)
+            logger.error("not starting any jobs: %s", self._unfit)
             self.events.publish_low_resources(self.local_status.resources, str(self.folder.root))
 
     async def _run_own_selfplay(self) -> None:

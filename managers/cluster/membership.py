@@ -30,7 +30,7 @@ from managers.state.jobs import Job
 from managers.state.line import one_line
 from managers.state.members import Member, nodes_in
 
-UNHEARD = "it has sent no heartbeat yet"
+UNHEARD = "it has not sent a heartbeat yet"
 VOTER_SILENCE_MAX_S = 20.0  # a node that has been silent for longer is not made a voter
 FRESH_S = 1.0  # all nodes that ask for the leader's summary meanwhile get the same
 

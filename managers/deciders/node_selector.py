@@ -133,10 +133,10 @@ class NodeSelector:
         """The node whose work a job is to confirm, if there is one, and why another node should do the job."""
         if isinstance(job.task, GauntletTask):
             maker = maker_of(self._state, job.game, job.task.candidate)
-            return maker, "it trained the net, so another machine tests it"
+            return maker, "it trained the net, so another machine will test it"
         nodes = canary_nodes(self._state, self._state.learner(job.game)) if job.kind == "canary" else {}
         if nodes and is_guest(last := nodes[max(nodes)]):
-            return last, "it played the champion's last test games, so another machine plays the next ones"
+            return last, "it played the champion's last test games, so another machine will play the next ones"
         return None, ""
 
     def _has_other(self, node: str, refused: Collection[str]) -> bool:

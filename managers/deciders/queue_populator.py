@@ -29,7 +29,7 @@ SURPLUS_MAX = 64  # waiting jobs that stay although no core is free for them: no
 PASS_MAX = 1000  # jobs that one pass queues, and surplus ones that it ends; the next pass follows at once
 ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for trainings, gauntlets and canaries
 TEAM_WAIT_S = 30.0  # for a team to find room
-BOOTSTRAPPED = "enough first games have been played; training comes next"
+BOOTSTRAPPED = "enough games have been played for the first training"
 
 
 class QueuePopulator:

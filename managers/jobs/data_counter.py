@@ -148,8 +148,8 @@ class DataCounter:
             return Decision(waits=(Wait(learner.game, "data", why),))
         if count.games < known.games:
             why = (
-                f"the index has {count.games} games, but {known.games} were counted before: new games are added "
-                "to that count"
+                f"the index has {count.games} games, but {known.games} were counted before: new games will be "
+                "added to that count"
             )
             return Decision(waits=(Wait(learner.game, "data", why),))
         if count.games == known.games:

@@ -83,7 +83,7 @@ class Distillation:
             if not self._is_free or (job := await asyncio.to_thread(self._due, game)) is None:
                 continue
             if refusal := await self._role.take():
-                logger.info("no small net of %s is trained here: %s", game, refusal)
+                logger.info("cannot train a small net for %s here: %s", game, refusal)
                 continue
             try:
                 await self._distil(job, beat)

@@ -180,7 +180,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
                 if not proposal.result.done():
                     proposal.result.set_result(result)
         finally:
-            _refuse(batch, "written, but a listener failed")
+            _refuse(batch, "the change was saved, but a listener failed")
             self._wake()
 
     def _wants_compaction(self) -> bool:
@@ -200,7 +200,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
             if not await self._on_disk(partial(_advance, self._compaction)):
                 self._compaction = None
         except (StorageError, RulesError):
-            LOGGER.exception("no snapshot was made; the log keeps growing, and the next attempt comes later")
+            LOGGER.exception("the snapshot could not be written; the log will keep growing until the next attempt")
             self._compaction = None
             self._compact_from = self._version + self._settings.compact_records
 

@@ -96,7 +96,9 @@ class Evidence:
         if job is None and not self._has_guests(learner):
             return None  # nobody but the cluster's own machines was ever here
         if job is None:
-            return Objection("it is no longer known who played its gauntlet: request another one", is_final=True)
+            return Objection(
+                "the machine that played its gauntlet is no longer known: request another gauntlet", is_final=True
+            )
         if not (fault := self._fault_of(job)):
             return UNDER_WAY if fault is None else None
         return Objection(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)

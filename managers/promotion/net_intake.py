@@ -139,7 +139,9 @@ class NetIntake:
         try:
             return AdmittedNet.model_validate_json(child.stdout)
         except ValidationError:
-            raise StorageError(f"{path}: the process that reads it gave no valid answer") from None
+            raise StorageError(
+                f"{path}: it could not be read, because the reading process returned an invalid result"
+            ) from None
 
 
 def version_path(sha256: str) -> str:

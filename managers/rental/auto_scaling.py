@@ -47,9 +47,9 @@ class AutoScaling:
         elif cluster.obstacle:
             why = cluster.obstacle
         elif not cluster.work:
-            why = "more machines would have no work"
+            why = "more machines would be idle"
         elif not had_work and count:
-            why = "at the last check, more machines would have had no work"
+            why = "more machines would have been idle at the last check"
         elif now < ledger.trusted_from:
             why = (
                 "another node may have rented machines; the providers will list them within "
@@ -97,7 +97,7 @@ class AutoScaling:
         same = sum(it.wish == request.text for it in ledger.rentals.values())
         bad = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
         if now - account.listed_at > LISTED_S:
-            return f"the machines at {offer.provider} are not known: {account.trouble or 'they were not listed yet'}"
+            return f"cannot list the machines at {offer.provider}: {account.trouble or 'they were not listed yet'}"
         if account.closed_at and now - account.closed_at < CLOSED_S:
             return f"{offer.provider} is rejecting new rentals: {account.closed}"
         if offer.dollars_per_hour > request.max_dollars_per_hour:
@@ -107,7 +107,7 @@ class AutoScaling:
         if request.max_nodes is not None and same >= request.max_nodes:
             return f"{same} such machines are rented, and {request.max_nodes} are allowed"
         if bad is not None and now - bad.at < BAD_S[min(bad.failures, len(BAD_S)) - 1]:
-            return "machines did not start there, or cost more than offered"
+            return "its machines failed to start, or cost more than advertised"
         if plan.budget_dollars and money_lasts_s(ledger, offer.dollars_per_hour) < self._least_s:
             return "the remaining budget is too small"
         return ""
@@ -159,4 +159,4 @@ def _pause(ledger: Ledger, now: float) -> str:
     what = (
         "did not start or cost too much" if ledger.failed_starts == failures else "stayed idle although there was work"
     )
-    return f"{failures} machines in a row {what}; the next one is tried in {left_s:.0f} s"
+    return f"{failures} machines in a row {what}; trying again in {left_s:.0f} s"

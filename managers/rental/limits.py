@@ -17,7 +17,7 @@ def limited(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
     """Drain or end the machines that may not stay."""
     left_s, ending_s = money_lasts_s(ledger), ENDING_PROOFS * settings.proof_seconds
     if ledger.end_all_at:
-        return _end(ledger, now, "all machines are to be shut down")
+        return _end(ledger, now, "all machines are being shut down")
     if left_s <= ending_s:
         return _end(ledger, now, "the budget is used up")
     if left_s <= ending_s + MINUTE_S * settings.drain_minutes:

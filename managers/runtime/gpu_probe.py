@@ -137,7 +137,7 @@ class GpuProbe:
             self._reader.join(self._wait_s)
         assert self._reader is not None
         if self._reader.is_alive():
-            return replace(self._found, trouble="the GPU driver is not responding; see dmesg, and restart the machine")
+            return replace(self._found, trouble="the GPU driver is not responding; check dmesg and restart the machine")
         return self._found
 
     def _ask(self) -> None:

@@ -12,7 +12,7 @@ SOON_S = 24 * 3600.0  # later ends are not worth a word
 GB = 1e9
 # Refusals of signed calls that no repetition helps against, with what to do (docs/design/security.md)
 CALLS = {
-    "unknown_sender": "it does not know them: check whether its state is up to date (ringrift-p2p voters)",
+    "unknown_sender": "it does not recognize them: check whether its state is up to date (ringrift-p2p voters)",
     "other_cluster": "they belong to another cluster: correct their node.peers",
     "clock_off": "their clocks differ from its own: synchronize them (timedatectl set-ntp true)",
 }

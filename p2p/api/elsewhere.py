@@ -37,7 +37,9 @@ class Elsewhere:
             return await self._calls.ask(node, "GET", path, timeout_s=timeout_s, bytes_max=ANSWER_BYTES_MAX)
         except CallRefused as error:
             if error.message == NO_PATH:
-                raise RequestError(f"{node} has this information, but runs an older version: update it", 503) from None
+                raise RequestError(
+                    f"{node} has this information, but is running an older version: update it", 503
+                ) from None
             raise RequestError(error.message, error.status, code=error.code) from None
         except CallError as error:
             raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None

@@ -67,7 +67,7 @@ def weights_of(request: web.Request) -> frozenset[Weight]:
     """The weights in a query; an empty set means all. RequestError for an unknown one."""
     words = words_of(request, "weight")
     if unknown := sorted(set(words) - set(get_args(Weight))):
-        raise RequestError(f"weight is {unknown[0][:20]!r}; use one or more of {', '.join(get_args(Weight))}")
+        raise RequestError(f"unknown weight {unknown[0][:20]!r}; use one or more of {', '.join(get_args(Weight))}")
     return frozenset(weight for weight in get_args(Weight) if weight in words)
 
 

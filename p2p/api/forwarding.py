@@ -239,7 +239,7 @@ def _also(trouble: str) -> str:
 
 
 def _no_token(node: str) -> str:
-    return f"{node} has no token to present to it"
+    return f"{node} has no token for the leader"
 
 
 def _not_leader(leader: LeaderInfo, why: str) -> RequestError:

@@ -185,7 +185,7 @@ def first_of(request: web.Request) -> int:
 def digits_of(text: str) -> str:
     """The first digits of a digest; RequestError if it is none."""
     if not (DIGITS_MIN <= len(text) <= 64 and DIGITS.issuperset(text.lower())):
-        raise RequestError(f"{text[:80]!r} is not a digest; use {DIGITS_MIN} or more of its 64 hex digits")
+        raise RequestError(f"{text[:80]!r} is not a digest; use at least {DIGITS_MIN} of its 64 hex digits")
     return text.lower()
 
 

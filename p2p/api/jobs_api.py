@@ -227,7 +227,7 @@ def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> CurveAnswe
     except StorageError:
         if work is None:
             raise RequestError(
-                f"the files of {job.id} are no longer kept, or it has not made any steps yet", 404
+                f"the files of {job.id} are no longer kept, or it has not trained any steps yet", 404
             ) from None
         points = ()
     rows = (CurveRow(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)

@@ -57,7 +57,7 @@ class NodeCollector:
         yield from self._of_http()
 
     def _counters(self) -> Iterator[Metric]:
-        synced = counter("games_synced", "Games of each node, counted over its whole life.", ("host",))
+        synced = counter("games_synced", "Total games played by each node.", ("host",))
         hosts: dict[str, int] = {self._status.node_id: 0}
         for learner in self._state.learners.values():
             for node, count in learner.data.items():
@@ -109,10 +109,10 @@ class NodeCollector:
         margins = ((game, champion.elo_margin) for game, champion in champions)
         yield gauge("production_model_elo_margin", "95 % margin of the champion's Elo.", "model_id", margins)
         then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
-        yield gauge("production_model_baseline_elo", "Elo of the champion when it became champion.", "model_id", then)
+        yield gauge("production_model_baseline_elo", "Elo of the champion when it was promoted.", "model_id", then)
         since = GaugeMetricFamily(
             "ringrift_production_model_since_seconds",
-            "Unix time at which the champion became champion.",
+            "Unix time at which the champion was promoted.",
             labels=("model_id", "version", "how"),
         )
         for game, champion in champions:

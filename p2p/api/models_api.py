@@ -157,7 +157,7 @@ def why_no_gate(row: ModelRow) -> str:
 def one_model(rows: Sequence[ModelRow], prefix: str) -> ModelRow:
     """The net whose digest begins with `prefix`; RequestError if there is none, or several."""
     if len(prefix) < DIGITS_MIN or not DIGITS.issuperset(prefix):
-        raise RequestError(f"{prefix[:80]!r} is not a digest; use {DIGITS_MIN} or more of its 64 hex digits")
+        raise RequestError(f"{prefix[:80]!r} is not a digest; use at least {DIGITS_MIN} of its 64 hex digits")
     found = [row for row in rows if row.sha256.startswith(prefix)]
     if not found:
         raise RequestError(f"no net has a digest that begins with {prefix}", 404)

@@ -162,7 +162,7 @@ BEHIND = (Query("version", "state version on which the command is based; the vot
 
 GAME_ROUTES = (
     get("/games", "recorded games of the cluster, newest first", play.GamesAnswer, queries=GAMES),
-    get("/games/live", "what one game of each running selfplay and gauntlet job is doing now", play.LiveAnswer),
+    get("/games/live", "the live games: one from each running selfplay and gauntlet job", play.LiveAnswer),
     get("/games/live/{id}", "one live game; after it has ended, the recorded game", play.Recording, queries=PLIES),
     get("/games/{id}", "a game with what each ply changed and what the search saw; from any node that has it",
         play.Recording, queries=PLIES),
@@ -178,7 +178,7 @@ GAME_ROUTES = (
     Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyForm),
     Route("POST", "/play/{id}/undo", READERS, "undo the last choice, until the turn ends", play.PlayState,
           forms.EmptyForm),
-    Route("POST", "/play/{id}/hint", READERS, "what a search finds in the current position", play.HintAnswer,
+    Route("POST", "/play/{id}/hint", READERS, "search the current position for the best plies", play.HintAnswer,
           forms.EmptyForm),
     Route("POST", "/play/{id}/save", READERS, "save a finished game to the recorded games", play.GameRow,
           forms.EmptyForm),
@@ -188,7 +188,7 @@ GAME_ROUTES = (
 MOVE_ROUTES = (  # `ringrift serve` has them too
     Route("POST", "/move", READERS, "the ply that a level or a player chooses in a position", serving.MoveAnswer,
           serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
-    Route("POST", "/analysis", READERS, "the same with a longer search, and with all plies that it has considered",
+    Route("POST", "/analysis", READERS, "like /move, but with a longer search and with all plies that were considered",
           serving.MoveAnswer, serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
     Route("POST", "/position", READERS, "the board, the legal plies or the result after some plies",
           serving.PositionAnswer, serving.PositionForm, body_bytes_max=GAME_BYTES_MAX),
@@ -197,10 +197,10 @@ MOVE_ROUTES = (  # `ringrift serve` has them too
 
 ROUTES = (
     get("/health", "whether the node is healthy; 503 if not", answers.HealthAnswer, EVERYBODY, aliased=True),
-    get("/health/", "the same, for monitors that add a slash", answers.HealthAnswer, EVERYBODY, aliased=True),
+    get("/health/", "/health, for monitors that add a slash", answers.HealthAnswer, EVERYBODY, aliased=True),
     get("/status", "the status of the node, updated once a second", Status, queries=FULL, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
-    get("/events", "what happened; a stream for `Accept: text/event-stream`", answers.EventsAnswer, queries=EVENTS),
+    get("/events", "events; a stream for `Accept: text/event-stream`", answers.EventsAnswer, queries=EVENTS),
     # machines, jobs and models
     get("/nodes", "the members of the cluster, the expected speed of each, and why it is slower", answers.NodesAnswer,
         queries=MACHINES),
@@ -220,20 +220,20 @@ ROUTES = (
     # ratings and the node itself
     get("/elo", "ratings", answers.EloAnswer, queries=GAME),
     get("/config", "settings, and where each of them was set", answers.ConfigAnswer, READERS),
-    get("/openapi.json", "this table, as OpenAPI 3.1", answers.OpenApiAnswer),
+    get("/openapi.json", "all routes, as OpenAPI 3.1", answers.OpenApiAnswer),
     get("/", "redirects browsers to the dashboard", None, EVERYBODY),
     get("/dashboard", "the dashboard, a page for browsers", None, EVERYBODY),
     get("/dashboard/{file}", "a script or a style of the dashboard", None, EVERYBODY),
     get("/dashboard/vendor/{file}", "a library of the dashboard", None, EVERYBODY),
-    get("/dashboard/{version}/{file}", "the same, for browsers to cache", None, EVERYBODY),
-    get("/dashboard/{version}/vendor/{file}", "the same, for browsers to cache", None, EVERYBODY),
+    get("/dashboard/{version}/{file}", "a file of the dashboard, for browsers to cache", None, EVERYBODY),
+    get("/dashboard/{version}/vendor/{file}", "a file of the dashboard, for browsers to cache", None, EVERYBODY),
     get("/manifest", "the files that this node holds for others, newest first, 500 at a time; the champions installed "
         "here",
         ManifestPage, FETCHERS, HELD),
     get("/blobs/{sha256}", "a file that this node holds; accepts a byte Range (206, 416). With `Prefer: wait=5`, also "
         "one that is "
         "still being fetched: each chunk is sent as soon as it arrives, if that takes at most 5 s", None, FETCHERS),
-    get("/blobs/{sha256}/chunks", "the digests of its chunks", ChunkList, FETCHERS, CHUNKS),
+    get("/blobs/{sha256}/chunks", "the digests of a file's chunks", ChunkList, FETCHERS, CHUNKS),
     Route("POST", "/blobs/{sha256}/parent", NODES, "the node from which the caller should fetch a file that many nodes "
           "are fetching", ParentAnswer, ParentForm),
     Route("POST", "/session", EVERYBODY, "exchange a token for a session cookie", answers.SessionAnswer,
@@ -248,7 +248,7 @@ ROUTES = (
          forwarded=False),
     get("/admin/promote", "promotion requests, and the latest evaluation", answers.PromotionsAnswer, WATCHERS,
         forwarded=True),
-    get("/admin/promote/{number}", "one request and its result", Ticket, WATCHERS, forwarded=True),
+    get("/admin/promote/{number}", "one promotion request and its result", Ticket, WATCHERS, forwarded=True),
     post("/admin/promote", "test a net and promote it if it passes; with `dry_run`, only report what it would play",
          PromoteForm, Ticket, status=202, others=((200, answers.PlanAnswer),)),
     post("/admin/distribute-model", "which nodes have the champion's net; with `force`, make another net the champion: "
@@ -286,9 +286,9 @@ ROUTES = (
     post("/admin/budget", "how much may be spent on rented machines, and on which; `end_all` destroys them all",
          BudgetForm, Costs, forwarded=False),
     get("/admin/daemons", "the services of the node", answers.DaemonsAnswer, WATCHERS),
-    post("/admin/daemons/{name}/{action}", "start, stop or restart one", forms.EmptyForm, answers.DaemonAnswer,
+    post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyForm, answers.DaemonAnswer,
          forwarded=False),
-    get("/cluster/who", "who the node is and which cluster it is in, or is waiting for", Card, READERS),
+    get("/cluster/who", "the node's identity, and the cluster that it is in or is waiting for", Card, READERS),
     Route("POST", "/cluster/adopt", WATCHERS, "accept the id of a new cluster, if this node has accepted none yet",
           Card, Adoption, queries=FROM),
     Route("POST", "/cluster/join", WATCHERS, "join the cluster, with a record that is signed by the new node's key",
@@ -322,9 +322,9 @@ ROUTES = (
     get("/cluster/watch", "changes of the replicated state, for nodes that do not vote; msgpack", None, NODES, WATCH),
     Route("GET", "/cluster/relay", NODES, "take over this connection (`Upgrade: tcp`) to relay calls to the node that "
           "opened it", None, status=101),
-    Route("GET", "/cluster/relay/{node}", NODES, "connect this connection to a node that cannot be reached directly "
-          "(`Upgrade: tcp`)", None, status=101),
-    Route("POST", "/cluster/propose", NODES, "append a command of a node that does not vote to the log", Proposed,
+    Route("GET", "/cluster/relay/{node}", NODES, "relay this connection to a node that cannot be reached directly "
+        "(`Upgrade: tcp`)", None, status=101),
+    Route("POST", "/cluster/propose", NODES, "append a command from a non-voting node to the log", Proposed,
           Command, queries=BEHIND, body_bytes_max=COMMAND_BYTES_MAX),
     *GAME_ROUTES,
     *MOVE_ROUTES,

@@ -143,7 +143,7 @@ async def _alias(
     """Open a monitoring port, which serves only `/health`, `/status` and `/metrics`; None if it is not opened."""
     port: int = getattr(node, name)
     if port == 0:
-        note(f"node.{name} is 0: this port is off")
+        note(f"node.{name} is 0: this port is disabled")
         return None
     try:
         listener = await bound(node.host, port)

@@ -19,7 +19,7 @@ def events(
     since: Annotated[
         str | None,
         typer.Option(
-            help="Start after the events with this number (first column; default: at the earliest event kept)."
+            help="Start after the event with this number (first column; default: at the earliest event kept)."
         ),
     ] = None,
     follow: Annotated[bool, typer.Option("--follow", help="Keep printing new events until Ctrl-C.")] = False,

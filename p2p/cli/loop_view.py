@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 from rich.console import Group, RenderableType
-from rich.table import Table
+from rich.table import Table as Grid
 from rich.text import Text
 
 from managers.events.outcomes import OutcomeLine, short
@@ -12,6 +12,7 @@ from managers.report.advice import advice
 from managers.report.milestones import span
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, Status
 from managers.state.line import one_line
+from p2p.cli.table import NOTHING, Table
 
 RECENT_MAX = 8  # outcomes that are shown
 JOBS_SHOWN_MAX = 20
@@ -19,7 +20,6 @@ WAITS_SHOWN_MAX = 12
 ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
 MIB = 1 << 20
-NOTHING = "-"
 
 
 def view_of(status: Status) -> RenderableType:
@@ -94,12 +94,10 @@ def sentences(status: Status) -> Iterator[Text]:
 
 def games_table(status: Status) -> Table:
     """A table with a row per configuration."""
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0))
-    for name in ("game", "champion", "Elo", "won against", "games", "per h", "newest", "reuse"):
-        table.add_column(name, overflow="fold")
+    table = Table("game", "champion", "Elo", "won against", "games", "per h", "newest", "reuse")
     for game in status.games:
         champion = game.champion
-        table.add_row(
+        table.add(
             game.game,
             f"none ({game.phase})" if champion is None else f"{short(champion.sha256)} ({champion.kind})",
             NOTHING if champion is None else elo_text(champion),
@@ -112,12 +110,12 @@ def games_table(status: Status) -> Table:
     return table
 
 
-def _win_rates(champion: ChampionStatus) -> str:
+def _win_rates(champion: ChampionStatus) -> list[str]:
     """Share of games won, with its bounds at 95 %, by opponent."""
-    return "\n".join(
+    return [
         f"{row.opponent} {100 * row.share:.0f} % ({100 * row.low:.0f}-{100 * row.high:.0f})"
         for row in champion.win_rates
-    )
+    ]
 
 
 def expected_lines(status: Status) -> list[str]:
@@ -134,7 +132,7 @@ def wait_lines(status: Status) -> list[str]:
 
 def section(title: str, lines: list[str]) -> RenderableType:
     """Render lines beside a title."""
-    table = Table.grid(padding=(0, 1, 0, 0))
+    table = Grid.grid(padding=(0, 1, 0, 0))
     table.add_column(style="dim", width=9)
     table.add_column(overflow="fold")
     for number, line in enumerate(lines):
@@ -143,18 +141,16 @@ def section(title: str, lines: list[str]) -> RenderableType:
 
 
 def _jobs(status: Status) -> Table:
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0))
-    for name in ("job", "status", "progress", "CPU s", "MiB"):
-        table.add_column(name, overflow="fold", justify="right" if name in {"CPU s", "MiB"} else "left")
+    table = Table("job", "status", "progress", "CPU s", "MiB", right={"CPU s", "MiB"})
     for job in status.jobs[:JOBS_SHOWN_MAX]:
-        table.add_row(*(Text(cell) for cell in _job(job)))
+        table.add(*_job(job))
     more = status.jobs_total - min(len(status.jobs), JOBS_SHOWN_MAX)
     if more > 0:
-        table.add_row(f"and {more} more")
+        table.add(f"and {more} more")
     return table
 
 
 def _job(job: JobStatusRow) -> tuple[str, ...]:
     cpu = NOTHING if job.cpu_s is None else f"{job.cpu_s:.0f}"
     memory = NOTHING if job.rss_bytes is None else f"{job.rss_bytes / MIB:.0f}"
-    return one_line(job.id), job.status, job.progress or job.reason, cpu, memory
+    return job.id, job.status, job.progress or job.reason, cpu, memory

@@ -162,7 +162,8 @@ def selfplay(
     out: Annotated[Path, typer.Option(help="Folder of the shards.")] = Path("data/shards"),
     seed: Annotated[int | None, typer.Option(min=0, help="Seed of the run (default: a new one).")] = None,
     full_share: Annotated[
-        float | None, typer.Option(help="Share of full searches (default: 0.3 with 32 simulations or more, else 1).")
+        float | None,
+        typer.Option(help="Share of full searches (default: 0.3 with 32 simulations or more, otherwise 1)."),
     ] = None,
     cheap_sims: Annotated[
         int | None, typer.Option(min=0, help="Simulations of the other searches (default: a quarter of --sims).")
@@ -178,7 +179,7 @@ def selfplay(
         int | None, typer.Option(min=1, help="Games played in parallel per process (default: measured).")
     ] = None,
     device: Annotated[
-        str, typer.Option(help="cpu, cuda (all GPUs, which the processes take in turn), cuda:1 (one of them) or auto.")
+        str, typer.Option(help="cpu, cuda (the processes are spread over all GPUs), cuda:1 (one GPU) or auto.")
     ] = "auto",
     deterministic: Annotated[
         bool,
@@ -229,7 +230,7 @@ def train(
     max_age_hours: Annotated[float, typer.Option(help="Maximum age of the newest shard (0: no limit).")] = 48.0,
     save_every: Annotated[int, typer.Option(min=1, help="Steps between saved states.")] = 500,
     precision: Annotated[
-        str, typer.Option(help="auto, fp32 or bf16; auto takes the faster one, measured once on this machine.")
+        str, typer.Option(help="auto, fp32 or bf16; auto uses the faster one, measured once on this machine.")
     ] = "auto",
     device: Annotated[str, typer.Option(help="auto, cpu or cuda.")] = "auto",
     processes: Annotated[
@@ -242,7 +243,7 @@ def train(
             help="Maximum threads per process; fewer are used where that is faster (default: half of the cores).",
         ),
     ] = None,
-    seed: Annotated[int | None, typer.Option(min=0, max=SEED_MAX, help="Seed (default: a fresh one).")] = None,
+    seed: Annotated[int | None, typer.Option(min=0, max=SEED_MAX, help="Seed (default: a new one).")] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Train a net on shards; writes a candidate with its lineage."""
@@ -304,7 +305,7 @@ def gauntlet(
     champion: Annotated[str | None, typer.Option(help="The champion to beat, if there is one.")] = None,
     anchor: Annotated[
         list[str] | None,
-        typer.Option(help="An additional opponent, such as the best net ever or one beaten before (repeatable)."),
+        typer.Option(help="An additional opponent, such as the best net so far or a former champion (repeatable)."),
     ] = None,
     games: Annotated[int | None, typer.Option(min=1, help="Minimum number of games per opponent (default 50).")] = None,
     max_games: Annotated[
@@ -350,7 +351,7 @@ def gauntlet(
 def gate(
     mode: Annotated[str, typer.Option(help="ci: a minute on one core; nightly: more games and more boards.")] = "ci",
     game: Annotated[
-        str | None, typer.Option("--game", help="The game of the net; without a net, the only game that is checked.")
+        str | None, typer.Option("--game", help="The game that the net plays; without a net, check only this game.")
     ] = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
@@ -470,7 +471,9 @@ def shards_check(
 @shards.command("show")
 def shards_show(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="A shard.")],
-    game: Annotated[int | None, typer.Argument(metavar="[GAME]", help="Number of a game in it, from 0.")] = None,
+    game: Annotated[
+        int | None, typer.Argument(metavar="[GAME]", help="Number of a game in the shard, starting at 0.")
+    ] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Show the manifest of a shard, or a game of it ply by ply with its policy targets."""

@@ -4,16 +4,13 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
-from rich.table import Table
-from rich.text import Text
-
 from managers.events.event_journal import EventRow
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, Status
 from managers.state.line import one_line
+from p2p.cli.table import Table
 from p2p.membership.voter_report import VoterRow, VotersAnswer
 
-NOTHING = "-"
 UNKNOWN = "unknown"
 DIGEST_CHARS = 10
 GIB = 1 << 30
@@ -21,7 +18,7 @@ MIB = 1 << 20
 PAYLOAD_CHARS_MAX = 200
 LISTED_MAX = 30  # nodes that get a line each
 CAUSES_MAX = 50  # lines; the dashboard has all
-WORDS_CHARS_MAX = 1000  # of a cell or a line
+WORDS_CHARS_MAX = 1000  # of a line
 
 
 def place_line(status: Status) -> str:
@@ -39,11 +36,11 @@ def place_line(status: Status) -> str:
 
 def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> Table:
     """Jobs, a line each, and how many more there are."""
-    table = _table("job", "game", "status", "node", "attempts", "progress or reason")
+    table = Table("job", "game", "status", "node", "attempts", "progress or reason")
     for job in jobs:
-        _add(table, job.id, job.game, job.status, job.node, job.attempts, job.progress or job.reason)
-    if total > table.row_count:
-        _add(table, f"and {total - table.row_count} more")
+        table.add(job.id, job.game, job.status, job.node, job.attempts, job.progress or job.reason)
+    if total > len(table.rows):
+        table.add(f"and {total - len(table.rows)} more")
     return table
 
 
@@ -55,7 +52,7 @@ def job_lines(content: Mapping[str, object]) -> list[str]:
 
 def nodes_table(nodes: Iterable[NodeRow]) -> Table:
     """Members, a line each."""
-    table = _table("node", "alive", "cores", "GPUs", "memory", "session", "versions")
+    table = Table("node", "alive", "cores", "GPUs", "memory", "session", "versions")
     for node in nodes:
         name = f"{node.node_id} (this one)" if node.self else node.node_id
         state = "yes" if node.alive else "no"
@@ -63,7 +60,7 @@ def nodes_table(nodes: Iterable[NodeRow]) -> Table:
         state = f"{state}, unfit: {node.unfit}" if node.unfit else state
         memory = f"{node.memory_bytes / GIB:.0f} GiB"
         versions = ", ".join(f"{part} {str(value)[:DIGEST_CHARS]}" for part, value in node.versions or ())
-        _add(table, name, state, node.cores, node.gpus, memory, node.session, versions or None)
+        table.add(name, state, node.cores, node.gpus, memory, node.session, versions or None)
     return table
 
 
@@ -72,10 +69,10 @@ def groups_table(nodes: Iterable[NodeRow]) -> Table:
     groups: dict[tuple[str, int, int], list[NodeRow]] = {}
     for node in nodes:
         groups.setdefault((node.hardware, node.cores, node.gpus), []).append(node)
-    table = _table("machines", "alive", "hardware", "cores each", "GPUs each", "games per hour")
+    table = Table("machines", "alive", "hardware", "cores each", "GPUs each", "games per hour")
     for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda it: -len(it[1])):
         games = f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
-        _add(table, len(group), sum(it.alive for it in group), hardware or UNKNOWN, cores, gpus, games)
+        table.add(len(group), sum(it.alive for it in group), hardware or UNKNOWN, cores, gpus, games)
     return table
 
 
@@ -92,7 +89,7 @@ def members_view(nodes: Sequence[NodeRow]) -> list[Table | str]:
 
 def gpus_table(nodes: Iterable[NodeRow]) -> Table | None:
     """The GPUs of the nodes, a line each; None if no node reports any."""
-    table = _table("node", "GPU", "name", "load", "memory in use", "jobs")
+    table = Table("node", "GPU", "name", "load", "memory in use", "jobs")
     for node in nodes:
         for gpu in node.gpu_devices:
             load = UNKNOWN if gpu.busy_percent is None else f"{gpu.busy_percent:.0f} %"
@@ -101,18 +98,18 @@ def gpus_table(nodes: Iterable[NodeRow]) -> Table | None:
                 taken = gpu.memory_bytes - gpu.memory_free_bytes
                 memory = f"{taken / GIB:.1f} of {gpu.memory_bytes / GIB:.1f} GiB"
             jobs = gpu.trouble or ", ".join(gpu.jobs) or None
-            _add(table, node.node_id, gpu.index, gpu.name, load, memory, jobs)
-    return table if table.row_count else None
+            table.add(node.node_id, gpu.index, gpu.name, load, memory, jobs)
+    return table if table.rows else None
 
 
 def causes_table(nodes: Iterable[NodeRow]) -> Table | None:
     """Why machines play less than they should, a line for each cause; None if there is none."""
-    table = _table("node", "games per hour", "expected", "why")
+    table = Table("node", "games per hour", "expected", "why")
     for node in nodes:
-        for cause in node.causes[: CAUSES_MAX - table.row_count]:
+        for cause in node.causes[: CAUSES_MAX - len(table.rows)]:
             rates = (None if it is None else f"{it:.0f}" for it in (node.games_per_h, node.expected_per_h))
-            _add(table, node.node_id, *rates, cause.text)
-    return table if table.row_count else None
+            table.add(node.node_id, *rates, cause.text)
+    return table if table.rows else None
 
 
 def voters_lines(answer: VotersAnswer) -> list[str]:
@@ -133,30 +130,30 @@ def voters_lines(answer: VotersAnswer) -> list[str]:
 
 def voters_table(voters: Iterable[VoterRow]) -> Table:
     """Voters, a line each."""
-    table = _table("node", "place", "connected", "missing for", "epoch", "seq", "version", "trouble")
+    table = Table("node", "place", "connected", "missing for", "epoch", "seq", "version", "trouble")
     for it in voters:
         connected = None if it.connected is None else "yes" if it.connected else "no"
         missing = None if it.missing_s is None else f"{it.missing_s:.0f} s"
-        _add(table, it.node, it.place, connected, missing, it.epoch, it.seq, it.version, it.trouble or None)
+        table.add(it.node, it.place, connected, missing, it.epoch, it.seq, it.version, it.trouble or None)
     return table
 
 
 def models_table(models: Iterable[ModelRow]) -> Table:
     """Versions of nets, a line each."""
-    table = _table("game", "version", "sha256", "role", "status", "Elo", "made", "MiB")
+    table = Table("game", "version", "sha256", "role", "status", "Elo", "made", "MiB")
     for model in models:
         elo = None if model.elo is None else f"{model.elo:.0f}"
         digest, size = model.sha256[:DIGEST_CHARS], f"{model.size_bytes / MIB:.1f}"
         made = _at(model.at).strftime("%Y-%m-%d %H:%M")
-        _add(table, model.game, model.version, digest, model.role, model.status, elo, made, size)
+        table.add(model.game, model.version, digest, model.role, model.status, elo, made, size)
     return table
 
 
 def daemons_table(daemons: Mapping[str, DaemonRow]) -> Table:
     """Services, a line each."""
-    table = _table("daemon", "state", "critical", "restarts", "last error")
+    table = Table("daemon", "state", "critical", "restarts", "last error")
     for name, daemon in daemons.items():
-        _add(table, name, daemon.state, "yes" if daemon.critical else "", daemon.restarts, daemon.last_error)
+        table.add(name, daemon.state, "yes" if daemon.critical else "", daemon.restarts, daemon.last_error)
     return table
 
 
@@ -172,17 +169,6 @@ def value_text(value: object) -> str:
     """Format any JSON value in one line."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     return one_line(text)
-
-
-def _table(*columns: str) -> Table:
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0))
-    for column in columns:
-        table.add_column(column, overflow="fold")
-    return table
-
-
-def _add(table: Table, *cells: object) -> None:
-    table.add_row(*(Text(NOTHING if cell is None else one_line(str(cell), WORDS_CHARS_MAX)) for cell in cells))
 
 
 def _at(seconds: float) -> datetime:

@@ -153,5 +153,5 @@ def end_alone(loaded: "Loaded") -> int:
 
     file = LedgerFile(NodeFolder(settings.node.data_dir.absolute()).rental)
     asyncio.run(end_all(file, settings.rental, keys_of(process_environment()), show))
-    typer.echo("no rented machine is left")
+    typer.echo("no rented machines are left")
     return 0

@@ -1,29 +1,29 @@
 """Renders the costs of rented machines for a terminal."""
 
 from rich.console import Group, RenderableType
-from rich.table import Table
 from rich.text import Text
 
 from managers.rental.costs import Costs
 from managers.state.line import one_line
+from p2p.cli.table import Table
 
 
 def costs_view(costs: Costs) -> RenderableType:
     """What is spent, a line for each machine and each kind, and why no more machines are rented."""
     parts: list[RenderableType] = [Text(line) for line in lines_of(costs)]
     if costs.machines:
-        machines = Table("machine", "node", "kind", "phase", "$ per hour", "$", "games", box=None)
+        machines = Table("machine", "node", "kind", "phase", "$ per hour", "$", "games")
         for it in costs.machines:
             phase = f"{it.phase}: {it.why}" if it.why else it.phase
             texts = (it.name, it.node, f"{it.provider}, {it.kind}", phase)
             numbers = (f"{it.dollars_per_hour:.3f}", f"{it.dollars:.2f}", str(it.games))
-            machines.add_row(*(Text(one_line(text)) for text in (*texts, *numbers)))
+            machines.add(*texts, *numbers)
         parts += ["", machines]
     if costs.kinds:
-        kinds = Table("kind", "hours", "$", "games per $", "Elo per $", box=None)
+        kinds = Table("kind", "hours", "$", "games per $", "Elo per $")
         for kind in costs.kinds:
             rates = ("-" if it is None else f"{it:.1f}" for it in (kind.games_per_dollar, kind.elo_per_dollar))
-            kinds.add_row(Text(one_line(kind.kind)), f"{kind.hours:.1f}", f"{kind.dollars:.2f}", *rates)
+            kinds.add(kind.kind, f"{kind.hours:.1f}", f"{kind.dollars:.2f}", *rates)
         parts += ["", kinds]
     return Group(*parts)
 
@@ -38,7 +38,7 @@ def lines_of(costs: Costs) -> list[str]:
         f"{len(costs.machines)} of at most {plan.max_nodes} machines",
     ]
     if costs.nothing_left:
-        lines.append("the providers confirm that no machine is left")
+        lines.append("the providers confirm that no machines are left")
     if costs.waits:
         lines.append(f"not renting more machines: {costs.waits}")
     lines += [f"would rent: {it}" for it in costs.would_rent]

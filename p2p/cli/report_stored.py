@@ -71,7 +71,7 @@ class StoredNode:
                 return self.games.page(GamesQuery(game=query["game"], limit=int(query["limit"])))
             case ["games", game]:
                 return self.games.recording(game)
-        raise RingriftError("no node is running, and its folder does not contain this")
+        raise RingriftError("no node is running, and this information is not stored in its folder")
 
 
 def stored_node(data_dir: Path) -> StoredNode:

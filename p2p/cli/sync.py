@@ -37,7 +37,7 @@ def fetch(node: NodeTarget, what: str, *, as_json: bool) -> None:
     typer.echo(
         f"asked {len(found.nodes)} other nodes and received {found.files} files{more}"
         if found.nodes
-        else "this cluster has no other node"
+        else "this cluster has no other nodes"
     )
     for problem in found.problems:
         typer.echo(one_line(problem))

@@ -36,7 +36,7 @@ def tournament(
         bool, typer.Option("--include-baselines/--no-baselines", help="Let random and heuristic play too.")
     ] = True,
     leaderboard_only: Annotated[
-        bool, typer.Option("--leaderboard-only", help="Play nothing; rate what is stored.")
+        bool, typer.Option("--leaderboard-only", help="Rate the stored games without playing new ones.")
     ] = False,
     every: EveryOption = None,
     as_json: JsonOption = False,

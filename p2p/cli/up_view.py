@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from rich.console import Group, RenderableType
-from rich.table import Table
 from rich.text import Text
 
 from managers.events.outcomes import short
@@ -11,7 +10,6 @@ from managers.report.milestones import span
 from managers.report.status_records import Status
 from managers.state.line import one_line
 from p2p.cli.loop_view import (
-    NOTHING,
     RECENT_MAX,
     clock_line,
     expected_lines,
@@ -21,6 +19,7 @@ from p2p.cli.loop_view import (
     summary_line,
     wait_lines,
 )
+from p2p.cli.table import NOTHING, Table
 from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, installed, missing_champions, own_jobs
 
 COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "installed", "restarts")
@@ -114,11 +113,9 @@ def _waits(view: LocalClusterView, leading: Status | None) -> list[str]:
 
 
 def _nodes(view: LocalClusterView) -> Table:
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0))
-    for name in COLUMNS:
-        table.add_column(name, overflow="fold", justify="right" if name in NUMBERS else "left")
+    table = Table(*COLUMNS, right=NUMBERS)
     for node in view.nodes:
-        table.add_row(*(Text(one_line(cell)) for cell in _cells(node, view.games)))
+        table.add(*_cells(node, view.games))
     return table
 
 

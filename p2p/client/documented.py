@@ -179,7 +179,9 @@ IMPORTS = (
         "p2p.client.sync_facade:SyncFacade",
     ),
     Documented(
-        "app.coordination.sync_facade.sync", "the same for `games`, `models` or `all`", "p2p.client.sync_facade:sync"
+        "app.coordination.sync_facade.sync",
+        "fetches missing `games`, `models` or `all` now",
+        "p2p.client.sync_facade:sync",
     ),
     Documented(
         "app.coordination.auto_sync_daemon.AutoSyncDaemon",
@@ -328,16 +330,19 @@ CLASSES = (  # which the documents describe, but do not import; loops, services 
     Documented(
         "scripts.p2p.managers.JobManager",
         "`managers.jobs.job_manager.JobManager`: `.run_gpu_selfplay_job()`, `.run_training()`, "
-        "`.cleanup_completed_jobs()`",
+        "`.cleanup_completed_jobs()`. The first two take an `Enqueue` command and no node, because the leader "
+        "chooses the node and moves the job if it fails",
     ),
     Documented(
         "scripts.p2p.managers.SelfplayScheduler",
         "`managers.deciders.selfplay_scheduler.SelfplayScheduler`: `.pick_weighted_config()`, "
-        "`.get_hybrid_job_targets()`",
+        "`.get_hybrid_job_targets()`. The first takes the state, because all nodes share one balance of games; "
+        "the second takes a member",
     ),
     Documented(
         "scripts.p2p.managers.TrainingCoordinator",
-        "`managers.deciders.training_coordinator.TrainingCoordinator`: `.dispatch_training_job()`",
+        "`managers.deciders.training_coordinator.TrainingCoordinator`: `.dispatch_training_job()`. It takes "
+        "the state and a configuration, and returns the command; `trigger_training` trains a net now",
     ),
     Documented("FeedbackLoopController", "`managers.deciders.feedback_loop_controller.FeedbackLoopController`"),
     Documented("HealthCheckOrchestrator", f"`{CLIENT}.get_health_check_orchestrator()`"),

@@ -165,7 +165,7 @@ class EventFollower:
 
     def _take(self, message: Message) -> None:
         if message.kind == "gap":
-            logger.warning("events are missing: the node no longer has those that happened in the meantime")
+            logger.warning("some events were missed: the node no longer has them")
         elif message.data:
             try:
                 event = event_of(EventRow.model_validate_json(message.data))

@@ -59,7 +59,9 @@ def _seen(row: NodeRow) -> NodeHealth:
             node=row.node_id, status="unhealthy", reasons=("not alive", *([row.unfit] if row.unfit else []))
         )
     if row.health is None:
-        return NodeHealth(node=row.node_id, status="unknown", reasons=("alive; ask that node directly for its health",))
+        return NodeHealth(
+            node=row.node_id, status="unknown", reasons=("alive; ask that node directly about its health",)
+        )
     word, _, cause = row.health.partition(": ")
     status = WORDS.get(word, "degraded")
     return NodeHealth(node=row.node_id, status=status, reasons=(cause or word,) if status != "healthy" else ())

@@ -34,4 +34,4 @@ class NotYet:
 
 def not_yet(name: str, meanwhile: str) -> NotYetAvailable:
     """The exception for a documented name that is not available yet."""
-    return NotYetAvailable(f"{name} is not in this version; use instead: {meanwhile}")
+    return NotYetAvailable(f"{name} is not available in this version; use this instead: {meanwhile}")

@@ -83,15 +83,13 @@ class PromotionClient:
         request gets it again, which does no harm: a gauntlet that was begun is continued.
         """
         ticket, silences = await self._submit(request), 0
-        show_message(f"the running loop handles this (request {ticket.number})")
+        show_message(f"the running loop is handling this (request {ticket.number})")
         while ticket.progress is not Progress.DONE:
             await asyncio.sleep(ASK_S)
             try:
                 ticket, silences = await self._found(ticket) or await self._submit(request), 0
             except NotRunning:
-                raise RingriftError(
-                    "the loop has stopped; run the command again: a gauntlet in progress continues"
-                ) from None
+                raise RingriftError("the loop has stopped; run the command again to resume the gauntlet") from None
             except (NodeUnreachable, NodeRefusal, RequestError) as error:
                 silences += 1
                 if silences >= SILENCES_MAX or getattr(error, "status", UNAVAILABLE) != UNAVAILABLE:

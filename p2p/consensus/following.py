@@ -211,7 +211,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
                 missed.append(
                     str(error) if isinstance(error, CallError) else f"{voter}: its response is not a valid result"
                 )
-        text = f"no voter is known to have accepted it: {'; '.join(missed[:NAMED_MAX])}"
+        text = f"no voter has confirmed it: {'; '.join(missed[:NAMED_MAX])}"
         raise BusyError(text) if busy == len(missed) else StorageError(text)
 
     async def _propose_to(self, voter: str, body: bytes, left_s: float) -> Proposed:
@@ -339,7 +339,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
 
     def _note_failure(self, voter: str, why: str) -> None:
         if voter not in self._reach.missed:
-            logger.warning("%s cannot be followed: %s", voter, why)
+            logger.warning("cannot follow %s: %s", voter, why)
         self._reach.missed[voter] = why
 
     async def _take(self, news: Records) -> None:
@@ -365,18 +365,18 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         version, total = piece.version, piece.total
         while True:
             if (piece.version, piece.total, piece.offset) != (version, total, len(content)) or total > DUMP_BYTES_MAX:
-                raise ValueError("the parts of a dump do not fit")
+                raise ValueError("the parts of a snapshot do not match")
             content += piece.content
             if self._limit is not None and not self._loaded.is_set() and not self._limit.expired():
                 self._limit.reschedule(asyncio.get_running_loop().time() + self._timing.begin_s)
             if len(content) == total:
                 break
             if not piece.content:
-                raise ValueError("a part of a dump is empty")
+                raise ValueError("a part of a snapshot is empty")
             path = f"/cluster/watch?since={self._version}&wait=0&dump={version}&offset={len(content)}"
             answer = await self._answer(voter, path, self._timing.dump_s)
             if not isinstance(answer, DumpPiece):
-                raise ValueError("the voter no longer has the dump")  # noqa: TRY004 - one exception for all that is malformed
+                raise ValueError("the voter no longer has the snapshot")  # noqa: TRY004 - one exception for all that is malformed
             piece = answer
         state = await asyncio.to_thread(self._machine.load, bytes(content))
         renews, self._renews = self._renews, False
@@ -403,7 +403,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
                     self._copied, trouble = version, ""
                 except StorageError as error:
                     if not trouble:
-                        logger.warning("no copy of the state is kept here: %s", error)
+                        logger.warning("cannot save a copy of the state on this node: %s", error)
                     trouble = str(error)
             await asyncio.sleep(max(COPY_S, size / COPY_BYTES_PER_S))
 

@@ -233,7 +233,7 @@ class SnapshotJoiner:
             self._version = part.version
         self._size += len(part.part)
         if part.version != self._version or self._size > DUMP_BYTES_MAX:
-            raise PipeError("parts of a dump do not belong together")
+            raise PipeError("the parts of a snapshot do not belong together")
         self._parts.append(part.part)
         if not part.last:
             return None

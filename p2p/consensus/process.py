@@ -345,7 +345,7 @@ async def _read_configuration(messages: AsyncGenerator[ToRaft, None]) -> tuple[B
     together = SnapshotJoiner()
     async for part in messages:
         if not isinstance(part, BasePart):
-            raise PipeError(f"{type(part).__name__} in the place of a base")
+            raise PipeError(f"{type(part).__name__} instead of a base")
         if (whole := together.feed(part)) is not None:
             return begin, (part.version, whole)
     return None

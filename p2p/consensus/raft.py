@@ -60,7 +60,7 @@ JOURNAL_BYTES_MAX = TAIL_BYTES_MAX - (24 << 20)
 # Without a leader for this long, a voter that should not lead is elected anyway: perhaps only it has all entries.
 LAST_RESORT_S = 10.0
 EVERYTHING = 1  # next index of a follower whose log does not count: a leader's log begins later, so its base is sent
-FULL = "the log is full because no dump of the state has arrived; see the log of the control process"
+FULL = "the log is full because no snapshot of the state has arrived; see the log of the control process"
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +167,7 @@ class Raft:
         if node in self._core.voters:
             raise RulesError(f"{node} is already a voter")
         if not self._core.linked(node):
-            raise RulesError(f"{node} is not connected; a group must not depend on an absent voter")
+            raise RulesError(f"{node} is not connected, so it cannot become a voter")
         self._change("add", node)
 
     def remove_voter(self, node: str) -> None:
@@ -176,7 +176,7 @@ class Raft:
         if node not in self._core.voters:
             raise RulesError(f"{node} is not a voter")
         if node == self._node:
-            raise RulesError("the leader does not remove itself; transfer the leadership first")
+            raise RulesError("the leader cannot remove itself; transfer the leadership first")
         self._change("rem", node)
 
     def transfer(self, node: str | None) -> None:
@@ -428,7 +428,7 @@ class Raft:
         PySyncObj would accept any number of changes at once, each of which may still be undone.
         """
         if self._core.role is not RaftRole.LEADER:
-            raise RulesError("only the leader changes who votes")
+            raise RulesError("only the leader can change the voters")
         if self._changing or not self._core.settled or self._store.change_after(self._core.applied_index):
             raise RulesError("an earlier change of the voters has not been committed yet; try again")
 

@@ -400,11 +400,13 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         try:
             dump = await asyncio.to_thread(self._machine.dump, state)
         except (StorageError, RulesError):
-            logger.exception("no dump was made; the log of the voters keeps growing")
+            logger.exception("the snapshot could not be made; the voters' log will keep growing")
             child.send(NoSnapshot(version))
             return
         if len(dump) > DUMP_BYTES_MAX:
-            logger.error("a state of %d bytes is too large for a dump; the maximum is %d", len(dump), DUMP_BYTES_MAX)
+            logger.error(
+                "a state of %d bytes is too large for a snapshot; the maximum is %d", len(dump), DUMP_BYTES_MAX
+            )
             child.send(NoSnapshot(version))
             return
         for part in parts(SnapshotPart, version, dump):

@@ -66,7 +66,7 @@ class Snapshots:
         RulesError when it is too large.
         """
         if content is not None and len(content) > DUMP_BYTES_MAX:
-            raise RulesError(f"a dump of {len(content)} bytes is too large; the maximum is {DUMP_BYTES_MAX}")
+            raise RulesError(f"a snapshot of {len(content)} bytes is too large; the maximum is {DUMP_BYTES_MAX}")
         if version == self.awaited_version:
             self._content, self._failed = content, content is None
 

@@ -215,7 +215,7 @@ class RaftStore:
         self._base = None if base is None else base_of(base)
         self._entries = list(entries(items, _index_before(items), 0))
         if self._base is not None and self._entries[:2] != [self._base.before, self._base.last]:
-            raise ValueError("the entries do not begin where the dump ends")
+            raise ValueError("the entries do not begin where the snapshot ends")
         self._meta = _meta(meta)
 
     def _read_change(self, values: object, *, lost: bool) -> None:

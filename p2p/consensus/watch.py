@@ -81,7 +81,7 @@ class WatchFeed(Generic[S]):
         if wanted.dump is not None and (content := self._dumps.get(wanted.dump[0])) is not None:
             return self._piece(wanted.dump[0], content, wanted.dump[1])
         if self.waiters >= self._settings.waiters_max:
-            raise BusyError(f"{self.waiters} nodes are already watching here; ask another voter")
+            raise BusyError(f"{self.waiters} nodes are already following this voter; ask another voter")
         self.waiters += 1
         try:
             if wanted.since and wanted.since >= self._replica.version:

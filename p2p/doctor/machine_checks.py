@@ -45,7 +45,7 @@ def check_clock(facts: ClockFacts) -> CheckResult:
 def check_disk(facts: DiskFacts) -> CheckResult:
     """Whether the data folder can be written to, quickly, with room for jobs."""
     if facts.write_trouble:
-        return fail("disk", facts.write_trouble, "choose another --data-dir, or fix this")
+        return fail("disk", facts.write_trouble, "fix this, or choose another --data-dir")
     free, floor = facts.free_bytes, facts.floor_bytes
     text = f"{facts.folder}: {free / GB:.1f} GB free"
     if free < floor:
@@ -53,7 +53,9 @@ def check_disk(facts: DiskFacts) -> CheckResult:
     share = facts.inodes_free / facts.inodes if facts.inodes else 1.0
     if share < INODES_FAIL:
         return fail(
-            "disk", f"{text}, but only {facts.inodes_free} inodes", "remove small files: no new files can be created"
+            "disk",
+            f"{text}, but only {facts.inodes_free} inodes",
+            "remove some small files: no new files can be created",
         )
     if facts.sync_ms is not None and facts.sync_ms > SYNC_WARN_MS:
         text = f"{text}; a disk sync takes {facts.sync_ms:.0f} ms"
@@ -116,7 +118,7 @@ def check_torch(facts: LearnerFacts) -> CheckResult:
     """Whether torch, which trains the nets, is installed and new enough."""
     if facts.torch is None:
         text = f"torch cannot be loaded: {facts.torch_trouble or 'it is not installed'}"
-        return fail("torch", text, f"install it: {INSTALL_TORCH}; without it no nets can be trained")
+        return fail("torch", text, f"install it: {INSTALL_TORCH}; nets cannot be trained without it")
     if version_of(facts.torch) < TORCH_MIN:
         return fail("torch", f"torch {facts.torch} is too old", f"upgrade it: {INSTALL_TORCH}")
     return ok("torch", f"torch {facts.torch}{', with CUDA' if facts.cuda else ''}")
@@ -126,7 +128,7 @@ def check_kernels(facts: LearnerFacts) -> CheckResult:
     """Whether numba, which compiles the rules, works, and whether they are compiled already."""
     if facts.numba is None:
         text = f"numba cannot be loaded: {facts.numba_trouble or 'it is not installed'}"
-        return fail("kernels", text, "reinstall RingRift: without numba no games can be played")
+        return fail("kernels", text, "reinstall RingRift: games cannot be played without numba")
     if not facts.kernels_kept:
         text = f"compiled kernels cannot be kept in {facts.kernels_folder}"
         return warn("kernels", text, "choose another RINGRIFT_CACHE_DIR; otherwise every job compiles for minutes")
@@ -150,7 +152,9 @@ def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> CheckResult:
         return warn("gpu", "the NVIDIA driver reports no GPU", "check nvidia-smi and CUDA_VISIBLE_DEVICES")
     text = ", ".join(gpus.devices)
     if learner.torch is not None and not learner.cuda:
-        return warn("gpu", f"{text}; torch cannot use it", "install a torch that is built for CUDA and for this driver")
+        return warn(
+            "gpu", f"{text}; torch cannot use it", "install a PyTorch that is built for CUDA and for this driver"
+        )
     return ok("gpu", text)
 
 

@@ -127,7 +127,7 @@ def check_log(facts: FolderFacts) -> CheckResult:
     if facts.trouble:
         return fail("log", f"the folder cannot be read: {facts.trouble}", "make it readable for this user")
     if facts.log_trouble:
-        return fail("log", facts.log_trouble, "restore raft/ from a copy; without it acknowledged data is lost")
+        return fail("log", facts.log_trouble, "restore raft/ from a backup; otherwise saved changes will be lost")
     if facts.damaged:
         return warn("log", "; ".join(facts.damaged), "an older snapshot is used instead: check the disk")
     if facts.untrue:
@@ -149,7 +149,9 @@ def check_models(facts: FolderFacts) -> CheckResult:
         more = f", and {len(facts.faults) - 1} more like it" if len(facts.faults) > 1 else ""
         return worst.model_copy(update={"text": f"{worst.text}{more}"})
     if facts.not_installed:
-        return warn("models", "; ".join(facts.not_installed), "start the node: it installs the champion automatically")
+        return warn(
+            "models", "; ".join(facts.not_installed), "start the node: it will install the champion automatically"
+        )
     return ok("models", "all checksums match" if facts.used else "none yet")
 
 

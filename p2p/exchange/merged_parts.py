@@ -54,7 +54,7 @@ class MergedParts:
             path = await self._source.fetch(merged, {merged.sha256: [(node, merged) for node in nodes]}, ())
             answer = await self._reader.ask(Question(shard=path, parts=await asyncio.to_thread(self._paths_of, parts)))
         except (FetchError, StorageError) as error:
-            logger.info("SHARD_MERGER: the parts of merged shard %s stay for now: %s", merged.stem, error)
+            logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
             return ()
         if not is_here:
             await asyncio.to_thread(delete_shards, self._folder, [merged])
@@ -63,7 +63,8 @@ class MergedParts:
             if len(self.false) < FALSE_MAX:
                 self.false.add(merged.sha256)
             logger.warning(
-                "SHARD_MERGER: merged shard %s of %s lacks games of %d shards that it names, which stay here: %s",
+                "SHARD_MERGER: merged shard %s of %s lacks the games of %d shards that it lists; keeping those "
+                "shards: %s",
                 *(merged.stem, ", ".join(nodes), len(parts) - len(found), answer.problem or "they differ"),
             )
         return found

@@ -168,7 +168,7 @@ class ModelKeeper:
             self.passes.note(str(error))
             logger.warning("MODEL_SYNC: %s", error)
             return False
-        logger.info("MODEL_SYNC: %s %s of %s came from another node", file.kind, file.name[:16], file.game)
+        logger.info("MODEL_SYNC: received %s %s of %s from another node", file.kind, file.name[:16], file.game)
         return True
 
     async def _net(self, file: MissingFile, others: frozenset[str]) -> None:
@@ -187,7 +187,7 @@ class ModelKeeper:
                 await self._peers.refresh(asked)
                 found = self._peers.find_by_stem(file.kind, file.game, file.name)
         if found is None:
-            raise FetchError(f"{file.kind} {file.name} of {file.game} is on none of {', '.join(sorted(others))}")
+            raise FetchError(f"{file.kind} {file.name} of {file.game} was not found on {', '.join(sorted(others))}")
         ref, holders = found
         ordered = sorted(holders, key=lambda node: node != file.maker)
         await self._fetcher.fetch(ref.sha256, file.kind, file.game, ordered, ref)

@@ -105,7 +105,7 @@ class PartKeeper:
         try:
             await asyncio.to_thread(write_offer, path, offer)
         except StorageError as error:
-            logger.warning("PART_SYNC: %s plays all games itself: %s", job.id, error)
+            logger.warning("PART_SYNC: %s is playing all games itself: %s", job.id, error)
             return
         self._offers[job.id] = offer
 

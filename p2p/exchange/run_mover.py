@@ -66,7 +66,10 @@ class RunMover:
                 logger.warning("%s cannot continue from step %d: %s", job.id, ref.step, error)
             else:
                 logger.info(
-                    "%s continues from step %d, which %s had", job.id, ref.step, ", ".join(holders) or "this node"
+                    "%s is resuming at step %d, from the copy on %s",
+                    job.id,
+                    ref.step,
+                    ", ".join(holders) or "this node",
                 )
                 return
 

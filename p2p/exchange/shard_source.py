@@ -153,7 +153,8 @@ class ShardSource:
         if answer.problem:
             self._leave_alone(guest, FALSE_S)
             raise FetchError(
-                f"shard {ref.stem} of {guest} was discarded, as all its shards will be for an hour: {answer.problem}"
+                f"shard {ref.stem} of {guest} was discarded, and its other shards are ignored for an hour: "
+                f"{answer.problem}"
             )
         made = DataCount()  # the games of a merged shard have counted
         if not ref.parts:
@@ -169,7 +170,7 @@ class ShardSource:
     async def _accuse(self, guest: str, ref: Ref, wrong: str) -> NoReturn:
         self._compared.pop(guest, None)
         await asyncio.to_thread(self.withdrawn.add, guest, wrong)
-        raise FetchError(f"shard {ref.stem} of {guest} was discarded, as all its shards will be: {wrong}")
+        raise FetchError(f"shard {ref.stem} of {guest} was discarded, and so are all its other shards: {wrong}")
 
     async def _player_of(self, game: str, manifest: Manifest) -> str:
         """Who has searched the games of a shard, as the reader names players; FetchError for a net that nobody has."""
@@ -187,7 +188,7 @@ class ShardSource:
         parts = tuple(it.stem for it in manifest.parts)
         there = (manifest.blob.size_bytes, made_at, counts.samples, counts.games, parts)
         if there != (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts):
-            return "it does not match what its node lists"
+            return "it does not match its node's list of files"
         return "its date is in the future" if made_at > self._clock() + AHEAD_S else ""
 
     def _leave_alone(self, guest: str, for_s: float) -> None:

@@ -162,7 +162,7 @@ class Admission:
         if not self._budget.take(address, host.monotonic()):
             return Refusal("too_many_wishes", 503, "too many requests to join; try again later")
         if not host.admits():
-            return Refusal("not_voter", 409, f"{host.node} is not a voter: ask one of the contacts on its card")
+            return Refusal("not_voter", 409, f"{host.node} is not a voter: ask one of the contacts that it lists")
         try:
             record = Join.model_validate_json(form.record)
             signature, key = decode_base64url(form.signature), decode_base64url(record.public_key)

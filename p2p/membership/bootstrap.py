@@ -360,7 +360,7 @@ class Bootstrap:
         if len(wanted) > 1 or wanted[0] not in clusters:
             found = ", ".join(sorted(clusters))
             why = "this one has adopted " + wanted[0] if self.adopted is not None else "they are never merged"
-            self.waits_for = f"for your decision: peers are in {found}; {why} (ringrift-p2p doctor)"
+            self.waits_for = f"for you to choose a cluster: the peers are in {found}; {why} (ringrift-p2p doctor)"
             return []
         if free and self._unasked:  # who has not answered yet may be in another cluster
             self.waits_for = "for its peers to respond"

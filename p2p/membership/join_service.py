@@ -279,7 +279,8 @@ class JoinService:
         text = self.waits_for
         if (namesake := self._core.namesake) is not None:
             text = (
-                f"for your decision: another node at {namesake} is also called {self._core.inputs.node}: use --node-id"
+                f"for you to rename this node: another node at {namesake} is also called "
+                f"{self._core.inputs.node}: use --node-id"
             )
         if text != self._shown:
             self._shown = text
@@ -325,7 +326,7 @@ class JoinService:
             if admitted.cluster_id != cluster_id:
                 raise PeerError(f"{contact.address} is in the cluster {admitted.cluster_id} now", "busy")
             return admitted
-        raise PeerError(f"{contact.address} knows a later session each time", "busy")
+        raise PeerError(f"{contact.address} keeps reporting a later session", "busy")
 
     async def _more(self, contacts: tuple[Contact, ...]) -> tuple[Contact, ...]:
         """The contacts, and further ones from their cards."""

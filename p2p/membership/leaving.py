@@ -46,7 +46,9 @@ class Leavable:
                 f"it holds {held}; that will be set aside, and any part of this cluster's state that no other "
                 "node has will be lost"
             )
-        lines.append("it will forget its cluster; started with --peers, it then joins their cluster as a non-voter")
+        lines.append(
+            "it will forget its cluster; if you then start it with --peers, it joins their cluster as a non-voter"
+        )
         return lines
 
 

@@ -75,8 +75,7 @@ class Recoverable:
             return [*lines, "a recovery that was started here earlier will now be finished"]
         if self.uncertain:
             lines.append(
-                f"the last {self.uncertain} commands were not known to be committed; they count as committed from "
-                "now on"
+                f"the last {self.uncertain} commands may not have been committed; they will now count as committed"
             )
         if self.mute:
             lines.append(
@@ -89,9 +88,9 @@ class Recoverable:
                 "lost; if a voter is left, recover that instead"
             )
         lines += [
-            "whatever the others agreed on without this node is lost; if several nodes are left, recover the one "
-            "with the highest version",
-            "this node continues alone as a new cluster; its present data is kept",
+            "changes that the other nodes agreed on without this node will be lost; if several nodes are left, "
+            "recover the one with the highest version",
+            "this node will continue alone as a new cluster; its current data is kept",
         ]
         return lines
 

@@ -120,7 +120,7 @@ async def _asked(calls: Calls, node: str) -> VoterReport | CallError:
     except CallError as error:
         return error
     except ValidationError:
-        return CallError(node, "it responded like another version of RingRift")
+        return CallError(node, "it appears to run another version of RingRift")
     return found if found.node == node else CallError(node, f"{found.node} is responding at its address")
 
 

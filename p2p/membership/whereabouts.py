@@ -99,7 +99,9 @@ class Whereabouts:
             return
         known = ", ".join(recorded) or "none"
         logger.warning(
-            "others reach this node at %s, but its record names %s: starting a new session", ", ".join(reached), known
+            "other nodes reach this one at %s, but its record lists %s: starting a new session",
+            ", ".join(reached),
+            known,
         )
         await self._keep(reached)
         self.moved.set()
@@ -124,7 +126,7 @@ class Whereabouts:
         try:
             reached = Reached.model_validate_json(content)
         except ValidationError:
-            raise CallError(member, "it responded like another version of RingRift") from None
+            raise CallError(member, "it appears to run another version of RingRift") from None
         (self._unreached.discard if reached.addresses else self._unreached.add)(member)
         return reached
 

@@ -60,7 +60,7 @@ class Token:
         return "Token(hidden)"
 
     def __reduce__(self) -> str:
-        raise TypeError("a token stays in its process")
+        raise TypeError("a token cannot be copied to another process")
 
 
 @dataclass(frozen=True, slots=True)

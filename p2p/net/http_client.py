@@ -90,7 +90,7 @@ class _Connector(aiohttp.TCPConnector):
         )
         if not trust.covers(transport.get_extra_info("ssl_object"), node):
             transport.abort()
-            raise OSError(0, f"its certificate does not have the name {node}")
+            raise OSError(0, f"its certificate is not valid for {node}")
         return protocol
 
 

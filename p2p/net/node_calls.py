@@ -194,7 +194,7 @@ class NodeCalls:
 
         The circuit breaker has no say: callers have their own pauses.
         """
-        call, reasons = NodeRequest(node, "GET", target), ["no address of it is known"]
+        call, reasons = NodeRequest(node, "GET", target), ["its address is not known"]
         try:
             async with asyncio.timeout(timeout_s):
                 for address in self._ways_to(node):
@@ -271,7 +271,7 @@ class NodeCalls:
         node, reasons, codes = call.node, list[str](), set[str]()
         addresses = self._ways_to(node)
         if not addresses:
-            raise Unreachable(node, "no address of it is known")
+            raise Unreachable(node, "its address is not known")
         for address in addresses:
             if not await self._may_call(node, address):
                 reasons.append(f"{address}: {UNPROVEN}")

@@ -55,7 +55,9 @@ def why_no_connection(error: BaseException) -> str:
     """A short reason why a connection failed; messages of the libraries would name their internal calls."""
     if isinstance(error, ssl.SSLCertVerificationError):
         advice = (
-            "use a name it is valid for" if error.verify_code in OTHER_NAME else "SSL_CERT_FILE may name its issuer"
+            "use a host name that the certificate is valid for"
+            if error.verify_code in OTHER_NAME
+            else "set SSL_CERT_FILE to the certificate of its issuer"
         )
         return f"its certificate is not trusted: {error.verify_message.rstrip('.')}; {advice}"
     if isinstance(error, ssl.SSLError):  # its errno is not one of the operating system

@@ -46,7 +46,9 @@ class PacketLoss:
     @property
     def advice(self) -> str:
         """What to do."""
-        return f"set the MTU of the VPN or tunnel to {self.mtu_bytes}; until then nodes use smaller packets there"
+        return (
+            f"set the MTU of the VPN or tunnel to {self.mtu_bytes}; until then, nodes use smaller packets on that path"
+        )
 
 
 class PathProbe:

@@ -123,7 +123,7 @@ async def wait_distributed(settings: Settings, key: ConfigKey, sha256: str, http
     try:
         return await promotion_client(http, settings.node.data_dir).spread(key, sha256, patience_s)
     except NotRunning:
-        return "no node is running here: only this folder has the net"
+        return "no node is running here, so the net is only in this folder"
     except (RequestError, NodeRefusal) as refusal:
         if refusal.code != CONFLICT:
             raise

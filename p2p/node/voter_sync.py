@@ -122,7 +122,7 @@ class VoterSync:
                 await self._leave_out(engine, node)
             if after == present and (better := self._chooser.better_leader()) in heard & present:
                 await engine.transfer(better)
-                logger.info("voters: handing the lead to %s, because this node is a spot instance", better)
+                logger.info("voters: handing over the leadership to %s, because this node is a spot instance", better)
             self._last_problem = ""
         except (RulesError, StorageError) as error:  # one change at a time, none before a new leader's first entry
             if str(error) != self._last_problem:
@@ -140,13 +140,13 @@ class VoterSync:
         await asyncio.to_thread(remove_group, self._folder)
         await self._consensus.change(self._factory.founder, self._forget_log)
         self._sent_peers = ()
-        logger.info("voters: this single-node cluster continues over Raft")
+        logger.info("voters: this single-node cluster is switching to Raft")
 
     async def _join(self) -> None:
         await asyncio.to_thread(remove_group, self._folder)
         await self._consensus.change(self._factory.joiner, self._forget_log)
         self._sent_peers = ()
-        logger.info("voters: this node starts with an empty log and waits until the leader adds it")
+        logger.info("voters: this node is starting with an empty log and waiting for the leader to add it")
 
     async def _follow(self) -> None:
         async def ready() -> None:
@@ -155,7 +155,7 @@ class VoterSync:
 
         await self._consensus.change(self._factory.follower, ready)
         self._consensus.remark = ""
-        logger.info("voters: this node no longer votes; it follows the voters")
+        logger.info("voters: this node is no longer a voter; it now follows the voters")
 
     async def _forget_log(self) -> None:
         """Delete the log of the single-node cluster: started from it, the same cluster id would have two states."""

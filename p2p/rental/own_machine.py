@@ -45,7 +45,7 @@ def end(environment: Mapping[str, str]) -> str:
     """Destroy this machine, or stop it if that is refused; returns why neither worked, "" if one did."""
     provider = provider_of(environment)
     if not provider:
-        return "no provider has given this machine a key"
+        return "this machine has no API key from its provider"
     machine, key = environment[IDENTITIES[provider][0]], key_of(environment, provider)
     url = urlsplit(environment.get(URL) or URLS[provider])
     faults = []

@@ -130,7 +130,7 @@ class Renter:
             try:
                 found += [Choice(request, offer) for offer in await provider.offers(asked)]
             except ProviderError as error:
-                logger.warning("offers of %s are not known: %s", request.provider, error)
+                logger.warning("cannot list the offers of %s: %s", request.provider, error)
         return found
 
     async def _rent_some(self, count: int, choices: list[Choice]) -> None:
@@ -176,14 +176,14 @@ class Renter:
         """Store the intent, then send the order; returns the id of the machine."""
         await self.store()
         if not self._cluster.may_rent():
-            raise OrderRefusedError("another node may be renting now")
+            raise OrderRefusedError("another node may be renting machines now")
         return await self._providers[choice.offer.provider].rent(choice.offer, order)
 
     async def _return(self, rental: Rental) -> None:
         try:
             await self._cluster.resume(rental.node)
         except RingriftError as error:
-            logger.warning("%s gets no work yet: %s", rental.node, error)
+            logger.warning("%s is not getting work yet: %s", rental.node, error)
         else:
             self.ledger = returned(self.ledger, rental, self._clock())
 
@@ -233,7 +233,7 @@ class Renter:
         try:
             machines = await provider.machines()
         except ProviderError as error:
-            logger.warning("the machines at %s are not known: %s", name, error)
+            logger.warning("cannot list the machines at %s: %s", name, error)
             self.ledger = unlisted(self.ledger, name, one_line(str(error)))
         else:
             self.ledger = listed(self.ledger, name, machines, now, self._settings.lag_seconds)

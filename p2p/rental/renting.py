@@ -138,7 +138,7 @@ class Renting:
         role = self._tools.state().roles[RENTER]
         if self.renter is None or self.renter.ledger.grant != role.seq:  # a renewal keeps it
             self.renter = self._renter(role, before)
-            logger.info("this node rents machines for the cluster now")
+            logger.info("this node is now renting machines for the cluster")
             self._wake()
 
     def _renter(self, role: RoleLease, before: RoleLease | None) -> Renter:

@@ -160,7 +160,7 @@ class Vast:
                     raise ProviderError(f"{NAME} lists {len(found)} machines of {page.total_instances}")
                 return [_machine(it) for it in found.values()]
             query["after_token"] = page.next_token
-        raise ProviderError(f"{NAME} sent a list of machines that never ends")
+        raise ProviderError(f"{NAME} sent too many pages of machines")
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
         """Rent a machine; returns its id."""

@@ -46,7 +46,7 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
     show(f"installing on {len(machines)} machines, next to the running release")
     is_new, faults = await _on_each(machines, lambda machine: machine.install())
     if faults:
-        show("\n".join([*faults, "nothing was changed; fix these machines, or give them another status"]))
+        show("\n".join([*faults, "nothing was changed; fix these machines, or change their status in the hosts file"]))
         return False
     old = [machine for machine in machines if not is_new[machine.name]]
     leader = await old[0].leader() if old else ""
@@ -61,7 +61,7 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
             await go_back(begun, show)
             return False
         coordinator = coordinator or address_of(part[0].name)
-    show(f"all {len(machines)} machines run this release")
+    show(f"all {len(machines)} machines are running this release")
     return True
 
 

@@ -61,7 +61,9 @@ class Door:
     async def _checked(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         if (origin := request.headers.get("Origin")) is not None and not self._is_allowed(origin):
             raise RequestError(
-                "pages of this website may not call the server; start it with --allow-origin", 403, code="foreign_page"
+                "this website is not allowed to call the server; start the server with --allow-origin",
+                403,
+                code="foreign_page",
             )
         route = self._routes.get(request.path)
         if route is None:

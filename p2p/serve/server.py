@@ -106,7 +106,7 @@ class MoveServer:
             await self._follow()
             await self._read_files()
             if self._options.follow and not any(self._champions.player(str(it)) for it in CONFIG_KEYS):
-                logger.warning("%s has no champion yet; the expert plays meanwhile", self._options.follow[0])
+                logger.warning("%s has no champion yet; using the expert until it has one", self._options.follow[0])
             async with Supervisor(self._refreshers(), np.random.default_rng()), self._listening() as url:
                 yield url
 
@@ -134,7 +134,9 @@ class MoveServer:
         try:
             listener = await bound(host, port)
         except OSError as error:
-            raise StorageError(f"{host}:{port} cannot be used ({why_not_bound(error)}); choose --port") from error
+            raise StorageError(
+                f"{host}:{port} cannot be used ({why_not_bound(error)}); choose another --port"
+            ) from error
         listener.listen(BACKLOG)
         return listener
 
@@ -196,8 +198,8 @@ class MoveServer:
             try:
                 self._door.tokens, self._tokens_problem = Tokens(path), ""
             except ConfigError as error:
-                self._tokens_problem = "the file of tokens is faulty, so the previous tokens apply; see the log"
-                logger.warning("%s; the previous tokens apply", error)
+                self._tokens_problem = "the token file is invalid, so the previous tokens still apply; see the log"
+                logger.warning("%s; the previous tokens still apply", error)
 
 
 async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
@@ -220,7 +222,7 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
             await stop.wait()
             alive.cancel()
             systemd.report("STOPPING=1")
-            logger.info("stopping after the open requests")
+            logger.info("finishing the open requests, then stopping")
 
 
 def _cluster_token(environment: Mapping[str, str]) -> str | None:

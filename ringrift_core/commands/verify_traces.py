@@ -46,7 +46,10 @@ def verify_traces(paths: list[Path], write: Callable[[str], None]) -> int:
     total = TraceCounts()
     for path in files_below(paths, (".jsonl", ".jsonl.gz")):
         if RAW in path.name:
-            write(f"{path.name}: skipped: recorded with the reference unpatched, lines of 3 are not found there")
+            write(
+                f"{path.name}: skipped: it was recorded with the unpatched reference engine, which does not find "
+                "lines of 3"
+            )
             continue
         tally, first = verify_file(path)
         write(f"{path.name}: {tally}")
@@ -104,7 +107,7 @@ def _verify_ply(game: Game, ply: object) -> None:
         raise MismatchError(f"legal list: {_list_difference(listed, set(legal))}")
     index = ply.get("i")
     if type(index) is not int or not 0 <= index < len(listed):
-        raise MismatchError(f"i is {index!r}, the list has {len(listed)} plies")
+        raise MismatchError(f"i is {index!r}, but the list has only {len(listed)} plies")
     for action_id in legal[listed[index]]:
         game.decide_legal(action_id)
     after = game.state()
@@ -163,7 +166,7 @@ def _list_difference(listed: object, legal: set[str]) -> str:
         return f"not a list of texts: {listed!r}"
     missing, extra = sorted(legal - set(listed)), sorted(set(listed) - legal)
     if missing or extra:
-        return f"not recorded but legal {missing}; recorded but not legal {extra}"
+        return f"legal but not recorded: {missing}; recorded but not legal: {extra}"
     return "not sorted by code point, or with duplicates"
 
 

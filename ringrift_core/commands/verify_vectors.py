@@ -88,7 +88,7 @@ def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
         tally, first = verify_file(path)
         notes = "".join(f"; skipped {count}: {why}" for why, count in tally.skips.items())
         if tally.effects:
-            notes = f"; {tally.effects} of the passed are effects of moves that are not legal{notes}"
+            notes = f"; {tally.effects} of those that passed test the effects of illegal moves{notes}"
         if tally.unchecked:
             notes += f"; not checked: {', '.join(sorted(tally.unchecked))}"
         write(f"{path.name}: vectors={tally.vectors} passed={tally.passed} mismatches={tally.mismatches}{notes}")
@@ -224,7 +224,7 @@ def line_of(position: Position, state: dict[str, Any], index: int) -> dict[str, 
             cells = position.line(action.cell, action.number, whole=True)
             found.append((min(map(order.index, cells)), action.number, cells))
     if index not in range(len(found)):
-        raise MismatchError(f"lineIndex is {index}, the mover has {len(found)} lines")
+        raise MismatchError(f"lineIndex is {index}, but the player to move has {len(found)} lines")
     return {"positions": [board.cell_text[cell] for cell in sorted(found)[index][-1]]}
 
 
@@ -270,7 +270,7 @@ def _claim(position: Position, move: dict[str, Any]) -> None:
 def _pay(position: Position, move: dict[str, Any]) -> None:
     cell = cell_of(position.board, move["to"])
     if position.read[at.CODE + cell] != at.STACK + position.read[at.PLAYER]:
-        raise MismatchError(f"the mover controls no stack on {position.board.cell_text[cell]}")
+        raise MismatchError(f"the player to move does not control a stack on {position.board.cell_text[cell]}")
     position.apply(position.board.encode(GameAction(ActionKind.ELIM, cell, 0)))
 
 
@@ -280,7 +280,9 @@ def _capture(position: Position, move: dict[str, Any]) -> None:
     ray = board.actions.ray_number(source, landing)
     controlled = position.read[at.CODE + source] == at.STACK + position.read[at.PLAYER]
     if ray is None or not controlled or position.target(ray) != target:
-        raise MismatchError("the capture has no stack of the mover to start from, or another target on its ray")
+        raise MismatchError(
+            "the capture does not start from a stack of the player to move, or another stack is in its way"
+        )
     position.apply(ray)
 
 

@@ -32,7 +32,7 @@ def check_match(match: StoredMatch) -> None:
         used = [game.opening for game in match.games[:: match.players]]
         for block, number in enumerate(used):
             if number >= len(book.openings) or number in used[:block]:
-                says = "has no such opening" if number >= len(book.openings) else "was used before in this match"
+                says = "has no such opening" if number >= len(book.openings) else "was already used in this match"
                 raise StorageError(f"game {block * match.players}: opening {number}: {match.book} {says}")
     for first in range(0, len(match.games), GAMES_AT_ONCE):
         part = match.games[first : first + GAMES_AT_ONCE]
@@ -137,7 +137,7 @@ def _book_of(match: StoredMatch) -> Book | None:
     book = Book.of(match.config_key)
     if match.book != book.record:
         raise StorageError(
-            f"the openings are of the book {match.book.name} ({match.book.sha256[:16]}); "
-            f"here is {book.record.name} ({book.record.sha256[:16]})"
+            f"the openings are from the book {match.book.name} ({match.book.sha256[:16]}), but this version has "
+            f"{book.record.name} ({book.record.sha256[:16]})"
         )
     return book

@@ -25,7 +25,7 @@ RANDOM = MatchAgent(name="random", sha256=BUILT_IN_PLAYERS["random"].sha256, sim
 class Axis(Enum):
     """The meaning of the x values."""
 
-    EVALUATIONS = "positions judged by nets in selfplay until then"
+    EVALUATIONS = "positions evaluated by nets in selfplay up to that point"
     VERSION = "version of the net"
 
 

@@ -65,8 +65,12 @@ def _across(curve: Curve) -> Scale:
 
 
 def _subheading(curve: Curve) -> str:
-    zero = "heuristic-v1 has 1200 Elo" if curve.anchored else "heuristic-v1 did not play; the mean of all is 1200 Elo"
-    return f"{curve.tally.games:,} games of {len(curve.tally.agents)} agents, fitted at once; {zero}; bars: 95 %"
+    zero = (
+        "heuristic-v1 has 1200 Elo"
+        if curve.anchored
+        else ("heuristic-v1 did not play; the average rating is set to 1200 Elo")
+    )
+    return f"{curve.tally.games:,} games of {len(curve.tally.agents)} agents, rated together; {zero}; bars: 95 %"
 
 
 def _legend(curve: Curve) -> list[str]:
@@ -217,7 +221,8 @@ def _remarks(curve: Curve) -> list[str]:
         notes.append("the amount of selfplay behind these nets was not recorded, so they are placed by version")
     if any(point.link is not Connection.MEASURED for point in curve.points):
         notes.append(
-            "pale: its group only won, only lost or played no one outside it; this Elo is little more than a guess"
+            "pale: its group won or lost all games against the others, or played none; this Elo is little more "
+            "than a guess"
         )
     return notes
 

@@ -66,7 +66,7 @@ def check_evidence(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[Sto
         raise StorageError(f"its verdict is {result.verdict}, but {wanted.verdict} was reported")
     due = wanted.opponents if result.verdict is SprtOutcome.PASSED else wanted.opponents[: len(result.rows)]
     if [(row.opponent, row.agent.sha256) for row in result.rows] != due:
-        raise StorageError("the candidate did not play all the opponents that were asked for")
+        raise StorageError("the candidate did not play all the requested opponents")
     matches = check_gauntlet(result, folder)
     for number, (row, match) in enumerate(zip(result.rows, matches, strict=True)):
         _check_row(wanted, number, row, match)

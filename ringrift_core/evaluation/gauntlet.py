@@ -267,7 +267,7 @@ def check_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) -> 
     for opponent in opponents:
         same = opponent.agent.identity.id == candidate.identity.id
         if same and opponent.role in {OpponentRole.CHAMPION, OpponentRole.ANCHOR}:
-            raise RulesError(f"the candidate is its own {opponent.role}: {candidate.identity.name}")
+            raise RulesError(f"the candidate cannot also be the {opponent.role}: {candidate.identity.name}")
 
 
 def row_of(rule: GateRow, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str) -> GauntletRow:

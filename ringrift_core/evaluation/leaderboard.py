@@ -145,7 +145,7 @@ def _notes(board: Leaderboard) -> list[str]:
     residual = "too few games to test the fit" if fit.p_value is None else f"residual p = {fit.p_value:.2g}"
     if fit.p_value is not None and fit.p_value < ALARM:
         worst = " and ".join(printable(board.tally.agents[agent].name) for agent in fit.worst)
-        residual += f": one rating per agent does not explain the games, least of all those of {worst}"
+        residual += f": the ratings fit the results poorly, especially those of {worst}"
     return [
         f"beginning in {', '.join(seats)} Elo",
         f"{residual}; {fit.sure_triads} clear cycles of three agents that beat each other ({fit.triads} by any margin)",

@@ -80,7 +80,7 @@ def read_record(path: Path, kind: type[Played], what: str, size_max: int) -> Pla
         )
     if record.rules_digest != RULES_DIGEST:
         raise StorageError(
-            f"{path}: played by rules {record.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+            f"{path}: played under rules {record.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
         )
     return record
 

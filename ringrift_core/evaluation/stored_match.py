@@ -86,7 +86,7 @@ class StoredMatch(ResultFile):
             if game.rotation != number % players or game.opening != first.opening:
                 raise ValueError(f"game {number} is not rotation {number % players} of its block")
             if game.winner >= players or len(game.ranks) != players or game.ranks[game.winner] != 1:
-                raise ValueError(f"game {number} has a winner or ranks that do not fit")
+                raise ValueError(f"game {number} has an invalid winner or invalid ranks")
         return self
 
     @property

@@ -124,7 +124,7 @@ class GameBatch:
     def of(cls, game: Game, count: int = 1) -> "GameBatch":
         """`count` copies of the state of one game."""
         if type(count) is not int or count < 1:
-            raise RulesError(f"a batch needs a number of games, at least one, not {count!r}")
+            raise RulesError(f"a batch needs at least one game, not {count!r}")
         return cls(game.board, game.variant, np.tile(game.row, (count, 1)))
 
     def __len__(self) -> int:
@@ -221,7 +221,7 @@ class GameBatch:
         which = self._rows(rows)
         chosen = _integers("decisions", actions)
         if chosen.shape != which.shape:
-            raise RulesError(f"{len(which)} games need as many decisions, not an array of shape {chosen.shape}")
+            raise RulesError(f"{len(which)} games need one decision each, not an array of shape {chosen.shape}")
         self._list_legal(which)
         arrays = (self._scratch, self._out, chosen, self._lists, self._counts)
         with kernel_threads(len(which)):
@@ -291,7 +291,7 @@ class GameBatch:
     def assign(self, rows: Rows, other: "GameBatch", other_rows: Rows = None) -> None:
         """Overwrite games of this batch with copies of games of another batch of the same configuration."""
         if (other.board, other.variant) != (self.board, self.variant):
-            raise RulesError("games of another configuration do not fit into this batch")
+            raise RulesError("this batch cannot hold games of another configuration")
         to, source = self._rows(rows), _row_numbers(len(other), other_rows)
         if len(to) != len(source):
             raise RulesError(f"{len(source)} games cannot overwrite {len(to)}")
@@ -315,7 +315,7 @@ class GameBatch:
         """
         which = self._rows(rows)
         if len(lists) != len(which) or not lists.is_valid():
-            raise RulesError(f"{len(which)} games need as many lists of ids, such as `legal(rows)` gives")
+            raise RulesError(f"{len(which)} games need one list of ids each, as returned by `legal(rows)`")
         ids = lists.ids.copy()
         with kernel_threads(len(which)):
             drivers.map_actions(
@@ -332,7 +332,7 @@ class GameBatch:
     def _rows(self, rows: Rows) -> IntArray:
         which = _row_numbers(len(self), rows)
         if rows is not None and len(set(which.tolist())) != len(which):
-            raise RulesError("a game may be named once per call only")
+            raise RulesError("each game may appear only once per call")
         return which
 
     def _symmetries(self, symmetries: npt.ArrayLike, which: IntArray) -> IntArray:

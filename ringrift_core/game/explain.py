@@ -89,11 +89,11 @@ def _not_now(position: Position, legal: Collection[str], letter: str) -> str:
     phase = PHASE_NAMES[position.read[at.PHASE]]
     due = " (R070)"
     if position.read[at.LINE_DUE]:
-        due = ": a line payment is due (R123)"
+        due = ": you must first pay for the line (R123)"
     elif position.read[at.REGION_DUE]:
-        due = ": a territory payment is due (R145)"
+        due = ": you must first pay for the region (R145)"
     elif position.read[at.PENDING]:
-        due = ": a recovery slide is to be completed (R112)"
+        due = ": you must first complete the recovery slide (R112)"
     possible = ", ".join(ply_letters(legal))
     return f"{letter} ({MEANINGS[letter]}) is not possible in {phase}{due}; now possible: {possible}"
 
@@ -140,7 +140,7 @@ def _movement(position: Position, cells: list[int], _rest: str) -> str:
         return why
     between = _ray(position, source, landing)
     if between is None:
-        return "the two cells are not on one ray (R091)"
+        return "the two cells are not in a straight line (R091)"
     tall = len(rings_at(position.board, position.row, source))
     if len(between) + 1 < tall:
         return f"a stack of height {tall} must move at least {tall} cells, but this move is {len(between) + 1} (R091)"
@@ -150,8 +150,8 @@ def _movement(position: Position, cells: list[int], _rest: str) -> str:
 def _blocked(position: Position, path: list[int]) -> str:
     for cell in path:
         if position.read[at.CODE + cell] > at.MARKER_LAST:
-            return f"{position.board.cell_text[cell]} on the way holds {_content(position, cell)} (R091)"
-    return "the landing is not possible (R091)"
+            return f"{position.board.cell_text[cell]} is in the way: it holds {_content(position, cell)} (R091)"
+    return "the stack cannot land on that cell (R091)"
 
 
 def _capture(position: Position, cells: list[int], _rest: str) -> str:
@@ -160,7 +160,7 @@ def _capture(position: Position, cells: list[int], _rest: str) -> str:
         return why
     between = _ray(position, source, landing)
     if between is None or target not in between:
-        return "from, over and to must lie on one ray in this order (R101)"
+        return "the three cells must be in a straight line, in the order from, over, to (R101)"
     rings, targets = rings_at(position.board, position.row, source), rings_at(position.board, position.row, target)
     if not targets:
         return (
@@ -179,18 +179,20 @@ def _capture(position: Position, cells: list[int], _rest: str) -> str:
 
 
 def _line(_position: Position, _cells: list[int], _rest: str) -> str:
-    return "these cells are not an eligible line of the player to move, or not in this option (R121, R122)"
+    return "these cells are not a line that you can take with this option (R121, R122)"
 
 
 def _region(_position: Position, _cells: list[int], _rest: str) -> str:
     return (
-        "these cells are not a region that may be claimed now: cut off, fewer colours than in play, payable (R142-R144)"
+        "you cannot claim these cells: a region must be cut off, must not contain stacks of every player, and "
+        "must be paid for (R142-R144)"
     )
 
 
 def _slide(_position: Position, _cells: list[int], _rest: str) -> str:
     return (
-        "no such recovery: own marker, one step, a line if any slide makes one, a stack with a buried ring (R111-R113)"
+        "this recovery is not legal: slide your own marker by one cell, complete a line if you can, and pay with "
+        "a buried ring (R111-R113)"
     )
 
 
@@ -202,7 +204,7 @@ def _elimination(position: Position, cells: list[int], _rest: str) -> str:
 
 
 def _other(_position: Position, _cells: list[int], _rest: str) -> str:
-    return "the rules do not allow it now"
+    return "the rules do not allow this move now"
 
 
 def _content(position: Position, cell: int) -> str:

@@ -62,7 +62,7 @@ class Game:
         board = Board.of(key.board_type)
         offered = key.players == 2 if swap is None else swap
         if offered and key.players != 2:
-            raise RulesError("the swap option exists in games of two players only (R180)")
+            raise RulesError("the swap option exists only in two-player games (R180)")
         return cls._begin(board, Variant(key.players, board.line_length(key.players), offered), None)
 
     @classmethod
@@ -92,7 +92,7 @@ class Game:
         else:
             game = cls.from_state(head.key, head.start_state)
         if head.line_length not in {None, game.variant.line_length}:
-            raise RulesError(f"head: L is {head.line_length}, lines have {game.variant.line_length} markers (R120)")
+            raise RulesError(f"head: L is {head.line_length}, but lines have {game.variant.line_length} markers (R120)")
         for number, text in enumerate(plies_of(record, plies), 1):
             try:
                 game.play(text)
@@ -116,7 +116,7 @@ class Game:
         }
         for key, value in here.items():
             if key in end and as_number(end[key]) != value:
-                raise RulesError(f"end: {key} is {end[key]!r}, the plies lead to {value!r}")
+                raise RulesError(f"end: {key} is {end[key]!r}, but the plies lead to {value!r}")
 
     def to_json(self, game_id: str) -> GameRecord:
         """The record of the game: head, plies, end (null while the game is active)."""

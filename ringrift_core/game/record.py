@@ -62,8 +62,8 @@ def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, Gam
     """Yield (line number, record) for `content`, which begins at line `first`; games of a list get the list's line."""
     if len(content) > WHOLE_BYTES_MAX:
         raise StorageError(
-            f"{path}:{first}: not a game on a line of its own in UTF-8, and such files are read up to "
-            f"{WHOLE_BYTES_MAX >> 20} MiB only; put each game on one line"
+            f"{path}:{first}: a file without one game per line, or not in UTF-8, may have at most "
+            f"{WHOLE_BYTES_MAX >> 20} MiB; put each game on one line"
         )
     try:
         text = read_text(content, str(path) if first == 1 else f"{path} from line {first} on")
@@ -73,10 +73,10 @@ def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, Gam
                     raise StorageError(f"{path}:{first + line}: a game must be a JSON object")
                 yield first + line, record
     except RecursionError:
-        raise StorageError(f"{path}:{first}: not JSON that holds games: it is nested too deeply") from None
+        raise StorageError(f"{path}:{first}: the JSON is nested too deeply to be a game record") from None
     except json.JSONDecodeError as error:
         place = f"column {error.colno}, {error.doc[error.pos :][:SHOWN]!r}" if error.pos < len(error.doc) else "its end"
-        raise StorageError(f"{path}:{first + error.lineno - 1}: not JSON: {error.msg}, at {place}") from None
+        raise StorageError(f"{path}:{first + error.lineno - 1}: not valid JSON: {error.msg}, at {place}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
 
@@ -154,7 +154,7 @@ def _text_of(number: int, ply: object) -> str:
     if isinstance(ply, dict) and isinstance(ply.get("l"), list) and type(index) is int:
         legal = ply["l"]
         if not 0 <= index < len(legal):
-            raise RulesError(f"ply {number}: i is {index}, the list has {len(legal)} plies")
+            raise RulesError(f"ply {number}: i is {index}, but the list has only {len(legal)} plies")
         ply = legal[index]
     if not isinstance(ply, str):
         raise RulesError(f"ply {number}: neither a ply text nor an object with l and i")

@@ -147,7 +147,7 @@ def write_state(board: Board, row: Row, state: dict[str, Any], *, complete: bool
     """
     unknown = sorted(map(str, set(state) - STATE_KEYS))
     if unknown:
-        raise RulesError(f"state: unknown key {unknown[0]!r}; known are {' '.join(sorted(STATE_KEYS))}")
+        raise RulesError(f"state: unknown key {unknown[0]!r}; choose from {' '.join(sorted(STATE_KEYS))}")
     players = int(row[at.SEATS])
     for key, block in (("h", at.HAND), ("e", at.ELIMINATED), ("t", at.TERRITORY)):
         row[block + 1 : block + 1 + players] = _counts(state, key, players)
@@ -188,7 +188,9 @@ def _free_cell(board: Board, row: Row, key: str, text: str) -> int:
     except RulesError as error:
         raise RulesError(f"state: {key!r}: {error}") from None
     if row[at.CODE + cell] != at.EMPTY:
-        raise RulesError(f"state: cell {text} is in {key!r} and elsewhere; a cell is one thing only (R020)")
+        raise RulesError(
+            f"state: cell {text} is in {key!r} and under another key; a cell can hold only one thing (R020)"
+        )
     return cell
 
 
@@ -251,20 +253,21 @@ def _check_supply(board: Board, row: Row, *, complete: bool) -> None:
     supply = board.shape.rings_per_player
     if not complete:
         if row[at.RING_COUNT] + at.PLACE_MAX > players * supply:
-            raise RulesError("state: the stacks leave no ring to place (R020)")
+            raise RulesError("state: the stacks hold so many rings that none is left to place (R020)")
         return
     for seat in range(1, players + 1):
         owned = int(row[at.RINGS + seat] + row[at.HAND + seat])
         if owned > supply:
             raise RulesError(
-                f"state: seat {seat} has {owned} rings on the board and in hand; there are {supply} (R020)"
+                f"state: seat {seat} has {owned} rings on the board and in hand, but each player has only "
+                f"{supply} (R020)"
             )
         given, counted = int(row[at.TERRITORY + seat]), codes(board, row).count(at.COLLAPSED + seat)
         if counted != given:
-            raise RulesError(f"state: 't' gives seat {seat} {given} collapsed cells, 'c' has {counted}")
+            raise RulesError(f"state: 't' gives seat {seat} {given} collapsed cells, but 'c' has {counted}")
     on_board, in_hand, credited = (sum(per_seat(row, block)) for block in (at.RINGS, at.HAND, at.ELIMINATED))
     if on_board + in_hand + credited != players * supply:
         raise RulesError(
-            f"state: {on_board} rings on the board + {in_hand} in hands + {credited} eliminated "
-            f"are not {players} x {supply} (R052)"
+            f"state: {on_board} rings on the board + {in_hand} in hands + {credited} eliminated do not add up to "
+            f"{players} x {supply} (R052)"
         )

@@ -28,7 +28,7 @@ NICE = 10  # jobs give way to everything else on the machine
 WITHOUT_NET = frozenset({"heuristic", "random"})  # models that are not nets
 NO_MEMORY = out_of_memory("choose fewer slots or a smaller batch")
 GPU_ERRORS = ("CUDA error", "CUDA out of memory", "CUDA driver error", "cuDNN error", "CUBLAS_STATUS_", "NCCL error")
-NO_TORCH = "torch is not installed; install it, or play with random and heuristic, which need no net"
+NO_TORCH = "PyTorch is not installed; install it, or play with random and heuristic, which need no net"
 
 
 def main() -> int:

@@ -97,7 +97,7 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
     try:
         net.load_state_dict(form["state_dict"])
     except (RuntimeError, TypeError, AttributeError) as error:
-        raise StorageError(f"{path}: its weights do not fit: {str(error).splitlines()[0]}") from None
+        raise StorageError(f"{path}: its weights are invalid: {str(error).splitlines()[0]}") from None
     _refuse_infinite(path, net)
     return Checkpoint(net.eval(), found.head, hashlib.sha256(content).hexdigest())
 
@@ -138,14 +138,14 @@ def _refuse_weights(path: Path, form: dict[str, Any]) -> None:
         raise StorageError(f"{path}: 'state_dict' is missing")
     weights = form["state_dict"]
     if not isinstance(weights, dict):
-        raise StorageError(f"{path}: its weights do not fit: they are not a mapping")
+        raise StorageError(f"{path}: its weights are invalid: they are not a mapping")
     for name, weight in weights.items():
         dense = isinstance(weight, torch.Tensor) and weight.layout is torch.strided and weight.device.type == "cpu"
         if type(name) is not str or not dense or weight.dtype is not torch.float32:
-            raise StorageError(f"{path}: its weights do not fit: {name!r} is not a dense float32 tensor")
+            raise StorageError(f"{path}: its weights are invalid: {name!r} is not a dense float32 tensor")
 
 
 def _refuse_infinite(path: Path, net: Net) -> None:
     for name, weight in net.state_dict().items():
         if not bool(torch.isfinite(weight).all()):
-            raise StorageError(f"{path}: its weights do not fit: {name!r} contains NaN or infinite numbers")
+            raise StorageError(f"{path}: its weights are invalid: {name!r} contains NaN or infinite numbers")

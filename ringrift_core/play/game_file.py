@@ -105,7 +105,7 @@ def read_game(path: Path) -> GameFile:
         raise StorageError(f"{path}: not a recorded game: {str(error).splitlines()[0]}") from None
     if game.rules_digest != RULES_DIGEST:
         raise StorageError(
-            f"{path}: played by rules {game.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+            f"{path}: played under rules {game.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
         )
     return game
 

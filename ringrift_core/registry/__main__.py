@@ -13,7 +13,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.admission import ADAPT, admit, admit_adapted
 
-NO_TORCH = "torch is not installed; without it no net can be read"
+NO_TORCH = "PyTorch is not installed; nets cannot be read without it"
 NICE = 10  # as jobs: the node and its consensus come first
 NO_MEMORY = "not enough memory to read the net"
 

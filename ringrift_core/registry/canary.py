@@ -62,7 +62,7 @@ class Observations:
         seen = [block.at for block in self.blocks] + [job.at for job in self.jobs]
         times = (self.installed_at, *self.rollbacks, *seen)
         if any(at.tzinfo is None for at in times):
-            raise RulesError("a time needs a time zone")
+            raise RulesError("the time must include a time zone")
         known = {self.previous, *(baseline.opponent for baseline in self.baselines)}
         for block in self.blocks:
             if not 0 <= block.won <= self.key.players:

@@ -212,7 +212,7 @@ class ModelRegistry:
                 raise RulesError(f"{key} version {version} is being installed; call repair() or install it again")
             if stage not in LEGAL[chosen.stage]:
                 ways = ", ".join(sorted(way.value for way in LEGAL[chosen.stage])) or (
-                    "no other stage, except by installing another version"
+                    "no other stage, unless another version is installed"
                 )
                 raise RulesError(
                     f"{key} version {version} is in {chosen.stage.value}: from there it can move to {ways}, not "
@@ -339,7 +339,7 @@ class ModelRegistry:
                 self._settle(install.key)
                 yield f"finished the install of {install.key} {install.sha256[:16]}"
             except StorageError as error:
-                yield f"gave up the install of {install.key} {install.sha256[:16]}: {error}"
+                yield f"abandoned the installation of {install.key} {install.sha256[:16]}: {error}"
 
     def _carry_out(self, rows: IndexRows, install: PendingInstall) -> None:
         """Change the files, then the stages; every step may be repeated. Needs a write transaction of the index."""

@@ -91,7 +91,7 @@ class Fault(Enum):
     MISSING_CANONICAL = "a version is in production, but the canonical file is missing"
     MISSING_BLOB = "the file of a version is missing"
     DAMAGED_BLOB = "the file of a version does not match the digest in its name"
-    UNKNOWN_BLOB = "a file among the versions that the index does not know"
+    UNKNOWN_BLOB = "the versions folder has a file that is not in the index"
     DANGLING_LINK = "the link to the best net is broken or points to another file"
     UNFINISHED_INSTALL = "an install was interrupted"
     LEFTOVER = "an unfinished file left by a killed process"
@@ -129,7 +129,7 @@ def _refuse_unplain(name: str, value: object, depth: int) -> None:
     if isinstance(value, Mapping):
         for key, item in value.items():
             if type(key) is not str:
-                raise RulesError(f"{name}: the key {key!r} is not a text")
+                raise RulesError(f"{name}: the key {key!r} is not a string")
             _refuse_unplain(f"{name}.{key}", item, depth - 1)
     elif isinstance(value, list | tuple):
         for item in value:

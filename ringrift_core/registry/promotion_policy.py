@@ -132,7 +132,7 @@ def _row_refusals(row: GauntletRow, rule: GateRow, alpha: float) -> Iterator[str
         )
     found = _outcome(row)
     if row.outcome is not found:
-        yield f"contradiction {who}: {row.outcome}, but {score} are {found or 'no test'}"
+        yield f"inconsistent result {who}: {row.outcome}, but {score} are {found or 'no test'}"
     known = BUILT_IN_PLAYERS.get(row.opponent)
     if known is not None and (row.agent.sha256, row.agent.sims) != (known.sha256, None):
         yield f"{row.agent.sha256[:16]} played as {row.opponent}, but is a different agent"
@@ -165,7 +165,10 @@ def _missing_rows(result: GauntletResult, present: PresentState) -> Iterator[str
             yield f"the gauntlet has {met.count(role)} matches against {role}, but exactly one is needed"
     champion = result.champion.sha256 if result.champion else None
     if champion != present.champion:
-        yield f"stale: the gauntlet was against the champion {_short(champion)}, now it is {_short(present.champion)}"
+        yield (
+            f"the gauntlet is out of date: it was against the champion {_short(champion)}, but the champion is "
+            f"now {_short(present.champion)}"
+        )
 
 
 def _refuse_state(key: ConfigKey, candidate: str, rules_digest: str, present: PresentState) -> str | None:

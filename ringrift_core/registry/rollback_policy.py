@@ -68,13 +68,13 @@ class RollbackThresholds:
 
     def __post_init__(self) -> None:
         if not 0 <= self.elo_drop_threshold <= ELO_MOST / 2:
-            raise RulesError(f"elo_drop_threshold must be 0 .. {ELO_MOST / 2:.0f}")
+            raise RulesError(f"elo_drop_threshold must be between 0 and {ELO_MOST / 2:.0f}")
         if not 1 <= self.elo_drop_window_hours <= MONTH_H:
-            raise RulesError(f"elo_drop_window_hours must be 1 .. {MONTH_H:.0f}")
+            raise RulesError(f"elo_drop_window_hours must be between 1 and {MONTH_H:.0f}")
         if not (0 < self.win_rate_drop_threshold < 1 and 0 < self.error_rate_threshold < 1):
             raise RulesError("win_rate_drop_threshold and error_rate_threshold must be between 0 and 1")
         if not 0 <= self.settling_seconds <= DAY.total_seconds():
-            raise RulesError("settling_seconds must be 0 .. 86400")
+            raise RulesError("settling_seconds must be between 0 and 86400")
         if self.min_games_for_evaluation < 1:
             raise RulesError("min_games_for_evaluation must be at least 1: nothing is decided without games")
 
@@ -168,7 +168,7 @@ class RollbackPolicy:
     def should_rollback(self, observations: Observations, now: datetime) -> RollbackDecision:
         """The decision at `now`. Needs all observations since the install; those later than `now` are ignored."""
         if now.tzinfo is None:
-            raise RulesError("a time needs a time zone")
+            raise RulesError("the time must include a time zone")
         if (now - observations.installed_at).total_seconds() < self.thresholds.settling_seconds:
             why = f"installed less than {self.thresholds.settling_seconds:g} seconds ago"
             return RollbackDecision(Action.KEEP, None, why, None, RollbackStatistics())
@@ -183,14 +183,14 @@ class RollbackPolicy:
             trigger, bound = Trigger.AUTO_ERROR, found.error_bound
             reason = (
                 f"{found.error_rate:.1%} of {found.error_games} games failed, significantly more than "
-                f"{limits.error_rate_threshold:.1%} by the test {errors.rejecting}"
+                f"{limits.error_rate_threshold:.1%} according to the test {errors.rejecting}"
             )
         elif strength.rejecting:
             trigger, bound = Trigger.AUTO_ELO, found.drop_bound_elo
             reason = (
                 f"about {found.drop_elo:.0f} Elo lost over {found.games} games, significantly more than "
-                f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games by the "
-                f"test {strength.rejecting}"
+                f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games "
+                f"according to the test {strength.rejecting}"
             )
         else:
             return RollbackDecision(Action.KEEP, None, self._why_kept(found), None, found)

@@ -248,7 +248,7 @@ class GumbelSearch:
         self._check_slots(slots)
         k = len(slots)
         if states.shape != (k, self._states.shape[1]) or budgets.shape != (k,) or seeds.shape != (k,):
-            raise RulesError(f"{k} slots need as many states of this game, budgets and seeds")
+            raise RulesError(f"{k} slots each need a state of this game, a budget and a seed")
         if len(np.unique(slots)) != k:
             raise RulesError("a slot can run only one search at a time")
         if k and (budgets.min() < 0 or seeds.min() < 1 or seeds.max() >= LEHMER_MODULUS):

@@ -59,7 +59,7 @@ def _check_games(arrays: Path, shard: Shard) -> None:
     if manifest.rules_digest != RULES_DIGEST:
         raise ShardError(
             ShardFault.FOREIGN_RULES,
-            f"{arrays}: played by rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}",
+            f"{arrays}: played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}",
         )
     try:
         shard.replayer().check_all()

@@ -177,9 +177,9 @@ class _Unpacking:
         self.seats = manifest.head.config_key.players
         expected = sorted(f"{column.name}.npy" for column in fields(Columns))
         if sorted(info.filename for info in archive.infolist()) != expected:
-            raise StorageError("not a shard: the arrays in it are not those of the format")
+            raise StorageError("not a shard: its arrays do not match the format")
         if sum(info.file_size for info in archive.infolist()) > UNPACKED_BYTES_MAX:
-            raise StorageError(f"unpacked it would be larger than {UNPACKED_BYTES_MAX} bytes")
+            raise StorageError(f"its unpacked size exceeds {UNPACKED_BYTES_MAX} bytes")
 
     def columns(self) -> Columns:
         games, choices, rows, seats = self.counts.games, self.counts.decisions, self.counts.samples, self.seats
@@ -208,7 +208,7 @@ class _Unpacking:
         size = len(header) + int(np.prod(shape, dtype=np.int64)) * np.dtype(dtype).itemsize
         info = self.archive.getinfo(f"{name}.npy")
         if info.file_size != size:
-            raise StorageError(f"{name}: {info.file_size} bytes; the manifest's counts and the format ask for {size}")
+            raise StorageError(f"{name}: {info.file_size} bytes; the manifest's counts require {size}")
         with self.archive.open(info) as member:
             content = member.read(size + 1)
         if len(content) != size or not content.startswith(header):
@@ -229,11 +229,14 @@ def _check(columns: Columns, manifest: Manifest) -> None:
     seats = manifest.head.config_key.players
     full = (columns.flags & FULL) != 0
     for name, sound in (
-        ("counts: no games, or one without a choice", len(columns.counts) > 0 and columns.counts.min() > 0),
+        ("counts: there are no games, or a game has no choices", len(columns.counts) > 0 and columns.counts.min() > 0),
         ("counts: a game has too many choices", not len(columns.counts) or columns.counts.max() <= CHOICES_MAX),
         ("counts: they do not add up to the choices", columns.counts.sum(dtype=np.int64) == len(columns.choices)),
         ("flags: an entry is unknown", not (columns.flags & ~np.uint8(FLAGS)).any()),
-        ("flags: not as many full rows as policy targets", full.sum() == len(columns.policy_counts)),
+        (
+            "flags: the number of full rows differs from the number of policy targets",
+            full.sum() == len(columns.policy_counts),
+        ),
         ("policy_counts: an entry is below two", (columns.policy_counts >= 2).all()),
         ("root_values: an entry is not a probability", ((columns.root_values >= 0) & (columns.root_values <= 1)).all()),
         (

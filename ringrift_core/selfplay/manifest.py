@@ -145,7 +145,7 @@ class Manifest:
         except (ValueError, RecursionError) as error:
             raise StorageError(f"manifest: not JSON: {error}") from None
         if not isinstance(form, dict) or form.get("schema") != SCHEMA:
-            raise StorageError(f"manifest: not one of a shard: its schema is not {SCHEMA!r}")
+            raise StorageError(f"manifest: not a shard manifest: its schema is not {SCHEMA!r}")
         version = form.get("version")
         if type(version) is not int or version not in {VERSION, MERGED_VERSION}:
             raise StorageError(f"manifest: version {version!r}; this program reads {VERSION} and {MERGED_VERSION}")
@@ -220,7 +220,7 @@ class _ManifestReader:
             raise StorageError(f"manifest: parts: must be a list of 2 to {PARTS_MAX}")
         parts = tuple(map(_part, table))
         if (sum(it.games for it in parts), sum(it.samples for it in parts)) != (counts.games, counts.samples):
-            raise StorageError("manifest: parts: their games and samples are not those of the shard")
+            raise StorageError("manifest: parts: their games and samples do not add up to those of the shard")
         return parts
 
     def value(self, *path: str) -> object:
@@ -234,7 +234,7 @@ class _ManifestReader:
     def text(self, *path: str) -> str:
         value = self.value(*path)
         if not isinstance(value, str) or len(value) > 1000 or not value.isprintable():
-            raise StorageError(f"manifest: {'.'.join(path)}: must be a printable text")
+            raise StorageError(f"manifest: {'.'.join(path)}: must be printable text")
         return value
 
     def digest(self, *path: str) -> str:

@@ -20,9 +20,9 @@ Int16Array = npt.NDArray[np.int16]
 CHUNK_GAMES = 64
 CHUNK_ROWS = 4096
 PROBLEMS = {
-    kernels.ENDED_EARLY: "the game is over before it",
+    kernels.ENDED_EARLY: "the game is already over at that point",
     kernels.ILLEGAL: "it is not legal",
-    kernels.OTHER_LENGTH: "its policy target is not as long as the list of legal decisions",
+    kernels.OTHER_LENGTH: "its policy target does not match the number of legal decisions",
     kernels.UNFINISHED: "the game continues after the last choice",
 }
 
@@ -104,4 +104,6 @@ class Replayer:
                 says, is_in_truth = recorded[i].tolist(), found[i].tolist()
                 if name == "reason":
                     says, is_in_truth = REASONS[says], REASONS[is_in_truth]
-                raise StorageError(f"game {first + i} does not replay: {name} {says} recorded, {is_in_truth} reached")
+                raise StorageError(
+                    f"game {first + i} does not replay: {name} {says} was recorded, but {is_in_truth} was reached"
+                )

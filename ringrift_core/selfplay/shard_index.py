@@ -234,7 +234,7 @@ def _manifest(path: Path) -> Manifest:
         raise StorageError(f"{path}: its name does not match its content, which is {manifest.stem}")
     if manifest.rules_digest != RULES_DIGEST:
         raise StorageError(
-            f"{path}: played by rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+            f"{path}: played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
         )
     return manifest
 

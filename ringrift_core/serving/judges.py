@@ -47,5 +47,5 @@ class Judges:
         evaluator = make_evaluator(net, self._device, deterministic=True)
         found = evaluator.evaluate(random_positions(net, TRIAL_POSITIONS))
         if not (np.isfinite(found.logits).all() and np.isfinite(found.values).all()):
-            raise StorageError(f"the net for {net.key} is broken: it computes infinite numbers")
+            raise StorageError(f"the net for {net.key} is broken: its outputs are not finite")
         return NamedEvaluator(CHAMPION, sha256, evaluator, evaluator.batch)

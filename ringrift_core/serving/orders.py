@@ -66,5 +66,7 @@ def _named(name: str, key: ConfigKey, champion: ServedPlayer | None) -> ServedPl
     if name == EXPERT:
         return ServedPlayer(name=EXPERT, elo=EXPERT_ELOS[str(key)])
     if champion is None:
-        raise UnplayableError("no_champion", f"{key} has no champion here yet; leave out player to get the strongest")
+        raise UnplayableError(
+            "no_champion", f"{key} has no champion here yet; omit player to get the strongest one available"
+        )
     return champion

@@ -52,7 +52,7 @@ class PositionForm(BaseModel):
             raise ValueError('name a game, such as "game": "hex8_2p", or send a record')
         others = self.game is not None or self.plies or self.position is not None or self.swap is not None
         if self.record is not None and others:
-            raise ValueError("a record has the whole game; leave out game, plies, position and swap")
+            raise ValueError("a record contains the whole game; omit game, plies, position and swap")
         return self
 
     @property
@@ -75,7 +75,7 @@ class MoveForm(PositionForm):
         if self.level is not None and self.player is not None:
             raise ValueError("choose a level or a player, not both")
         if self.level not in {None, "champion"} and self.sims is not None:
-            raise ValueError(f"the level {self.level} has a fixed strength; leave out sims")
+            raise ValueError(f"the level {self.level} has a fixed strength; omit sims")
         return self
 
 

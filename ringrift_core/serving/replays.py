@@ -33,7 +33,7 @@ class Replays:
         """
         if form.rules not in {None, RULES_DIGEST}:
             raise UnplayableError(
-                "other_rules", f"this server plays by the rules {RULES_DIGEST}, not {form.rules}; use the same version"
+                "other_rules", f"this server uses the rules {RULES_DIGEST}, not {form.rules}; use the same version"
             )
         record = _record_of(form) if form.record is None else form.record
         start, plies = Game.from_json(record, plies=0), plies_of(record)

@@ -123,10 +123,10 @@ class Survey:
             return None
         if manifest.rules_digest != RULES_DIGEST:
             self.refused[path] = (
-                f"played by rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+                f"played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
             )
         elif manifest.counts.samples == 0:
-            self.refused[path] = "no row in it has a policy target"
+            self.refused[path] = "none of its rows has a policy target"
         elif path.stem != manifest.stem:
             self.refused[path] = f"its name does not match its content, which is {manifest.stem}"
         else:

@@ -126,8 +126,8 @@ class ShardStore:
         paths = [folder / wanted.file for folder in self.folders if (folder / wanted.file).exists()]
         if not paths:
             raise StorageError(
-                f"{wanted.file} of the window is in none of {', '.join(map(str, self.folders))}; restore it, or "
-                "start a new run"
+                f"{wanted.file} belongs to the window, but was not found in {', '.join(map(str, self.folders))}; "
+                "restore it, or start a new run"
             )
         shard = read_any(paths)
         counts = shard.manifest.counts

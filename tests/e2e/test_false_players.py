@@ -31,7 +31,7 @@ def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path,
         assert accused == {LIAR: "its moves do not match those of its net"}
         assert world[HONEST].shards() <= world["n1"].shards() & world["n2"].shards()
         assert world[LIAR].shards().isdisjoint(world["n1"].shards() | world["n2"].shards()), "what it made is deleted"
-        assert [it for it in caplog.messages if LIAR in it and "as all its shards will be" in it]
+        assert [it for it in caplog.messages if LIAR in it and "its other shards" in it]
 
         reliance = Reliance(30.0)
         assert reliance.stop(world.mesh.state, accused).bodies == (Drain(node=LIAR),)

@@ -212,8 +212,8 @@ def test_without_torch_training_says_so_and_the_other_selfplay_goes_on(tmp_path:
     async def run() -> None:
         async with node(settings, world) as pipeline:
             (job,) = await until(lambda: jobs(pipeline, JobStatus.FAILED, kind="training"))
-            assert "torch is not installed; install it" in job.reason
-            await until(lambda: "torch is not installed" in waits(pipeline, "training"))
+            assert "PyTorch is not installed; install it" in job.reason
+            await until(lambda: "PyTorch is not installed" in waits(pipeline, "training"))
             (other,) = await until(lambda: [job.id for job in jobs(pipeline, JobStatus.RUNNING) if job.game == OTHER])
             heard = world.heard(other)
             await until(lambda: world.heard(other) > heard)

@@ -43,9 +43,11 @@ def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_la
     told = f"(c) is in the cluster {ids['c']}, but this node is in {ids['b']}; two clusters are never merged"
     cluster.until(lambda _found: told in str(cluster.ask("b").get("notes")))
     cluster.start("e", "bd")
-    cluster.until(lambda _found: "for your decision: peers are in" in str(cluster.ask("e").get("waits_for")))
+    cluster.until(
+        lambda _found: "for you to choose a cluster: the peers are in" in str(cluster.ask("e").get("waits_for"))
+    )
     assert "never merged" in doctor(tmp_path / "b")
-    assert "for your decision" in doctor(tmp_path / "e")
+    assert "for you to choose a cluster" in doctor(tmp_path / "e")
 
     watch.settle(2.0)
     assert in_clusters(watch, "ab", "cd")

@@ -26,7 +26,7 @@ async def rent_and_end(folder: Path) -> None:
             ordered = cloud.market.existing()[0].order.environment
             assert await asyncio.to_thread(download, ordered["RENTAL_SOURCE"]) == (200, ordered["RENTAL_SHA256"])
             assert (await asyncio.to_thread(download, f"{ordered['RENTAL_SOURCE']}0"))[0] == 404
-            assert "the providers confirm that no machine is left" in await owner.end_all()
+            assert "the providers confirm that no machines are left" in await owner.end_all()
             assert cloud.market.existing() == []
             costs = await owner.costs()
             assert costs is not None
@@ -55,7 +55,7 @@ async def end_alone(folder: Path) -> None:
         await owner.until(lambda costs: len(costs.machines) == 1, seconds=60)
         process.kill()
         process.wait()
-        assert "no rented machine is left" in await owner.end_all()
+        assert "no rented machines are left" in await owner.end_all()
         assert cloud.market.existing() == []
 
 

@@ -153,7 +153,7 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
             await offered("n1", name, lie)
         blob = BlobRef.of(other.read_bytes())
         catalogue.serve_unlisted(blob.sha256, other)
-        with pytest.raises(CallRefused, match="not one of"):
+        with pytest.raises(CallRefused, match="does not belong to"):
             await offered("n1", name, RunRef(sha256=blob.sha256, size_bytes=blob.size_bytes, step=5))
         assert store.path(ref.sha256).exists()
         assert copies(world) == {"n1": 1}
@@ -182,7 +182,7 @@ def test_a_training_that_cannot_continue_begins_anew_and_says_why(
             await world["n2"].exchange.inputs.fetch(job)
         assert not world["n2"].folder.run(name).exists()
         assert ("cannot continue from step 1" in caplog.text) is (planted == "another task")
-        assert ("starts over" in caplog.text) is (planted == "a lost shard")
+        assert ("is starting over" in caplog.text) is (planted == "a lost shard")
         assert len(world["n2"].shards()) == (planted == "another task"), "it has what it will choose"
 
     run(tmp_path, test, ("n1", "n2"))

@@ -158,7 +158,7 @@ def check_programs(name: str, gpu: MeasuredGpu) -> Iterator[CheckResult]:
         f"{it.name or 'a program'} (process {it.pid})"
         + ("" if it.memory_bytes is None else f" has {it.memory_bytes / GB:.1f} GB of its memory")
         for it in large[:3]
-    ] or [f"another program, which the driver does not name, is using {used / GB:.1f} GB of its memory"]
+    ] or [f"an unidentified program is using {used / GB:.1f} GB of its memory"]
     text = f"{', '.join(shown)}; it was {load:.0%} busy before this test"
     yield fail(name, text, "stop the program; to pause a RingRift node: ringrift-p2p nodes pause NODE --for 15m")
 

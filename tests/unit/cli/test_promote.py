@@ -364,7 +364,7 @@ def test_with_a_loop_the_request_goes_through_its_socket(tmp_path, nets, monkeyp
     result, state = beside_a_loop(tmp_path, ask)
     assert result.promoted
     assert state.learner(GAME).champion == nets[0].sha256
-    assert said == [f"the running loop handles this (request {number_of(nets[0].sha256)})"]
+    assert said == [f"the running loop is handling this (request {number_of(nets[0].sha256)})"]
 
 
 def test_a_refusal_of_the_loop_is_told_in_its_words(tmp_path):
@@ -423,7 +423,7 @@ def test_sync_to_cluster_waits_for_the_living_and_says_who_has_the_net(monkeypat
 
 def test_sync_to_cluster_without_a_cluster_or_champion_says_so(tmp_path, monkeypatch):
     alone = asyncio.run(promotion.wait_distributed(settings(tmp_path), KEY, A))
-    assert alone == "no node is running here: only this folder has the net"
+    assert alone == "no node is running here, so the net is only in this folder"
 
     async def ask(*_: object) -> dict[str, object]:
         raise RequestError("it is unknown", 409, code="conflict")

@@ -65,7 +65,7 @@ def test_what_is_not_there_is_said(suffix, error, message):
 def test_an_illegal_record_is_refused_with_the_ply(tmp_path):
     path = tmp_path / "bad.json"
     path.write_text(json.dumps({"bd": "hex8", "n": 2, "plies": ["P 0,0 1", "M 0,0>1,1"]}))
-    with pytest.raises(RulesError, match="ply 2: 'M 0,0>1,1' is not legal: the two cells are not on one ray"):
+    with pytest.raises(RulesError, match="ply 2: 'M 0,0>1,1' is not legal: the two cells are not in a straight line"):
         show(str(path), None)
     path.write_text(json.dumps({"bd": "hex8", "n": 2, "plies": [7]}))
     with pytest.raises(RulesError, match="ply 1: neither a ply text nor"):

@@ -134,7 +134,7 @@ def test_an_effect_without_legality_is_counted_as_such(tmp_path):
     vector["expectedOutput"]["assertions"] = {"stackCount": 1, "finalStackHeight": 4}
     code, lines = run(tmp_path, vector, "immediate")
     assert code == 0
-    assert "1 of the passed are effects of moves that are not legal" in lines[0]
+    assert "1 of those that passed test the effects of illegal moves" in lines[0]
 
 
 def test_a_chain_is_played_to_its_end(tmp_path):
@@ -197,7 +197,7 @@ def test_lines_are_numbered_in_the_order_of_their_markers(index, cells):
 def test_an_index_without_a_line_is_a_mismatch_that_says_so(tmp_path):
     code, lines = run(tmp_path, line_vector({"lineIndex": 2}, "5", "2"))
     assert code == 1
-    assert "lineIndex is 2, the mover has 2 lines" in lines[1]
+    assert "lineIndex is 2, but the player to move has 2 lines" in lines[1]
 
 
 @pytest.mark.parametrize("content", ["[]", "{}", "not json", '{"vectors": 3}'])

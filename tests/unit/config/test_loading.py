@@ -153,8 +153,8 @@ def test_numbers_and_folders_as_people_write_them(said):
          "automatically; the section exchange has the limits"),
         ("replay_buffer: {capacity: 5}", "loop.yaml:1: remove replay_buffer: the section training decides which games "
          "a net learns from"),
-        ("execution_backend: p2p", "loop.yaml:1: execution_backend is 'p2p'; every node works in its cluster; use "
-         "auto"),
+        ("execution_backend: p2p", "loop.yaml:1: execution_backend is 'p2p'; jobs always run in the node's own "
+         "cluster; use auto"),
         ("execution_backend: moon", "loop.yaml:1: execution_backend is 'moon'; use auto, local or slurm"),
         ("profile: prod", "loop.yaml:1: profile is 'prod'; use local, demo or production"),
         ("profile: [demo]", "loop.yaml:1: profile is ('demo',); use local, demo or production"),
@@ -310,8 +310,8 @@ def test_an_override_that_says_nothing_is_refused(text):
     ("path", "message"),
     [("training", "command line: training is a section; put its settings below it, each as NAME: VALUE"),
      ("training.stepz", "command line: unknown setting 'training.stepz'; did you mean training.steps?"),
-     ("pbt.size", "command line: remove pbt: RingRift learns without it; training.size chooses among nets of fixed "
-      "sizes")],
+     ("pbt.size", "command line: remove pbt: RingRift does not need it; training.size chooses among nets of "
+      "fixed sizes")],
 )  # fmt: skip
 def test_overrides_are_settings(path, message):
     with pytest.raises(ConfigError) as raised:

@@ -63,10 +63,10 @@ def test_the_first_of_several_lies_is_named(monkeypatch: pytest.MonkeyPatch):
 
 def test_the_book_is_ours_and_no_opening_is_used_twice():
     match = stored_match()
-    with pytest.raises(StorageError, match=r"the openings are of the book other \(0000"):
+    with pytest.raises(StorageError, match=r"the openings are from the book other \(0000"):
         check_match(match.model_copy(update={"book": Book(name="other", sha256="0" * 64)}))
     twice = match.model_copy(update={"games": match.games[:2] * 2})
-    with pytest.raises(StorageError, match=r"game 2: opening \d+: .*was used before"):
+    with pytest.raises(StorageError, match=r"game 2: opening \d+: .*was already used"):
         check_match(twice)
     none = lying(lying(match, 2, opening=1024), 3, opening=1024)
     with pytest.raises(StorageError, match=r"game 2: opening 1024: .*has no such opening"):

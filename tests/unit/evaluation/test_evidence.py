@@ -57,9 +57,9 @@ def test_a_gauntlet_as_it_was_asked_for_holds_up(folder: Path, stem: str):
         (replace(WANTED, candidate="b" * 64), "another gauntlet"),
         (replace(WANTED, settings=replace(SETTINGS, seed=8)), "another gauntlet"),
         (replace(WANTED, settings=replace(SETTINGS, candidate_number=2)), "another gauntlet"),
-        (replace(WANTED, champion="3" * 64), "all the opponents"),
-        (replace(WANTED, anchors=()), "all the opponents"),
-        (replace(WANTED, anchors=("2" * 64, "3" * 64)), "all the opponents"),
+        (replace(WANTED, champion="3" * 64), "all the requested opponents"),
+        (replace(WANTED, anchors=()), "all the requested opponents"),
+        (replace(WANTED, anchors=("2" * 64, "3" * 64)), "all the requested opponents"),
         (replace(WANTED, settings=replace(SETTINGS, thresholds=replace(EASY, random=0.4))), "a different test"),
     ],
 )

@@ -136,7 +136,7 @@ def test_later_candidates_of_a_reign_need_more_proof(tmp_path: Path):
 def test_what_makes_no_gauntlet_is_refused(tmp_path: Path):
     with pytest.raises(RulesError, match="at least one opponent"):
         run(tmp_path, strong(), [])
-    with pytest.raises(RulesError, match="the candidate is its own champion: strong"):
+    with pytest.raises(RulesError, match="the candidate cannot also be the champion: strong"):
         run(tmp_path, strong(), opponents_of(HEX, strong()))
     with pytest.raises(RulesError, match="the book of hex8_2p has 1024 openings"):
         run(tmp_path, strong(), opponents_of(HEX), games_max=2050)

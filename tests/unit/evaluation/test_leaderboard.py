@@ -79,7 +79,7 @@ def test_a_damaged_match_is_named(tmp_path: Path, old, new, reason):
 
 def test_matches_of_other_rules_are_refused(tmp_path: Path):
     (path,) = write(tmp_path, stored([net(1), HEURISTIC], [0, 1]).model_copy(update={"rules_digest": "0" * 64}))
-    with pytest.raises(StorageError, match=f"{path.name}: played by rules 0000"):
+    with pytest.raises(StorageError, match=f"{path.name}: played under rules 0000"):
         read_tally([tmp_path])
 
 
@@ -103,7 +103,7 @@ def test_the_text_names_the_agents_whose_games_do_not_fit():
     a, b, c = net(1), net(2), net(3)
     ring = [stored([one, two], [0] * 90 + [1] * 10) for one, two in ((a, b), (b, c), (c, a))]
     text = text_table(leaderboard(read_tally_of(*ring)))
-    assert "one rating per agent does not explain the games, least of all those of net v" in text
+    assert "the ratings fit the results poorly, especially those of net v" in text
     assert "1 clear cycles of three" in text
 
 

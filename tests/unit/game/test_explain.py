@@ -22,13 +22,13 @@ def middle() -> Game:
         ("M 5,5>5,6", "5,5 holds the stack 2 of seat 2"),
         ("M 7,7>7,6", "7,7 holds territory of seat 2"),
         ("M 0,0>1,0", r"a stack of height 2 must move at least 2 cells, but this move is 1 \(R091\)"),
-        ("M 0,0>1,2", r"the two cells are not on one ray \(R091\)"),
-        ("M 0,0>4,0", r"3,0 on the way holds the stack 222 of seat 2 \(R091\)"),
-        ("M 0,0>0,4", "0,3 on the way holds territory of seat 1"),
+        ("M 0,0>1,2", r"the two cells are not in a straight line \(R091\)"),
+        ("M 0,0>4,0", r"3,0 is in the way: it holds the stack 222 of seat 2 \(R091\)"),
+        ("M 0,0>0,4", "0,3 is in the way: it holds territory of seat 1"),
         ("M 0,0>9,9", r"9,9 is not on square8 \(R001\)"),
         ("C 0,0*3,0>4,0", r"a cap of 2 cannot capture a cap of 3 \(R101\)"),
         ("C 0,0*1,1>3,3", "1,1 holds nothing, so nothing can be captured there"),
-        ("C 0,0*5,5>2,2", r"must lie on one ray in this order \(R101\)"),
+        ("C 0,0*5,5>2,2", r"in the order from, over, to \(R101\)"),
         ("P 0,0 1", r"P \(place rings: P cell count\) is not possible in movement \(R070\); now possible: M, C"),
         ("NL", r"NL \(no line to process\) is not possible in movement"),
         ("X 0,0", "no move begins with 'X'; now possible: M, C"),
@@ -62,7 +62,7 @@ def test_a_due_payment_is_named():
     markers = {"1,0": 1, "2,0": 1, "3,0": 1}
     game = position("square8_2p", {"0,0": "1", "7,7": "2"}, markers)
     play(game, "NP", "M 0,0>0,5", "L 0,0 1,0 2,0 3,0")
-    with pytest.raises(RulesError, match=r"a line payment is due \(R123\); now possible: EL"):
+    with pytest.raises(RulesError, match=r"you must first pay for the line \(R123\); now possible: EL"):
         game.play("NL")
     with pytest.raises(RulesError, match="7,7 holds the stack 2 of seat 2, so it cannot pay"):
         game.play("EL 7,7")

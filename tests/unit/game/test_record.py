@@ -64,7 +64,7 @@ def test_games_have_the_line_where_they_begin(tmp_path):
         ("{}".encode("utf-16-le"), "UTF-16 without a byte-order mark; save the file as UTF-8"),
         (b'{"id": 1}\n{\n"id": 1,\n}', r"games.json:4: not JSON: .*, at column 1, '}'"),
         (b'{"id": 1}\n{"id"', "games.json:2: not JSON: .*, at its end"),
-        (b"[" * 100_000, "games.json:1: not JSON that holds games: it is nested too deeply"),
+        (b"[" * 100_000, "games.json:1: the JSON is nested too deeply to be a game record"),
         (b"{}\n[{}, 7]", "games.json:2: a game must be a JSON object"),
         (gzip.compress(LINES.encode() * 99)[:-20], "damaged after line"),
     ],
@@ -86,7 +86,7 @@ def test_games_before_a_bad_line_are_read(tmp_path):
 def test_only_what_is_not_one_game_a_line_has_a_size_limit(tmp_path, monkeypatch):
     monkeypatch.setattr(record_file, "WHOLE_BYTES_MAX", len(LINES.encode()) // 2 + 40)
     assert games_of(tmp_path / "games.json", LINES.encode() * 9) == GAMES * 9
-    with pytest.raises(StorageError, match=r"games\.json:1: not a game on a line .* put each game on one line"):
+    with pytest.raises(StorageError, match=r"games\.json:1: a file without one game .* put each game on one line"):
         games_of(tmp_path / "games.json", PRETTY.encode())
 
 

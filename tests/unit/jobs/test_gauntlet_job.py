@@ -296,8 +296,8 @@ def test_a_full_disk_is_said_and_the_job_goes_on_afterwards(tmp_path, monkeypatc
     ("changes", "message"),
     [
         ({"candidate": "nowhere.pth"}, r"nowhere\.pth: this file does not exist"),
-        ({"champion": "heuristic"}, "the candidate is its own champion"),
-        ({"anchors": ["heuristic"]}, "the candidate is its own anchor"),
+        ({"champion": "heuristic"}, "the candidate cannot also be the champion"),
+        ({"anchors": ["heuristic"]}, "the candidate cannot also be the anchor"),
         ({"games": 50}, "the maximum of 24 games is below the minimum of 50"),
         ({"games": 1, "games_max": 1}, "no whole number of blocks"),
         ({"qualify_games": 5000}, "the book of hex8_2p has 1024 openings"),

@@ -153,7 +153,7 @@ def test_a_parent_that_ends_while_the_kernel_is_asked_is_noticed(monkeypatch):
         (RuntimeError("CUDA out of memory. Tried to allocate 2 GiB"), "out of memory: on the GPU: CUDA out"),
         (RuntimeError("CUDA error: device-side assert triggered\nmore"), "the GPU failed: CUDA error: device-side"),
         (RuntimeError("DefaultCPUAllocator: can't allocate memory: you tried"), "out of memory: "),
-        (ModuleNotFoundError("No module named 'torch'", name="torch"), "torch is not installed; install it"),
+        (ModuleNotFoundError("No module named 'torch'", name="torch"), "PyTorch is not installed; install it"),
     ],
 )
 def test_what_a_person_can_mend_is_one_line_and_exit_code_2(tmp_path: Path, monkeypatch, capsys, error, says):

@@ -45,7 +45,7 @@ def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_an
     cluster.node("b")
     pipeline.leadership = Leading()  # type: ignore[assignment]
     pipeline.membership.update(cluster.state, 1000.0)
-    assert pipeline.membership.unfit(cluster.state, 1030.0) == {"b": "it has sent no heartbeat yet"}
+    assert pipeline.membership.unfit(cluster.state, 1030.0) == {"b": "it has not sent a heartbeat yet"}
     pipeline.membership.hear_report("b", NodeReport(session=1, versions=PRESENT), 1000.0)
     assert pipeline.membership.unfit(cluster.state, 1030.0) == {}
     assert pipeline.membership.unfit(cluster.state, 1031.0) == {"b": "silent for 31 s"}

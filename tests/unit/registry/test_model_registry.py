@@ -263,7 +263,7 @@ def test_only_legal_transitions_happen_and_each_is_noted(registry, nets, start, 
 def test_production_is_neither_entered_nor_left_by_a_transition(filled):
     assert all(Stage.PRODUCTION not in ways for ways in LEGAL.values())
     for stage in Stage:
-        with pytest.raises(RulesError, match="no other stage, except by installing another version"):
+        with pytest.raises(RulesError, match="no other stage, unless another version is installed"):
             filled.transition(KEY, 2, stage, NOW, "why")
 
 
@@ -569,7 +569,7 @@ def test_an_interrupted_install_whose_file_is_lost_is_given_up(filled, nets):
     )
     filled.files.blob(nets[2].sha256).unlink()
     (done,) = filled.repair(NOW)
-    assert done.startswith(f"gave up the install of hex8_2p {nets[2].sha256[:16]}: ")
+    assert done.startswith(f"abandoned the installation of hex8_2p {nets[2].sha256[:16]}: ")
     assert filled.production(KEY).version == 2
     assert faults(filled) == [Fault.MISSING_BLOB]
 

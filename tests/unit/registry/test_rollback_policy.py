@@ -65,8 +65,8 @@ def test_a_net_that_loses_everything_is_taken_back_at_the_least_number_of_games(
     assert decision.bound is not None
     assert decision.bound > 50
     assert decision.reason == (
-        "about 2000 Elo lost over 50 games, significantly more than 50 Elo or 10.0% of the games by the test "
-        "since the install"
+        "about 2000 Elo lost over 50 games, significantly more than 50 Elo or 10.0% of the games according to "
+        "the test since the install"
     )
     assert (decision.statistics.games, decision.statistics.share, decision.statistics.expected_share) == (50, 0.0, 0.5)
 

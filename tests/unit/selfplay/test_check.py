@@ -86,7 +86,7 @@ def test_a_missing_half_is_found(path):
 
 def test_foreign_rules_are_found(path):
     edited_manifest(path, lambda form: form.update(rules_digest="0" * 64))
-    refused(path, ShardFault.FOREIGN_RULES, "played by rules 0000000000000000")
+    refused(path, ShardFault.FOREIGN_RULES, "played under rules 0000000000000000")
 
 
 def test_an_illegal_choice_is_found(path, tmp_path):
@@ -129,7 +129,7 @@ def test_games_cut_otherwise_are_found(path, tmp_path):
     )
     counts[0] += 2
     counts[1] -= 2
-    refused(tampered(tmp_path / "b", path, counts=counts), ShardFault.REPLAY, "the game is over before it")
+    refused(tampered(tmp_path / "b", path, counts=counts), ShardFault.REPLAY, "the game is already over at that point")
 
 
 def test_the_game_that_does_not_replay_is_named(path, tmp_path, monkeypatch):
@@ -169,7 +169,7 @@ def put(array: np.ndarray, value: float) -> np.ndarray:
 @pytest.mark.parametrize(
     ("name", "value", "text"),
     [
-        ("counts", 0, "one without a choice"),
+        ("counts", 0, "a game has no choices"),
         ("counts", (1 << 16) + 1, "too many choices"),
         ("counts", 3, "do not add up"),
         ("flags", 8, "an entry is unknown"),
@@ -201,9 +201,7 @@ def test_numbers_out_of_their_range_are_found(path, tmp_path, name, value, text)
 def test_flags_that_are_not_as_many_as_the_targets_are_found(path, tmp_path):
     flags = read_shard(path).columns.flags.copy()
     for value in (flags | FULL, flags & ~np.uint8(FULL)):
-        refused(
-            tampered(tmp_path / "a", path, flags=value), ShardFault.FORMAT, "not as many full rows as policy targets"
-        )
+        refused(tampered(tmp_path / "a", path, flags=value), ShardFault.FORMAT, "the number of full rows differs")
 
 
 @pytest.mark.parametrize("count", ["games", "plies", "decisions", "samples"])

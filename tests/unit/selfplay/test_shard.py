@@ -98,7 +98,10 @@ def with_choice(game, choice):
         (lambda game: replace(game, targets=[target * 0 for target in game.targets]), "not a distribution"),
         (lambda game: with_choice(game, 2026), "choice 0: it is not legal"),
         (lambda game: replace(game, ending=replace(game.ending, hash=1)), "hash 1 recorded"),
-        (lambda game: replace(game, targets=[*game.targets[:-1], np.ones(999, np.float32)]), "not as long"),
+        (
+            lambda game: replace(game, targets=[*game.targets[:-1], np.ones(999, np.float32)]),
+            "does not match the number of legal decisions",
+        ),
     ],
 )
 def test_a_game_that_is_not_one_is_not_written(tmp_path, spoil, message):
@@ -115,7 +118,7 @@ def test_an_empty_shard_and_a_head_that_cannot_be_read_back_are_refused(tmp_path
         write_shard(tmp_path, played_games(count=1), shard_head(created_at=naive))
     with pytest.raises(InvariantError, match="not a JSON object"):
         write_shard(tmp_path, played_games(count=1), shard_head(search={"x": float("nan")}))
-    with pytest.raises(InvariantError, match="host: must be a printable text"):
+    with pytest.raises(InvariantError, match="host: must be printable text"):
         write_shard(tmp_path, played_games(count=1), shard_head(host="a\nb"))
     assert list(tmp_path.iterdir()) == []
 

@@ -494,14 +494,14 @@ def test_a_net_that_nobody_has_hinders_the_job_and_says_nothing_of_a_champion(tm
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
     name = assigned(cluster, cluster.do(Enqueue(task=task, priority=90)).job or "")
     node = Node(tmp_path, cluster)
-    node.manager.inputs = inputs = Inputs("net aaaa is on none of n2")
+    node.manager.inputs = inputs = Inputs("net aaaa was not found on n2")
     inputs.come.set()
 
     async def main(group: asyncio.TaskGroup) -> None:
         node.manager.reconcile(cluster.state, group)
         await asyncio.wait({node.manager.running[name].task})
         job = node.job(name)
-        assert (job.status, job.attempts, job.reason) == ("queued", 0, "net aaaa is on none of n2")
+        assert (job.status, job.attempts, job.reason) == ("queued", 0, "net aaaa was not found on n2")
         assert node.launcher.children == []
 
     run(main)

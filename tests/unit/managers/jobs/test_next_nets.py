@@ -98,7 +98,7 @@ def test_a_net_that_cannot_be_fetched_is_logged_once_and_asked_for_again(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ):
     async def main(node: Learning, inputs: Inputs, group: asyncio.TaskGroup) -> None:
-        inputs.error = "net bbbb is on none of n2"
+        inputs.error = "net bbbb was not found on n2"
         inputs.come.set()
         node.consensus.cluster.candidate(B)
         await node.looks(group, 2 * RETRY_S + 10)

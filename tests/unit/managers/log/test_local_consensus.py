@@ -179,7 +179,7 @@ def test_a_snapshot_that_fails_stops_no_proposal_and_is_tried_again(caplog):
         async with consensus(files, compact_records=4) as served:
             for body in bodies(20):
                 await served.propose(body, WAIT_S)
-        assert "no snapshot was made" in caplog.text
+        assert "the snapshot could not be written" in caplog.text
         assert any(name.startswith("snapshot-") for name in disk.cached)
         async with consensus(FaultyFiles(disk)) as served:
             assert served.state == tuple(bodies(20))

@@ -85,7 +85,7 @@ def test_a_net_is_read_to_its_end_and_by_one_process_whoever_waits_for_it(folder
         while not (tmp_path / "said").exists():  # noqa: ASYNC110 - another process makes it
             await asyncio.sleep(0.01)
         first.cancel()
-        with pytest.raises(StorageError, match="no valid answer"):
+        with pytest.raises(StorageError, match="an invalid result"):
             await intake.admit("a.pth", KEY)
 
     asyncio.run(run())
@@ -148,7 +148,7 @@ def test_a_reader_that_fails_is_told_by_its_last_line(folder):
     (folder.models / "a.pth").write_bytes(b"no net")
     with pytest.raises(StorageError, match="a process was started"):
         admitted(folder, "a.pth", command=NEVER)
-    with pytest.raises(StorageError, match="no valid answer"):
+    with pytest.raises(StorageError, match="an invalid result"):
         admitted(folder, "a.pth", command=(sys.executable, "-c", "print('{}')"))
     with pytest.raises(StorageError, match="no process could be started"):
         admitted(folder, "a.pth", command=(str(folder.root / "nowhere"),))

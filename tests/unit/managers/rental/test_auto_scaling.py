@@ -19,7 +19,7 @@ def scaling(it: Renting) -> AutoScaling:
 def test_the_first_machines_come_at_once_and_others_when_there_was_work_twice():
     it = Renting()
     decider = scaling(it)
-    assert decider.growth(it.ledger, NONE, it.now) == (0, "more machines would have no work")
+    assert decider.growth(it.ledger, NONE, it.now) == (0, "more machines would be idle")
     assert decider.growth(it.ledger, WORK, it.now) == (2, "")
     it.rent("aa")
     decider.growth(it.ledger, NONE, it.now)
@@ -49,7 +49,7 @@ def test_machines_count_in_every_phase():
         ),
         (
             {"failed_starts": 4, "failed_at": 999_990.0},
-            "4 machines in a row did not start or cost too much; the next one is tried in 110 s",
+            "4 machines in a row did not start or cost too much; trying again in 110 s",
         ),
         ({"plan": PLAN.model_copy(update={"machines": ()})}, "no machines are wanted"),
     ],
@@ -66,7 +66,7 @@ def test_an_offer_is_not_taken_unless_the_machines_there_are_known():
     it.list()
     assert decider.obstacle(it.ledger, WISH, it.offer(), it.now) == ""
     it.later(181)
-    assert "not known" in decider.obstacle(it.ledger, WISH, it.offer(), it.now)
+    assert "cannot list" in decider.obstacle(it.ledger, WISH, it.offer(), it.now)
 
 
 def test_an_offer_is_not_taken_against_the_plan():

@@ -20,7 +20,7 @@ def test_it_says_what_was_chosen_and_why():
     )
     busy(cluster, 16, 40_000_000)
     assert said(cluster).startswith(
-        "A nano net is playing with 256 simulations per decision, because training cannot use more games than that."
+        "A nano net is playing with 256 simulations per decision, because training cannot keep up with more games."
     )
 
 

@@ -202,7 +202,7 @@ def test_at_a_node_without_an_admin_token_the_users_own_one_counts(tmp_path: Pat
     async def run() -> None:
         worker = Credentials(None, Token(CLUSTER, "a test"))
         async with pair(tokens(), folder=tmp_path, of_first=worker) as (_, second, client):
-            with pytest.raises(RequestError, match=r"l is the leader, at .*; f has no token to present to it"):
+            with pytest.raises(RequestError, match=r"l is the leader, at .*; f has no token for the leader"):
                 await request(tmp_path, "POST", "/admin/halt")
             monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "x" * 24)
             with pytest.raises(RequestError, match="this node does not accept the token"):
@@ -225,7 +225,7 @@ def test_a_refusal_is_told_with_its_values_and_what_to_do(tmp_path: Path, monkey
                 await request(tmp_path, "POST", "/admin/halt")
             assert first.leader is not None
             assert str(refusal.value) == (
-                f"l is the leader, at {first.leader.addresses[0]}; f has no token to present to it: set "
+                f"l is the leader, at {first.leader.addresses[0]}; f has no token for the leader: set "
                 "RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
             )
 

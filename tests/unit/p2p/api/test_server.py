@@ -155,8 +155,8 @@ def test_a_loop_is_found_by_its_folder_and_only_while_it_runs(runtime: Path, tmp
     asyncio.run(run())
     assert door.orders == ["why"]
     assert notes[1:] == [
-        "node.metrics_port is 0: this port is off",
-        "node.health_port is 0: this port is off",
+        "node.metrics_port is 0: this port is disabled",
+        "node.health_port is 0: this port is disabled",
     ]
     assert list((runtime / "ringrift").iterdir()) == []
 

@@ -292,7 +292,7 @@ def test_loops_are_asked_for_by_the_documents_names(node: RecordedNode):
     [
         ((200, {"status": "ok"}), "healthy", ()),
         ((200, {"status": "ok", "degraded": ["CURRICULUM is failed"]}), "degraded", ("CURRICULUM is failed",)),
-        ((200, {"status": "halted"}), "degraded", ("halted: no jobs are started",)),
+        ((200, {"status": "halted"}), "degraded", ("halted: not starting any jobs",)),
         ((503, {"status": "failing", "reasons": ["disk"], "degraded": ["x"]}), "unhealthy", ("disk", "x")),
     ],
 )
@@ -314,7 +314,7 @@ def test_of_other_nodes_it_is_known_what_gossip_tells(node: RecordedNode):
     checks = get_health_check_orchestrator()
     found = {name: asyncio.run(checks.check_node_health(name)) for name in ("n2", "n3", "n5", "n6", "n7")}
     assert {name: (it.status, it.reasons) for name, it in found.items()} == {
-        "n2": ("unknown", ("alive; ask that node directly for its health",)),
+        "n2": ("unknown", ("alive; ask that node directly about its health",)),
         "n3": ("unhealthy", ("not alive", "silent for 60 s")),
         "n5": ("healthy", ()),
         "n6": ("degraded", ("paused",)),

@@ -33,7 +33,9 @@ def test_a_name_of_later_names_itself_and_what_to_use_when_it_is_used(name):
     found = getattr(p2p.client, name)
     assert name in repr(found)
     for use in (lambda: found("all"), lambda: found.get_instance, lambda: found.HIGH):
-        with pytest.raises(NotYetAvailable, match=f"^{name} is not in this version; use instead: .") as raised:
+        with pytest.raises(
+            NotYetAvailable, match=f"^{name} is not available in this version; use this instead: ."
+        ) as raised:
             use()
         assert MEANWHILE[name] in str(raised.value)
 

@@ -61,7 +61,7 @@ def test_a_healthy_gpu_passes():
         ),
         (
             {"": {"memory_free_bytes": 60 * GB}}, {}, "programs",
-            "another program, which the driver does not name, is using 20.0 GB", "stop the program",
+            "an unidentified program is using 20.0 GB", "stop the program",
         ),
         (
             {"selfplay": {"jobs": 5, "busy_share": 0.5}, "": {"memory_free_bytes": 79 * GB}}, {}, "cause",

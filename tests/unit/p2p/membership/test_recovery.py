@@ -102,7 +102,7 @@ def test_everything_in_the_log_counts_and_the_old_one_is_kept(tmp_path: Path):
         assert (found.node, found.version, found.uncertain, found.voters) == ("b", 42, 1, ("a", "b", "c"))
         text = "\n".join(found.lines())
         assert f"{GAME} {NET[:10]}" in text
-        assert "the last 1 commands were not known to be committed" in text
+        assert "the last 1 commands may not have been committed" in text
         assert {path.name: path.read_bytes() for path in folder.group.iterdir() if path.name != "lock"} == {
             name: content for name, content in before.items() if name != "lock"
         }, "it was only read"

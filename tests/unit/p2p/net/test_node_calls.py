@@ -176,7 +176,7 @@ def test_a_node_without_an_address_cannot_be_called():
 
     async def test(calls: NodeCalls) -> None:
         made.addresses["b"] = ()
-        with pytest.raises(Unreachable, match="no address of it is known"):
+        with pytest.raises(Unreachable, match="its address is not known"):
             await ask(calls)
 
     run(made, test)

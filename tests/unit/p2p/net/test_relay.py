@@ -173,7 +173,7 @@ def test_over_tls_the_certificate_is_the_shared_one_or_has_the_name_of_the_node(
             return await a.ask("l")
 
     assert asyncio.run(ask(named))
-    with pytest.raises(Unreachable, match="through other nodes: its certificate does not have the name l"):
+    with pytest.raises(Unreachable, match="through other nodes: its certificate is not valid for l"):
         asyncio.run(ask(other))
 
 

@@ -89,7 +89,7 @@ def test_all_pages_are_read():
 def test_a_list_that_is_not_whole_is_an_error():
     with pytest.raises(ProviderError, match="lists 1 machines of 2"):
         listed(page(RUNNING, total=2))
-    with pytest.raises(ProviderError, match="that never ends"):
+    with pytest.raises(ProviderError, match="too many pages"):
         listed(*[page(RUNNING, token="again")] * 100)
 
 
