@@ -8,6 +8,7 @@ promoted. Linux only; each node takes 110 MB of memory and a port from 26000 on.
 
 import argparse
 import json
+import os
 import re
 import signal
 import socket
@@ -25,7 +26,7 @@ from typing import Any
 import psutil
 
 from p2p.membership.heartbeat import UNHEARD
-from tests.e2e.pretending_node import SHARD_GAMES, SHARD_S
+from tests.e2e.pretending_node import GO, SHARD_GAMES, SHARD_S
 from tests.exchange_files import GAME
 
 PORT = 26000
@@ -34,7 +35,9 @@ SETTINGS = (
     "node.disk_floor_gb=0", "node.metrics_port=0", "node.health_port=0",
 )  # fmt: skip
 AT_ONCE = 8  # nodes that start together
-SETTLED_S = 75.0  # until then voters are added
+FORMED_S = 45.0  # after the last start; until then voters are added
+SETTLED_S = 30.0  # after the jobs have begun
+ENVIRONMENT = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
 WAIT_S = 600.0
 SAMPLE_S = 5.0
 
@@ -67,9 +70,13 @@ def running(folder: Path, count: int, cores: int) -> Iterator[list[psutil.Popen]
             words += ["--port", str(PORT + number), "--data-dir", str(folder / f"n{number}")]
             words += [f"--set={it}" for it in (*SETTINGS, f"node.cores={cores}")] + ["--peers", peers] * bool(peers)
             with (folder / f"n{number}.log").open("wb") as log:
-                nodes.append(psutil.Popen(words, stdout=log, stderr=log, start_new_session=True))
+                nodes.append(
+                    psutil.Popen(words, stdout=log, stderr=log, cwd=folder, env=ENVIRONMENT, start_new_session=True)
+                )
             if number % AT_ONCE == 0 or number == count - 1:
                 wait_until(lambda number=number: ask(number).get("leader_id"))
+        sleep(FORMED_S)
+        (folder / GO).touch()
         yield nodes
     finally:
         for node in nodes:
@@ -131,6 +138,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=60.0)
     parser.add_argument("--strangers", type=int, default=0)
     wish = parser.parse_args()
+    wish.folder = wish.folder.absolute()
     wish.folder.mkdir(parents=True)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the nodes end, too
 

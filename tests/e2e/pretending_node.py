@@ -1,6 +1,7 @@
 """A node as `python -m p2p` whose jobs compute nothing, so that a hundred of them fit on one machine.
 
-Each process of a job is a task that writes a shard of random bytes every SHARD_S, and reports as selfplay does.
+Each process of a job is a task that writes a shard of random bytes every SHARD_S, and reports as selfplay does. It
+begins when the file GO exists in the working folder, because one machine cannot start many nodes while they work.
 """
 
 import asyncio
@@ -18,6 +19,7 @@ from p2p.cli.node import main
 from p2p.node import orchestrator
 from tests.exchange_files import NOON, put_shard
 
+GO = "go"
 SHARD_S = 8  # four such jobs write as many files as a machine with a GPU
 SHARD_BYTES = 4000
 SHARD_GAMES = 2  # as `put_shard` says
@@ -33,6 +35,8 @@ class Pretender:
 
     async def reports(self) -> AsyncIterator[Report]:
         """A report every second, until it is stopped."""
+        while not (self._stopped.is_set() or Path(GO).exists()):  # noqa: ASYNC110, ASYNC240 - another process makes it
+            await asyncio.sleep(1.0)
         seconds, games = secrets.randbelow(SHARD_S), 0
         while not self._stopped.is_set():
             with suppress(TimeoutError):
