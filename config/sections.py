@@ -158,10 +158,7 @@ class NodeSettings(Section):
         default=168, ge=0, le=1e6, description="time without contact after which the leader removes a node; 0: never"
     )
     forget_spot_after_hours: float = Field(
-        default=24,
-        ge=0,
-        le=1e6,
-        description="time without contact after which the leader removes a spot node; 0: never",
+        default=24, ge=0, le=1e6, description="like `forget_after_hours`, for spot nodes"
     )
     swim_enabled: bool = Field(
         default=True, description="take part in gossip; otherwise only the leader hears from this node"
@@ -215,10 +212,7 @@ class SelfplaySettings(Section):
         default=20,
         ge=0,
         le=100_000,
-        description=(
-            "number of decisions in a game that are sampled from the search's result; after that, the best one "
-            "is played"
-        ),
+        description="decisions per game that are sampled from the search's result; after that, the best is played",
     )
     minutes_per_job: float = Field(default=10, gt=0, le=1440, description="length of a job")
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")
@@ -357,15 +351,13 @@ class PromotionSettings(Section):
     )
     skip_gauntlet: bool = Field(default=False, description="promote every candidate without a gauntlet")
     random_win_rate: Rate = Field(
-        default=0.85, description="share of games that a candidate must win against random, with statistical confidence"
+        default=0.85, description="win rate that a candidate must clearly exceed against random"
     )
     heuristic_win_rate: Rate = Field(
-        default=0.60,
-        description="share of games that a candidate must win against the heuristic, with statistical confidence",
+        default=0.60, description="win rate that a candidate must clearly exceed against the heuristic"
     )
     vs_previous_win_rate: Rate = Field(
-        default=0.50,
-        description="share of games that a candidate must win against the champion, with statistical confidence",
+        default=0.50, description="win rate that a candidate must clearly exceed against the champion"
     )
     max_promotions_per_day: int | None = Field(
         default=None, ge=1, le=10_000, description="maximum promotions per configuration in 24 hours; null: no limit"
@@ -417,18 +409,11 @@ class ScoreWeights(Section):
     staleness: float = Field(
         default=0.30, ge=0, le=1000, description="weight of the time since the configuration's last games"
     )
-    elo_velocity: float = Field(
-        default=0.20, ge=0, le=1000, description="weight of the configuration's Elo gain per hour"
-    )
-    curriculum: float = Field(
-        default=0.20, ge=0, le=1000, description="how much the configuration's curriculum weight counts"
-    )
+    elo_velocity: float = Field(default=0.20, ge=0, le=1000, description="weight of the Elo gain per hour")
+    curriculum: float = Field(default=0.20, ge=0, le=1000, description="influence of the curriculum weight")
     quality: float = Field(default=0.15, ge=0, le=1000, description="weight of the quality of the configuration's data")
     data_deficit: float = Field(
-        default=0.15,
-        ge=0,
-        le=1000,
-        description="weight of the games that the configuration lacks compared with the others",
+        default=0.15, ge=0, le=1000, description="weight of having fewer games than other configurations"
     )
 
     @model_validator(mode="after")
@@ -573,10 +558,7 @@ class LogSettings(Section):
         default=10_000, ge=1, le=10_000_000, description="number of log records after which a snapshot is written"
     )
     snapshot_bytes: int = Field(
-        default=1 << 24,
-        ge=1 << 12,
-        le=1 << 32,
-        description="size of the log in bytes after which a snapshot is written",
+        default=1 << 24, ge=1 << 12, le=1 << 32, description="bytes of log after which a snapshot is written"
     )
 
 

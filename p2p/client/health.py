@@ -71,6 +71,6 @@ def _in_process(node: str, health: Health) -> NodeHealth:
     """The result of a health check, from what a node reports about itself."""
     if health.status == "failing":
         return NodeHealth(node=node, status="unhealthy", reasons=(*health.reasons, *health.degraded))
-    halted = ("halted: no jobs are started",) if health.status == "halted" else ()
+    halted = ("halted: not starting any jobs",) if health.status == "halted" else ()
     reasons = (*halted, *health.degraded)
     return NodeHealth(node=node, status="degraded" if reasons else "healthy", reasons=reasons)

@@ -132,7 +132,8 @@ def _row_refusals(row: GauntletRow, rule: GateRow, alpha: float) -> Iterator[str
         )
     found = _outcome(row)
     if row.outcome is not found:
-        yield f"inconsistent result {who}: {row.outcome}, but {score} are {found or 'no test'}"
+        shown = f"the result of {score} is {found}" if found else f"{score} are not a complete test"
+        yield f"inconsistent result {who}: recorded as {row.outcome}, but {shown}"
     known = BUILT_IN_PLAYERS.get(row.opponent)
     if known is not None and (row.agent.sha256, row.agent.sims) != (known.sha256, None):
         yield f"{row.agent.sha256[:16]} played as {row.opponent}, but is a different agent"

@@ -249,7 +249,7 @@ def test_a_machine_can_end_itself_with_its_own_key(cloud: Cloud):
         assert await asyncio.to_thread(own_machine.end, environment) == ""
         assert cloud.market.computing() == []
         assert len(cloud.market.existing()) == (cloud.name == "runpod")
-        assert "no provider" in own_machine.end({key: "x"})
+        assert "no API key" in own_machine.end({key: "x"})
         environment[key] = "wrong"
         assert "status 40" in await asyncio.to_thread(own_machine.end, environment)
 

@@ -164,7 +164,7 @@ def test_the_rates_of_the_gate_can_be_moved(monkeypatch: pytest.MonkeyPatch):
 @pytest.mark.parametrize("text", ["85", "0", "1", "-0.5", "nan", "inf", "60%", "much"])
 def test_a_rate_that_is_no_share_is_said(text, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setenv("RINGRIFT_PROMOTION_RANDOM_WIN_RATE", text)
-    with pytest.raises(ConfigError, match=r"RINGRIFT_PROMOTION_RANDOM_WIN_RATE is .*; use a share above 0"):
+    with pytest.raises(ConfigError, match=r"RINGRIFT_PROMOTION_RANDOM_WIN_RATE is .*; use a fraction between 0 and 1"):
         promotion_rates()
 
 

@@ -62,8 +62,8 @@ def test_games_have_the_line_where_they_begin(tmp_path):
         ),
         (b'{"id": 1}\n{"id": "caf\xe9"}', "from line 2 on: .* is not UTF-8"),
         ("{}".encode("utf-16-le"), "UTF-16 without a byte-order mark; save the file as UTF-8"),
-        (b'{"id": 1}\n{\n"id": 1,\n}', r"games.json:4: not JSON: .*, at column 1, '}'"),
-        (b'{"id": 1}\n{"id"', "games.json:2: not JSON: .*, at its end"),
+        (b'{"id": 1}\n{\n"id": 1,\n}', r"games.json:4: not valid JSON: .*, at column 1, '}'"),
+        (b'{"id": 1}\n{"id"', "games.json:2: not valid JSON: .*, at its end"),
         (b"[" * 100_000, "games.json:1: the JSON is nested too deeply to be a game record"),
         (b"{}\n[{}, 7]", "games.json:2: a game must be a JSON object"),
         (gzip.compress(LINES.encode() * 99)[:-20], "damaged after line"),
@@ -79,7 +79,7 @@ def test_games_before_a_bad_line_are_read(tmp_path):
     path.write_text(LINES + "oops\n" + LINES)
     found = read_records(path)
     assert [next(found)[1], next(found)[1]] == GAMES
-    with pytest.raises(StorageError, match=r"games\.jsonl:3: not JSON"):
+    with pytest.raises(StorageError, match=r"games\.jsonl:3: not valid JSON"):
         next(found)
 
 

@@ -138,9 +138,9 @@ def test_a_net_of_four_players_is_judged_by_its_own_thresholds():
         (other(PREVIOUS, alpha=0.05), PRESENT, "alpha 0.050000, .*; the gate has .* 0.030396"),
         (other(ANCHOR, h1=0.46), PRESENT, "tested against anchor .* H1 0.4600"),
         (other(ANCHOR, beta=1e-6), PRESENT, "beta 0.000001"),
-        (other(RANDOM, h0=0.95), PRESENT, "contradiction against random .*: passed, but .* are no test"),
-        (other(HEURISTIC, blocks=(20, 60, 40)), PRESENT, "contradiction against heuristic .*: passed, but"),
-        (other(ANCHOR, h0=1e-20), PRESENT, "contradiction against anchor .* no test"),
+        (other(RANDOM, h0=0.95), PRESENT, "inconsistent .* random .* passed, but .* not a complete test"),
+        (other(HEURISTIC, blocks=(20, 60, 40)), PRESENT, "inconsistent .* heuristic .* passed, but"),
+        (other(ANCHOR, h0=1e-20), PRESENT, "inconsistent .* anchor .* not a complete test"),
         (gauntlet(*PASSED, ANCHOR, candidate_number=2), PRESENT, "the gate has .* 0.007599"),
     ],
 )  # fmt: skip

@@ -97,7 +97,7 @@ def with_choice(game, choice):
         (lambda game: replace(game, root_values=game.root_values + 0.5), "not a probability"),
         (lambda game: replace(game, targets=[target * 0 for target in game.targets]), "not a distribution"),
         (lambda game: with_choice(game, 2026), "choice 0: it is not legal"),
-        (lambda game: replace(game, ending=replace(game.ending, hash=1)), "hash 1 recorded"),
+        (lambda game: replace(game, ending=replace(game.ending, hash=1)), "hash 1 was recorded"),
         (
             lambda game: replace(game, targets=[*game.targets[:-1], np.ones(999, np.float32)]),
             "does not match the number of legal decisions",

@@ -181,7 +181,7 @@ def test_a_search_ends_with_the_champion_that_began_it(asked: Asked, tmp_path: P
         ({"game": GAME, "plies": ["P 0,0 2", "C 0,0*1,0>2,0"]}, 400, "ply 2: "),
         ({"game": GAME, "plies": ["x" * 4000]}, 400, "ply 1: "),
         ({"game": "hex8_3p", "swap": True}, 400, "only in two-player games"),
-        ({"game": GAME, "position": {"h": [1, 1], "e": [0, 0], "t": [0, 0]}}, 400, "are not 2 x 18"),
+        ({"game": GAME, "position": {"h": [1, 1], "e": [0, 0], "t": [0, 0]}}, 400, "do not add up to 2 x 18"),
         ({"game": GAME, "position": {"f": [], "h": [18, 18], "e": [0, 0], "t": [0, 0]}}, 400, "'f' must be"),
         ({"record": {"bd": "hex8", "n": 2, "L": 5, "plies": []}}, 400, "lines have 4 markers"),
         ({"record": {"bd": "hex8", "n": 2, "plies": ["NL"] * 5001}}, 400, "at most 5000"),

@@ -143,7 +143,7 @@ def test_https_where_there_is_none_and_none_where_there_is_are_named(tmp_path: P
         NodeHttp(node.url.replace("http:", "https:")).get("/health", NodeAnswer)
     certificate, key = write_certificate(tmp_path)
     with RecordedNode(tls=(certificate, key)) as node:
-        with pytest.raises(NodeUnreachable, match=r"not trusted: self.?signed certificate; SSL_CERT_FILE"):
+        with pytest.raises(NodeUnreachable, match=r"not trusted: self.?signed certificate; set SSL_CERT_FILE"):
             NodeHttp(node.url).get("/health", NodeAnswer)
         with pytest.raises(NodeUnreachable, match="it may expect https"):
             NodeHttp(node.url.replace("https:", "http:")).get("/health", NodeAnswer)
