@@ -31,7 +31,9 @@ CHECK_S = 10.0  # between two checks whether it is idle or hangs
 HANG_S = 90.0  # for one answer
 WAITING_MAX = 64  # questions
 END_S = 5.0
-RECORDED = frozenset({"games", "live", "game", "against"})  # questions that are not about a game in play
+RECORDED = frozenset(
+    {"games", "live", "game", "against", "lesson", "study"}
+)  # questions that are not about a game in play
 
 logger = logging.getLogger(__name__)
 

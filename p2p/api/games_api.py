@@ -11,7 +11,7 @@ import asyncio
 import json
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import TypeVar
+from typing import TypeVar, get_args
 from urllib.parse import urlencode
 
 from aiohttp import web
@@ -26,9 +26,9 @@ from p2p.api.models_api import DIGITS, DIGITS_MIN
 from p2p.api.shared_answers import SharedAnswers
 from p2p.exchange.exchange import Exchange
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, json_answer, limit_of, serialized_answer
+from p2p.net.json_answer import Handlers, json_answer, limit_of, number_of, serialized_answer
 from p2p.net.node_calls import CallError
-from ringrift_core.play.records import GameRow, GamesAnswer, LiveAnswer, after_cursor, order, page_of
+from ringrift_core.play.records import GameRow, GamesAnswer, LiveAnswer, Result, after_cursor, order, page_of
 
 KINDS = ("selfplay", "gauntlet", "person")
 ASKED_MAX = 16  # other nodes that are asked for a list
@@ -68,7 +68,16 @@ class Games:
             after = None if cursor is None else after_cursor(cursor)
         except ValueError:
             raise RequestError(f"cursor is {str(cursor)[:20]!r}; use `next` from an earlier response") from None
-        wanted = {"game": game_of(request), "kind": one_of(request, "kind", KINDS)}
+        result = one_of(request, "result", get_args(Result))
+        if result in {"won", "lost"} and model is None:
+            raise RequestError(f"result={result} needs a net; add model=DIGEST")
+        wanted = {
+            "game": game_of(request),
+            "kind": one_of(request, "kind", KINDS),
+            "result": result,
+            "plies_min": number_of(request, "plies_min", 0, PLIES_MAX),
+            "plies_max": number_of(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
+        }
         own = found_in(
             await self._play.ask(
                 "games", after=after, limit=limit, model=None if model is None else digits_of(model), **wanted

@@ -12,7 +12,7 @@ from aiohttp import web
 
 from managers.jobs.play_process import PlayProcess
 from managers.pipeline import Pipeline
-from managers.report.model_rows import ModelRow, elo_rows, model_rows
+from managers.report.model_rows import ModelRow, model_rows
 from p2p.api.cluster_api import game_of, in_thread
 from p2p.api.forms import EmptyForm
 from p2p.api.games_api import Games, first_of, found_in
@@ -21,7 +21,7 @@ from p2p.api.play_forms import PlayForm, PlyForm, SeatForm, StartForm
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer, serialized_answer
 from ringrift_core.errors import RingriftError
-from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.play.records import PlayerRow, PlayersAnswer, SeatRow
 from ringrift_core.players.levels import CHAMPION, LEVELS, PREFIX, Level, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS
@@ -47,7 +47,7 @@ class PlayApi:
             "GET /play/players": self._players,
             "GET /play/{id}": self._state,
             "POST /play/{id}/ply": self._ply,
-            **{f"POST /play/{{id}}/{what}": self._order for what in ("undo", "hint", "save")},
+            **{f"POST /play/{{id}}/{what}": self._order for what in ("undo", "takeback", "resign", "hint", "save")},
             "DELETE /play/{id}": self._end,
         }
 
@@ -115,7 +115,6 @@ class PlayApi:
         game = game_of(request)
         if game is None:
             raise RequestError("choose a game, for example ?game=hex8_2p")
-        elos = {it.sha256: it.elo for it in elo_rows(self._pipeline.consensus.state, game) if it.sims is None}
         nets = sorted(await self._nets(ConfigKey.parse(game)), key=lambda net: net.role != CHAMPION)
         rows = [
             PlayerRow(
@@ -125,14 +124,14 @@ class PlayApi:
         ]
         rows.append(PlayerRow(who=EXPERT, name=EXPERT, version=None, elo=EXPERT_ELOS[game]))
         rows += [
-            PlayerRow(who=who, name=known.label, version=None, elo=elos.get(known.sha256, known.elo))
+            PlayerRow(who=who, name=known.label, version=None, elo=known.elo, searches=who == SEARCHING)
             for who, known in reversed(BUILT_IN_PLAYERS.items())
         ]
         rows += [
-            PlayerRow(who=f"{PREFIX}{level.name}", name=_level_name(level), version=None, elo=level.elo)
+            PlayerRow(who=f"{PREFIX}{level.name}", name=_level_name(level), version=None, elo=level.elo, searches=False)
             for level in reversed(LEVELS[game])
         ]
-        return json_answer(PlayersAnswer(players=tuple(rows)))
+        return json_answer(PlayersAnswer(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
 
     async def _state(self, request: web.Request) -> web.Response:
         answer = await self._play.ask("state", table=request.match_info["id"], first=first_of(request))
@@ -143,7 +142,7 @@ class PlayApi:
         return serialized_answer(found_in(await self._play.ask("ply", table=request.match_info["id"], text=form.text)))
 
     async def _order(self, request: web.Request) -> web.Response:
-        """Undo, hint or save, as the last part of the path says."""
+        """Do what the last part of the path names."""
         await body_of(request, EmptyForm)
         what = request.path.rpartition("/")[2]
         return serialized_answer(found_in(await self._play.ask(what, table=request.match_info["id"])))

@@ -39,6 +39,12 @@ class PlayForm(StateRecord):
     from_: Annotated[StartForm | None, Field(alias="from")] = None
 
 
+class LessonForm(StateRecord):
+    """The plies that a learner has chosen since the start of a lesson."""
+
+    plies: Annotated[tuple[Annotated[str, Field(max_length=1000)], ...], Field(max_length=16)] = ()
+
+
 class PlyForm(StateRecord):
     """A ply in notation."""
 

@@ -22,7 +22,7 @@ from managers.report.model_rows import ModelRow
 from managers.report.status_records import Status
 from managers.state.commands import Command
 from p2p.api import answers, forms
-from p2p.api.play_forms import PlayForm, PlyForm
+from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.consensus.following import Proposed
 from p2p.exchange.refs import ChunkList, ManifestPage, Ref, RunRef
@@ -154,6 +154,9 @@ GAMES = (
     Query("game", "a configuration"),
     Query("kind", "selfplay, gauntlet or person"),
     Query("model", "8 or more digits of a net's digest: only games in which it played"),
+    Query("result", "won or lost (by `model`), or what decided the game: ring, territory or other"),
+    Query("plies_min", "only games of at least this length", number=True),
+    Query("plies_max", "only games of at most this length", number=True),
     Query("cursor", "`next` from an earlier response"),
     Query("limit", "maximum number, 1 to 1000 (100)", number=True),
 )
@@ -178,11 +181,22 @@ GAME_ROUTES = (
     Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyForm),
     Route("POST", "/play/{id}/undo", READERS, "undo the last choice, until the turn ends", play.PlayState,
           forms.EmptyForm),
+    Route("POST", "/play/{id}/takeback", READERS, "undo a person's latest turn, and the replies to it", play.PlayState,
+          forms.EmptyForm),
+    Route("POST", "/play/{id}/resign", READERS, "end the game as a loss for the person to move", play.PlayState,
+          forms.EmptyForm),
     Route("POST", "/play/{id}/hint", READERS, "search the current position for the best plies", play.HintAnswer,
           forms.EmptyForm),
     Route("POST", "/play/{id}/save", READERS, "save a finished game to the recorded games", play.GameRow,
           forms.EmptyForm),
     Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndAnswer),
+    get("/lessons", "the lessons, with the rules that they teach", play.LessonsAnswer),
+    Route("POST", "/lessons/{id}", READERS, "a lesson after some plies, and whether they solve it", play.LessonState,
+          LessonForm),
+    Route("POST", "/reviews/{id}", READERS, "the chances and the worst mistakes in a finished game; repeat the request "
+          "until `progress` is 1", play.ReviewAnswer, forms.EmptyForm),
+    Route("POST", "/puzzles/{id}", READERS, "the puzzles in a finished game; repeat the request until `progress` is 1",
+          play.PuzzlesAnswer, forms.EmptyForm),
 )  # fmt: skip
 
 MOVE_ROUTES = (  # `ringrift serve` has them too

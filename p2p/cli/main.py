@@ -67,15 +67,16 @@ def play(
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     agents: Annotated[
-        str,
+        str | None,
         typer.Option(
             help="Players in the order of seats: human, random, greedy, beginner, casual, heuristic, expert (a net "
             "that comes with RingRift) or the path of a net; heuristic:64 and PATH:64 search "
             "with 64 simulations, PATH:2s for two seconds, PATH:0 plays the policy alone. level:beginner, "
             "level:novice, level:intermediate and level:advanced are easier forms of the expert. Missing players are "
-            "random."
+            "random.",
+            show_default="you against beginner",
         ),
-    ] = "human",
+    ] = None,
     seed: Annotated[int, typer.Option(min=0, help="Seed of the computer players.")] = 0,
     swap: Annotated[bool, typer.Option(help="Offer seat 2 the swap (two players only).")] = True,
     record: Annotated[Path | None, typer.Option(help="Write the record of the game to this file.")] = None,
@@ -87,16 +88,32 @@ def play(
     from ringrift_core.commands.play import play as play_game
     from ringrift_core.game import Game
     from ringrift_core.game.config_key import ConfigKey
+    from ringrift_core.play.lessons import FIRST_OPPONENT
 
     prepare()
     key = ConfigKey.parse(config_key(game, board_type, num_players))
     play_game(
         Game.start(key, swap=swap and key.players == 2),
-        agent_names(agents),
+        ["human"] + [FIRST_OPPONENT] * (key.players - 1) if agents is None else agent_names(agents),
         seed,
         record,
         Console(),
     )
+
+
+@app.command()
+def learn(
+    lesson: Annotated[str, typer.Argument(help="Number or name of the lesson to start with.")] = "1",
+) -> None:
+    """Learn the game in the terminal: short lessons with a move to find, then a game against the beginner."""
+    from rich.console import Console
+
+    from ringrift_core.commands.learn import learn as teach
+    from ringrift_core.play.lessons import lesson_named
+
+    first = lesson_named(lesson)
+    prepare()
+    teach(first, Console(), input)
 
 
 @app.command()

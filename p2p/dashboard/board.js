@@ -171,7 +171,7 @@ function Cells({ board, cells, owner, choose, chosen, canDo, onPick, onLook }) {
             onFocus=${() => {
               setFocused(cell);
               onLook?.(cell);
-            }} onPointerEnter=${() => onLook?.(cell)} />`,
+            }} onPointerEnter=${() => onLook?.(cell)}><title>${board.names[cell]}</title></path>`,
         )}
       </g>`,
     )}

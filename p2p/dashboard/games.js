@@ -1,14 +1,21 @@
 // Watch, understand, play. The list of games, and beside it the board.
 import { useEffect, useRef, useState } from './vendor/hooks.mjs';
+import { Filter, queryOf } from './game_filter.js';
 import { useAnswer } from './node.js';
 import { Ago, Lead, Missing, html } from './parts.js';
-import { NewGame, Play } from './play.js';
-import { PHASE_NAMES, rulesOf, seatNames, titleOf, useGrowing } from './record.js';
+import { seatNames, titleOf, useGrowing } from './record.js';
 import { Replay } from './replay.js';
 import { record } from './recorded.js';
 import { isKnown, plural } from './words.js';
 
 const KINDS = { selfplay: 'selfplay', gauntlet: 'gauntlet', person: 'played by a person' };
+const LATER = {
+  NewGame: () => import('./new_game.js'),
+  Play: () => import('./play.js'),
+  Learn: () => import('./learn.js'),
+  Puzzles: () => import('./puzzles.js'),
+};
+const PARTS = new Map([['new', 'NewGame'], ['play', 'Play'], ['puzzles', 'Puzzles']]); // by the word in the address
 
 /** The address of a game. */
 const placeOf = (row) => `games/${isKnown(row.winner) || !row.isLive ? row.id : `live/${row.id}`}`;
@@ -29,17 +36,15 @@ function Row({ row, isShown }) {
   </a>`;
 }
 
-function List({ live, recorded, shown, games, game, onGame, more }) {
+function List({ live, recorded, shown, more, children }) {
   const groups = [['Live', live], ['Recorded', recorded]].filter(([, rows]) => rows.length > 0);
   const go = (event) => {
     location.hash = event.target.value;
   };
   return html`<aside class="list" aria-label="Games">
-    <div class="acts"><a class="b p" href="#games/new">Play a game</a>
-      ${games.length > 1 && html`<select class="b" aria-label="Board" value=${game}
-        onChange=${(event) => onGame(event.target.value)}>
-        <option value="">all boards</option>${games.map((it) => html`<option
-          value=${it}>${it}</option>`)}</select>`}</div>
+    ${!record && html`<div class="acts"><a class="b p" href="#games/new">Play a game</a>
+      <a class="b" href="#games/learn">Learn the game</a><a class="b" href="#games/puzzles">Puzzles</a></div>`}
+    ${children}
     <select class="b pick" aria-label="Game" value=${shown} onChange=${go}>
       ${!groups.some(([, rows]) => rows.some((row) => placeOf(row) === shown)) && html`<option
         value=${shown}>Choose a game</option>`}
@@ -47,6 +52,7 @@ function List({ live, recorded, shown, games, game, onGame, more }) {
         value=${placeOf(row)}>${row.game}: ${titleOf(row)}, ${result(row, seatNames(row))}</option>`)}</optgroup>`)}
     </select>
     <div class="index">
+      <button class="b skip" onClick=${() => document.querySelector('.middle :is([tabindex="0"], select)')?.focus()}>Skip the list</button>
       ${groups.map(([name, rows]) => html`<h3>${name}</h3>${rows.map((row) => html`<${Row} key=${row.id} row=${row}
         isShown=${placeOf(row) === shown} />`)}`)}
       ${more && html`<button class="b q" onClick=${more}>Show older games</button>`}
@@ -70,65 +76,67 @@ function Recorded({ id, ply, say }) {
   return html`<${Replay} key=${id} game=${game.data} first=${ply} say=${say} />`;
 }
 
-/** Play from a position: the board is that of the recorded game. */
-function PlayFrom({ id, ply, games }) {
-  const game = useAnswer(`games/${id}`, 3600);
-  if (!game.data) return html`<div class="middle"><${Missing} what="this game" answer=${game} /></div>`;
-  return html`<div class="middle"><${NewGame} games=${games} game=${game.data.game} from=${{ id, ply }}
-    toMove=${game.data.plies[ply]?.seat} /></div><${Rules} limits=${game.data.limits} />`;
+/** A part of this view whose script is loaded when it is first shown. */
+function Later({ name, ...given }) {
+  const [module, setModule] = useState(null);
+  const [error, setError] = useState(null);
+  useEffect(() => {
+    LATER[name]().then(setModule, () => setError({ message: 'The node is not responding.' }));
+  }, []);
+  return module ? html`<${module[name]} ...${given} />`
+    : html`<div class="middle"><${Missing} what="this page" answer=${{ error, again: () => location.reload() }} /></div>`;
 }
 
-/** For people who have never played: a turn, and how to win. */
-const Rules = ({ limits }) => html`<aside class="beside"><section class="panel pad">
-  <h3>A turn has five steps</h3>
-  <ol class="rules">
-    ${Object.values(rulesOf(limits)).map((text, index) => html`<li><b>${PHASE_NAMES[index]}.</b> ${text}</li>`)}
-  </ol>
-  <h3>To win</h3>
-  <p class="s">Eliminate ${limits?.eliminated ?? 'enough'} rings, or own more than half of the board. You also win if you
-    are the only player who can still move.</p>
-</section></aside>`;
-
-/** What the address names: `ID`, `ID/PLY`, `live/ID`, `play/ID`, `new`, `new/ID/PLY`. */
-function Shown({ place, games, say, onGone }) {
-  const [kind, id, ply] = place;
+/** What the address names: `ID`, `ID/PLY`, `live/ID`, `play/ID`, `new/...`, `puzzles/...`. */
+function Shown({ place, say, onGone }) {
+  const [kind, id] = place;
   if (kind === 'live') return html`<${Live} key=${id} id=${id} say=${say} onGone=${onGone} />`;
-  if (kind === 'play') return html`<${Play} key=${id} id=${id} say=${say} />`;
-  if (kind === 'new' && id) return html`<${PlayFrom} id=${id} ply=${Number(ply)} games=${games} />`;
-  if (kind === 'new') return html`<div class="middle"><${NewGame} games=${games} /></div><${Rules} />`;
-  return html`<${Recorded} key=${kind} id=${kind} ply=${id === undefined ? 0 : Number(id)} say=${say} />`;
+  const name = PARTS.get(kind);
+  if (name) return html`<${Later} key=${place.join('/')} name=${name} place=${place.slice(1)} say=${say} />`;
+  return html`<${Recorded} key=${place.join('/')} id=${kind} ply=${id === undefined ? 0 : Number(id)} say=${say} />`;
 }
 
-export function Games({ place, status, say }) {
-  const [game, setGame] = useState('');
+/** The list and a game. `net`: digest of the net whose games are listed at first, or ''. */
+function Library({ asked, net, status, say }) {
+  const [filter, setFilter] = useState({ game: '', model: net, result: '', length: '' });
   const [gone, setGone] = useState(null); // a live game that had ended before it was shown
   const [limit, setLimit] = useState(20);
   const live = useAnswer('games/live', 3);
-  const recorded = useAnswer(`games?limit=${limit}${game && `&game=${game}`}`, 15);
+  const recorded = useAnswer(`games?limit=${limit}${queryOf(filter)}`, 15);
   const games = (status.data?.games ?? []).map((it) => it.game);
-  const isOne = (row) => !game || row.game === game;
-  const running = (live.data?.games ?? []).filter(isOne).filter((it) => it.id !== gone).slice(0, 5).map((it) => ({ ...it,
-    isLive: true }));
+  const isWanted = (row) => (!filter.game || row.game === filter.game) && !(filter.model || filter.result || filter.length);
+  const running = (live.data?.games ?? []).filter((it) => isWanted(it) && it.id !== gone).slice(0, 5)
+    .map((it) => ({ ...it, isLive: true }));
   const rows = recorded.data?.games ?? [];
   const first = (record ? null : running[0]) ?? rows[0];
-  const asked = place.slice(1);
   const begun = useRef(null); // the game that is shown stays when a newer one begins
   if (begun.current?.[1] === gone) begun.current = null;
   const isKnownYet = (live.data || live.error) && (recorded.data || recorded.error);
   if (!asked.length && isKnownYet && first) begun.current ??= placeOf(first).split('/').slice(1);
   const shown = asked.length ? asked : (begun.current ?? ['new']);
-  if (!asked.length && recorded.error && !recorded.data && running.length === 0) return html`<h1
+  const isEmpty = !asked.length && !begun.current;
+  if (isEmpty && recorded.error && !recorded.data) return html`<h1
     class="vh">Games</h1><${Missing} what="the recorded games" answer=${recorded} />`;
-  if (!asked.length && !isKnownYet) return html`<h1 class="vh">Games</h1><p class="wait f"
+  if (isEmpty && !isKnownYet) return html`<h1 class="vh">Games</h1><p class="wait f"
     aria-busy="true">Looking for games…</p>`;
-  if (record && !asked.length && !first) return html`<${Lead} text="No games have been recorded yet." />`;
+  if (record && isEmpty) return html`<${Lead} text="No games have been recorded yet." />`;
   return html`<h1 class="vh">Games: ${rows.length} recorded ${plural(rows.length, 'game')}</h1>
     <div class="play">
-      <${List} live=${running} recorded=${rows}
-        shown=${`games/${shown.slice(0, shown[0] === 'live' ? 2 : 1).join('/')}`} games=${games} game=${game}
-        onGame=${setGame} more=${recorded.data?.next ? () => setLimit(limit + 40) : null} />
-      ${games.length > 0
-        ? html`<${Shown} place=${shown} games=${games} say=${say} onGone=${setGone} />`
-        : html`<p class="wait f" aria-busy="true">Looking for games…</p>`}
+      <${List} live=${running} recorded=${rows} shown=${`games/${shown.slice(0, shown[0] === 'live' ? 2 : 1).join('/')}`}
+        more=${recorded.data?.next ? () => setLimit(limit + 40) : null}>
+        <${Filter} filter=${filter} games=${games} onChange=${setFilter} />
+        ${recorded.data && rows.length === 0 && queryOf(filter) && html`<p class="t s none">No games match this filter.</p>`}
+      <//>
+      <${Shown} place=${shown} say=${say} onGone=${setGone} />
     </div>`;
+}
+
+/** After `games` the address has what `Shown` takes, `learn/...`, or `net/DIGEST` for the games of one net. */
+export function Games({ place, status, say }) {
+  const [, kind, ...rest] = place;
+  const net = useRef(''); // stays while one of its games is shown
+  if (kind === 'net') net.current = rest[0] ?? '';
+  if (kind === 'learn') return html`<${Later} name="Learn" place=${rest} />`;
+  return html`<${Library} key=${net.current} asked=${kind === 'net' ? [] : place.slice(1)} net=${net.current}
+    status=${status} say=${say} />`;
 }

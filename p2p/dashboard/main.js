@@ -91,12 +91,12 @@ function useKeys() {
   }, []);
 }
 
-function Freshness({ node }) {
+function Freshness({ node, isFailing }) {
   useSeconds();
   const { ageS, isOld } = freshness();
   if (record) return html`<span class="fresh">as of ${exact(record.at)}</span>`;
-  return html`<span class="fresh ${isOld ? 'old' : ''}">
-    <i class="dot"></i>${isOld ? `${span(ageS)} old` : 'live'}
+  return html`<span class="fresh ${isOld || isFailing ? 'old' : ''}">
+    <i class="dot"></i>${isOld ? `${span(ageS)} old` : isFailing ? 'node is failing' : 'live'}
     <span class="wide"> · ${clock(now() - (isOld ? ageS : 0))}${node && ` · data from ${node}`}</span>
   </span>`;
 }
@@ -209,7 +209,7 @@ function Page() {
         )}
       </ul></nav>`}
       <div class="live">
-        ${mayLook && html`<${Freshness} node=${status.data?.node_id} />`}
+        ${mayLook && html`<${Freshness} node=${status.data?.node_id} isFailing=${status.error?.status >= 500} />`}
         <button class="b q" aria-label=${isDark ? 'Light' : 'Dark'} title=${isDark ? 'Light' : 'Dark'}
           onClick=${() => setTheme(isDark ? 'light' : 'dark')}>◐</button>
         ${mayLook && !record && html`<${Session} session=${session.data} say=${say} />`}

@@ -7,6 +7,7 @@ import { GauntletGames, JobOf } from './links.js';
 import { now, useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, html } from './parts.js';
 import { stateAt } from './record.js';
+import { record } from './recorded.js';
 import { capital, clock, digits, isKnown, netName, num, percent, plural, rating, span } from './words.js';
 
 const SHOWN = 12;
@@ -203,9 +204,11 @@ export function Models({ place, status }) {
     <div class="acts">
       ${champion && old?.reigns?.length > 0 && net.role === 'champion' && old.role !== 'blocked' && html`<${Act}
         request=${rollbackOf(old, champion)}>Roll back to ${netName(old)}<//>`}
-      <a class="b" href="#games/new">${net.role === 'champion' ? `Play against ${netName(net)}` : 'Play a game'}</a>
+      ${net.role === 'champion' ? html`<a class="b" href="#games/new/against/${game}/champion">Play against ${netName(net)}</a>`
+        : html`<a class="b" href="#games/new">Play a game</a>`}
       <${JobOf} net=${net.sha256} kind="training">Training job<//>
       <${JobOf} net=${net.sha256} kind="gauntlet">Gauntlet job<//>
+      ${!record && html`<a class="b" href="#games/net/${net.sha256}">Games of this net</a>`}
     </div></div><${Lineage} key=${net.sha256} net=${net} /></div>
     <${Versions} nets=${nets} champion=${champion} shown=${net} distribution=${distribution} pace=${pace} />`;
 }

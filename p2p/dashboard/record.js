@@ -10,16 +10,7 @@ const NOTHING_DONE = /^(N[PMLT]|S[PCTR])\b/; // plies that only say that there w
 export const PHASES = ['place', 'move', 'capture', 'line', 'region'];
 export const PHASE_NAMES = ['Place', 'Move', 'Capture', 'Line', 'Region'];
 
-/** What a step of a turn allows. */
-export const rulesOf = (limits) => ({
-  place: 'Place up to 3 rings on an empty cell, or 1 on any stack, which then belongs to you.',
-  move: 'Move a stack in a straight line, at least as many cells as it has rings. It leaves a marker.',
-  capture: 'Jump over a stack. You need at least as many rings of one colour on top as it has. Its top ring goes under your stack.',
-  line: `${limits?.line ?? 'Enough'} of your markers in a row become territory. Taking the whole line costs you one ring: choose a stack to take it from.`,
-  region: 'Claim a region that is cut off. You pay with your top rings of a stack outside it.',
-});
-
-const COLOURS = ['red', 'blue', 'yellow', 'green'];
+export const COLOURS = ['red', 'blue', 'yellow', 'green'];
 const nameOf = (seat) => (isKnown(seat.version) ? netName(seat) : seat.name);
 
 /** "v14", "heuristic", by seat; players of one name are told apart by their colours. */
@@ -61,7 +52,6 @@ export function brief(board, text) {
   if (cells.length > 1) return `${cells.length} cells from ${name(cells[0])}`;
   return to === null ? 'nothing' : name(to);
 }
-
 
 /** "v14 won by owning more than half of the board." */
 export const endingOf = (game, names) => `${names[game.winner - 1] === 'you' ? 'You'

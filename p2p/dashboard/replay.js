@@ -2,8 +2,10 @@
 import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
 import { Board, SeatSign } from './board.js';
 import { Bar, html, useKept, useWidth } from './parts.js';
-import { PHASES, PHASE_NAMES, brief, didSomething, endingOf, rulesOf, seatNames, stateAt, valuesAt } from './record.js';
-import { capital, isKnown, num, percent } from './words.js';
+import { PHASES, PHASE_NAMES, brief, didSomething, endingOf, partsOf, seatNames, stateAt, valuesAt } from './record.js';
+import { Review, useReview } from './review.js';
+import { Share } from './share.js';
+import { isKnown, num, percent } from './words.js';
 
 const LETTERS = 'ABCDEFGH';
 const RUN_MS = 900;
@@ -55,14 +57,18 @@ export function SeatPanel({ game, names, standing, values, notes = [] }) {
   </section>`;
 }
 
+/** How to read the board; `children` are more entries. */
+export const Legend = ({ children }) => html`<p class="t s legend"><span>3/2: a stack of three rings with a cap of two</span>
+  ${' '}<span>small shapes: markers</span> <span>hatched: territory</span> <span>dashed: last move</span> ${children}</p>`;
+
 /** What was done in a turn so far. */
-export const TurnSoFar = ({ plies, name }) => plies.length > 0 && html`<section class="panel pad">
-  <h3>This turn: ${name}</h3>
+export const TurnSoFar = ({ plies, name, isLast = false }) => plies.length > 0 && html`<section class="panel pad">
+  <h3>${isLast ? 'Last' : 'This'} turn: ${name}</h3>
   <ol class="sofar">${plies.map((ply) => html`<li key=${ply.text}>${ply.says}</li>`)}</ol>
 </section>`;
 
-/** The chances of all seats over the game, one band on the other; lines and regions are diamonds. */
-function Chances({ game, number, onChange, names }) {
+/** The chances of all seats over the game, one band on the other; lines and regions are diamonds, mistakes are dots. */
+function Chances({ game, number, onChange, names, mistakes }) {
   const [box, width] = useWidth(600);
   const total = game.plies.length;
   const bands = useMemo(() => {
@@ -88,6 +94,7 @@ function Chances({ game, number, onChange, names }) {
       ${game.seats.map((_, seat) => seat > 0 && html`<path d=${band(seat).replace(/H.*$/, '')} class="border" />`)}
       ${game.seats.length === 2 && html`<path d="M0 ${CURVE_PX / 2}H${width}" class="half" />`}
       ${marks.map((index) => html`<path d="M${x(index)} ${CURVE_PX - 9}l4 4.5-4 4.5-4-4.5z" class="mark" />`)}
+      ${mistakes.map((it) => html`<circle cx=${x(it.ply)} cy="7" r="4.5" class="mistake s${it.seat}" />`)}
     </svg>`}
     <input type="range" min="0" max=${total} value=${number} aria-label="Move"
       aria-valuetext="Move ${number} of ${total}, ${said}" onInput=${(event) => onChange(Number(event.target.value))} />
@@ -95,18 +102,19 @@ function Chances({ game, number, onChange, names }) {
 }
 
 /** Moves considered before a ply: first glance against searched. */
-export function Searched({ game, ply, title = 'Moves considered' }) {
+function Searched({ game, ply }) {
   if (!ply) return null;
   const searched = ply.searched ?? [];
   if (searched.length === 0) {
     return html`<section class="panel pad"><h3>${game.searched ? 'Not searched' : 'No search data'}</h3>
-      <p class="s">${game.searched ? `${capital(ply.says ?? 'One move was legal')}.`
+      <p class="s">${game.searched ? (ply.forced ? 'This was the only legal move.'
+        : 'This move was chosen without a search, for example at random to vary the opening.')
         : 'No search data was recorded for this game.'}</p></section>`;
   }
   const visits = searched.reduce((sum, it) => sum + it.visits, 0);
   const played = searched.findIndex((it) => it.text === ply.text);
   return html`<section class="panel pad">
-    <h3>${title}</h3>
+    <h3>Moves considered</h3>
     <table class="cand">
       <thead><tr><th><span class="vh">Letter on the board</span></th><th>Move</th><th class="r">Before search</th><th
         class="r">Visits</th></tr></thead>
@@ -139,10 +147,10 @@ function turnFrom(game, number, step) {
   return at < game.plies.length && !didSomething(game.plies[Math.max(0, at)]) ? plyFrom(game, at, 1) : at;
 }
 
-/** What is said above the board: what the step allows; at the end who won or, in a running game, the latest ply. */
+/** What is said above the board: the next ply; at the end who won or, in a running game, the latest ply. */
 function Explained({ game, ply, latest, names, number }) {
   const shown = ply ?? latest;
-  const text = ply ? rulesOf(game.limits)[ply.phase] : isKnown(game.winner) ? endingOf(game, names) : latest
+  const text = ply ? `Next: ${names[ply.seat - 1]} ${ply.says}.` : isKnown(game.winner) ? endingOf(game, names) : latest
     && `${names[latest.seat - 1]} ${latest.says}.`;
   const done = turnBefore(game, number).filter(didSomething);
   return html`${shown && html`<${TurnSteps} phase=${shown.phase} done=${new Set(done.map((it) => it.phase))} />`}<p
@@ -150,7 +158,10 @@ function Explained({ game, ply, latest, names, number }) {
 }
 
 /** Plays a game back. `first`: the ply to begin with; null: the latest, which is followed while the game runs. */
-export function Replay({ game, first = null, isLive = false, say }) {
+export function Replay({ game: recording, first = null, isLive = false, say }) {
+  const review = useReview(recording);
+  const { game, mistakes } = review;
+  const middle = useRef(null);
   const total = game.plies.length;
   const [chosen, setChosen] = useState(first);
   const [isRunning, setRunning] = useState(false);
@@ -160,7 +171,8 @@ export function Replay({ game, first = null, isLive = false, say }) {
   const names = seatNames(game);
   const ply = game.plies[number];
   const { cells, standing } = stateAt(game, number);
-  const values = valuesAt(game, number);
+  const values = review.values?.[number] ?? valuesAt(game, number);
+  const mistake = mistakes.find((it) => it.ply === number);
   const latest = game.plies.slice(0, number).findLast((it) => didSomething(it));
   const searched = ply?.searched ?? [];
   const visits = searched.reduce((sum, it) => sum + it.visits, 0) || 1;
@@ -197,16 +209,19 @@ export function Replay({ game, first = null, isLive = false, say }) {
   const seat = ply?.seat ?? game.winner ?? latest?.seat;
   const title = ply || !isKnown(game.winner) ? `${titled(names[seat - 1] ?? 'The game begins')}${seat
     ? `, turn ${(ply ?? latest).turn}` : ''}` : `${titled(names[seat - 1])} won`;
-  return html`<section class="middle" aria-label="Board">
+  return html`<section class="middle" aria-label="Board" ref=${middle}>
       <div class="head">
         <h2>${seat && html`<${SeatSign} seat=${seat} />`}${title}</h2>
         <span class="t f">move ${num(number)} of ${num(total)}${isLive ? ' so far' : ''}</span>
       </div>
       <${Explained} game=${game} ply=${ply} latest=${latest} names=${names} number=${number} />
       <${Board} board=${game.board} cells=${cells} last=${latest?.text} isGrid label="Board after move ${number}"
-        search=${showsSearch ? searched.map((it) => ({ text: it.text, share: it.visits / visits })) : []}
+        search=${mistake ? [{ text: mistake.better, share: 0.7 }]
+          : showsSearch ? searched.map((it) => ({ text: it.text, share: it.visits / visits })) : []}
+        arrows=${mistake ? [{ text: ply.text, kind: 'old', width: 4 }] : []}
+        marked=${mistake ? partsOf(game.board, ply.text).cells : []}
         owner=${(it) => `of ${names[it - 1]}`} />
-      <${Chances} game=${game} number=${number} names=${names} onChange=${go} />
+      <${Chances} game=${game} number=${number} names=${names} mistakes=${mistakes} onChange=${go} />
       <div class="ctl">
         <button class="b" aria-label="Previous turn" onClick=${() => go(turnFrom(game, number, -1))}>⇤</button>
         <button class="b" aria-label="Previous move" onClick=${() => go(plyFrom(game, number, -1))}>←</button>
@@ -219,8 +234,11 @@ export function Replay({ game, first = null, isLive = false, say }) {
     </section>
     <aside class="beside">
       <${SeatPanel} game=${game} names=${names} standing=${standing} values=${values} />
-      <${Searched} game=${game} ply=${ply ?? (isLive ? latest : null)} />
+      <${Review} review=${review} names=${names} number=${number} onShow=${go} />
+      ${!mistake && (game.searched || !review.values) && html`<${Searched} game=${game}
+        ply=${ply ?? (isLive ? latest : null)} />`}
       <${TurnSoFar} plies=${turnBefore(game, number).filter(didSomething)} name=${names[seat - 1]} />
-      <p class="t s legend"><span>3/2: three rings, the top two belong to the owner</span> <span>hatched: territory</span> <span>dashed: last move</span> <span><kbd>?</kbd> keys</span></p>
+      <${Share} game=${game} frame=${middle} place=${isLive ? `games/live/${game.id}` : `games/${game.id}/${number}`} say=${say} />
+      <${Legend}><span><kbd>?</kbd> keys</span><//>
     </aside>`;
 }

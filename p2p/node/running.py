@@ -52,6 +52,7 @@ from p2p.api.forwarding import forwarded
 from p2p.api.games_api import Games
 from p2p.api.guard import Gate
 from p2p.api.jobs_api import job_handlers
+from p2p.api.learning_api import LearningApi
 from p2p.api.members_api import own_first
 from p2p.api.models_api import model_handlers
 from p2p.api.node_api import table_handlers
@@ -344,6 +345,7 @@ class NodeServer:
             **advice_handlers(facade, self._forwarder.wrap, machines.rows),
             **self._games.handlers,
             **PlayApi(pipeline, self.play, self._games).handlers,
+            **LearningApi(self.play, self._games).handlers,
             **NodeChampions(pipeline).handlers(self.moves),
             **self._node.mesh.handlers,
             **table_handlers(),

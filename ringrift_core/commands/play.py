@@ -1,6 +1,5 @@
 """`ringrift play`: plays a game in the terminal, with any mix of people and computer players."""
 
-import json
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -9,55 +8,23 @@ from typing import Protocol
 
 import numpy as np
 from rich.console import Console
-from rich.text import Text
 
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.commands.human import RESIGN, UNDO, Human, say, show_board, write_file
+from ringrift_core.errors import RulesError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.explain import MEANINGS, ply_letters
-from ringrift_core.game.svg import SEAT_COLOURS
-from ringrift_core.game.text_board import LEGEND
-from ringrift_core.game.typed_ply import normalise_ply
 from ringrift_core.game.words import PASSES, ending
+from ringrift_core.play.tape import limits_of, told
 from ringrift_core.players.names import player_name
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import player_of
-from ringrift_core.typed_text import keyword
-
-SEAT_STYLES = {seat: f"bold {look.fill}" for seat, look in SEAT_COLOURS.items()}
-LISTED = 40  # legal plies shown by one `?`
-HELP = """\
-Type a move as the list shows it, or one of:
-  ?          explain this step and list the legal moves
-  ? TEXT     list the legal moves that begin with TEXT, for example: ? M 0,0
-  undo       undo your last move
-  svg FILE   save a picture of the position
-  save FILE  save the record of the game so far
-  quit       end the session"""
-PHASE_HELP = {
-    "ring_placement": "Place 1 to 3 rings on an empty cell or one ring on any stack, or skip this step if one of your "
-    "stacks can move. You must move the stack that you just placed on.",
-    "movement": (
-        "Move a stack you control in a straight line, at least as far as it is high; it leaves a marker. Or "
-        "capture: jump over the first stack in line if your cap is at least as high as its cap. Opponents' "
-        "markers that you pass become yours, and your own collapse to territory; landing on a marker costs your "
-        "top ring."
-    ),
-    "capture": "You may capture with the stack that just moved, or stop here.",
-    "chain_capture": "The capturing stack must continue while it can.",
-    "line_processing": "Your lines of markers become territory. Taking a whole line costs you the top ring of one of "
-    "your stacks; taking only the minimum length of a longer line is free.",
-    "territory_processing": "You can claim a region enclosed by markers of one colour, if not every player has a stack "
-    "in it. It costs you all rings of your colour on top of a stack outside the region.",
-    "forced_elimination": "You had no legal move this turn. Choose a stack to lose its top rings.",
-}
 
 
 class MoveChooser(Protocol):
-    """A person or a computer player: chooses the text of a legal ply, "undo", or None to stop the game."""
+    """A person or a computer player: chooses the text of a legal ply, UNDO, RESIGN, or None to stop the game."""
 
     def choose(self, game: Game) -> str | None:
-        """Choose one of `game.legal_plies()`, "undo" or None."""
+        """Choose one of `game.legal_plies()`, UNDO, RESIGN or None."""
 
 
 class Computer:
@@ -80,86 +47,6 @@ class Computer:
         return next(iter(left))
 
 
-class Human:
-    """A person at the terminal, who is asked until the input is a legal ply."""
-
-    def __init__(self, console: Console, read: Callable[[str], str]) -> None:
-        self._console = console
-        self._read = read
-
-    def choose(self, game: Game) -> str | None:
-        """Read commands until one is a legal ply or ends the session."""
-        show_board(self._console, game)
-        plies = game.legal_plies()
-        self._console.print(f"{len(plies)} legal moves ({', '.join(ply_letters(plies))}); type ? for help", style="dim")
-        while True:
-            try:
-                line = self._read(f"seat {game.player}, {game.phase.replace('_', ' ')}> ").strip()
-            except (EOFError, KeyboardInterrupt):
-                self._console.print()
-                return None
-            except UnicodeDecodeError:
-                raise StorageError("the input is not UTF-8; save a file of plies as UTF-8") from None
-            ply, command = normalise_ply(line), keyword(line)
-            if ply in plies:
-                return ply
-            if command in {"quit", "exit", "q"}:
-                return None
-            if command == "undo":
-                return command
-            self._console.print(self._answer(game, line), highlight=False, markup=False, soft_wrap=True)
-
-    def _answer(self, game: Game, line: str) -> str:
-        first, rest = [*line.split(maxsplit=1), "", ""][:2]
-        word = keyword(first)
-        try:
-            if word == "?":
-                return explain_phase(game, normalise_ply(rest))
-            if word in {"", "help"}:
-                return HELP
-            if word in {"svg", "save"}:
-                return _write(Path(rest or f"game.{'svg' if word == 'svg' else 'json'}"), word, game)
-            game.play(line)
-        except (RulesError, StorageError) as error:
-            return str(error)
-        raise AssertionError("a ply that is not in the legal list was played")
-
-
-def explain_phase(game: Game, prefix: str) -> str:
-    """Explain the current phase and its legal plies by kind; with a `prefix`, list the plies that begin with it."""
-    plies = game.legal_plies()
-    if prefix:
-        found = [ply for ply in plies if ply.startswith(prefix)]
-        more = f"\n... and {len(found) - LISTED} more" if len(found) > LISTED else ""
-        return "\n".join(found[:LISTED]) + more if found else f"no legal move begins with {prefix!r}"
-    kinds = []
-    for letter in ply_letters(plies):
-        of_kind = [ply for ply in plies if ply.split(" ", 1)[0] == letter]
-        examples = "; ".join(of_kind[:4]) + ("; ..." if len(of_kind) > 4 else "")
-        kinds.append(f"  {letter:4}{MEANINGS[letter]} ({len(of_kind)}): {examples}")
-    return "\n".join([PHASE_HELP[game.phase], *kinds, f"Board: {LEGEND}", HELP])
-
-
-def show_board(console: Console, game: Game) -> None:
-    """Print the board, with each seat in its colour."""
-    text = Text(game.text())
-    for seat, style in SEAT_STYLES.items():
-        text.highlight_regex(rf"(?<=[\s])([*#]{seat}|[1-4]{{0,3}}{seat}|{seat}:\d+/\d+)(?=\s)", style)
-        text.highlight_regex(rf"seat {seat} .*", style.removeprefix("bold "))
-    console.print()
-    console.print(text, no_wrap=True, crop=False)
-
-
-def _write(path: Path, kind: str, game: Game) -> str:
-    try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        text = game.svg() if kind == "svg" else json.dumps(game.to_json(path.stem)) + "\n"
-        path.write_text(text, encoding="utf-8")
-    except OSError as error:
-        raise StorageError(f"cannot write {path}: {error}") from None
-    return f"wrote {path}"
-
-
 @dataclass(frozen=True, slots=True)
 class TerminalTable:
     """A game in the terminal and the agents that play it."""
@@ -170,6 +57,13 @@ class TerminalTable:
 
     def run(self) -> None:
         """Play until the game is over or a person stops."""
+        if any(isinstance(agent, Human) for agent in self.agents):
+            limits = limits_of(self.game)
+            say(
+                self.console,
+                f"To win, eliminate {limits.eliminated} rings, or own at least {limits.territory} cells and more than "
+                "all your opponents together. New to the game? Type rules, or run: ringrift learn",
+            )
         while not self.game.over:
             self._note_forced()
             if self.game.over:
@@ -180,23 +74,31 @@ class TerminalTable:
             if choice is None:
                 self.console.print(f"stopped after {len(self.game.plies)} plies")
                 return
-            if choice == "undo":
+            if choice == RESIGN:
+                say(self.console, f"Seat {seat} resigns in turn {self.game.turn}.")
+                return
+            if choice == UNDO:
                 self._undo()
                 continue
+            before = self.game.row
             self.game.play(choice)
-            self.console.print(
-                f"ply {len(self.game.plies):4}  seat {seat}  {choice}", highlight=False, markup=False, soft_wrap=True
-            )
+            say(self.console, f"Seat {seat} {told(self.game.board, choice, before, self.game.row)}.")
+            if choice == "SW":
+                say(self.console, "The players have changed seats, with their rings. Seat 2 moves next.")
         self._finish()
 
     def _note_forced(self) -> None:
-        first = len(self.game.plies)
-        self.game.advance()
-        forced = [f"{PASSES[ply]} ({ply})" if ply in PASSES else ply for ply in self.game.plies[first:]]
-        if forced:
-            self.console.print(
-                f"      automatic: {'; '.join(forced)}", style="dim", highlight=False, markup=False, soft_wrap=True
-            )
+        """Play the forced plies; those that change nothing share a line."""
+        game, passed = self.game, []
+        while len(game.legal_decisions()) == 1 and len(legal := game.legal_plies()) == 1:
+            (text,), seat, before = legal, game.player, game.row
+            game.play(text)
+            if text in PASSES:
+                passed.append(f"{PASSES[text]} ({text})")
+            else:
+                say(self.console, f"Seat {seat} {told(game.board, text, before, game.row)} (the only legal move).")
+        if passed:
+            say(self.console, f"      automatic: {'; '.join(passed)}", "dim")
 
     def _undo(self) -> None:
         """Go back to the last position in which a person had a choice."""
@@ -243,7 +145,7 @@ def play(game: Game, agents: list[str], seed: int, record: Path | None, console:
         table.run()
     finally:
         if record is not None:
-            console.print(_write(record, "save", game), highlight=False, markup=False, soft_wrap=True)
+            say(console, write_file(record, "save", game))
 
 
 def agent_names(text: str) -> list[str]:

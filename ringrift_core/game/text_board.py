@@ -31,8 +31,11 @@ def cell_token(game: "Game", cell: int) -> str:
     return f"{rings[-1]}:{len(rings)}/{len(rings) - len(rings.rstrip(rings[-1]))}"
 
 
-def text_board(game: "Game") -> str:
-    """The board with its coordinates (x to the right, y downwards, hex rows shifted), hands and counts below."""
+def text_board(game: "Game", *, named: bool = False) -> str:
+    """The board with its coordinates (x to the right, y downwards, hex rows shifted), hands and counts below.
+
+    With `named`, each cell of a hex board has its name below it.
+    """
     board = game.board
     columns = sorted({x for x, _ in board.cells})
     lines = [] if board.shape.hexagonal else [" " * 6 + "".join(f"x={x}".center(CELL_WIDTH) for x in columns)]
@@ -42,6 +45,9 @@ def text_board(game: "Game") -> str:
         indent = ""
         if board.shape.hexagonal:
             indent = " " * (CELL_WIDTH // 2 * abs(y))
+            if named:
+                lines += [indent + tokens, indent + "".join(f"{x},{y}".center(CELL_WIDTH) for x in row)]
+                continue
             tokens += f"  x={row[0]}..{row[-1]}"
         lines.append(f"y={y}".ljust(6) + indent + tokens)
     return "\n".join([*lines, "", *seat_lines(game)])

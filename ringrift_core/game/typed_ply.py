@@ -1,6 +1,7 @@
 """Converts typed plies to the exact spelling of the text notation (docs/formats/notation.md)."""
 
 import re
+from collections.abc import Iterable
 
 from ringrift_core.game.explain import CELL, FORMS
 from ringrift_core.typed_text import plain_text
@@ -8,6 +9,7 @@ from ringrift_core.typed_text import plain_text
 SPACED_SIGN = re.compile(r" ?([,>*]|->) ?|(?<=@) ")
 JOINED = re.compile(r"^([A-Za-z]{1,2})(?=-?[0-9]+,)")  # the letter of a ply without a space before the first cell
 CELL_LISTS = frozenset({"L", "O1", "O2", "T", "RL2"})  # plies that list any number of cells
+SHORT = re.compile(r"(?:([A-Z][A-Z12]{0,2}) )?(-?\d+,-?\d+(?: -?\d+,-?\d+)*)(?: (\d))?")  # letter, cells, rings
 
 
 def normalise_ply(text: str) -> str:
@@ -24,6 +26,25 @@ def normalise_ply(text: str) -> str:
         cells = [word for word in words if re.fullmatch(CELL, word)]
         words = [word for word in words if word not in cells] + sorted(cells, key=_place)
     return " ".join([kind, *words])
+
+
+def plies_meant(text: str, legal: Iterable[str]) -> list[str]:
+    """The legal plies that fit an abbreviation: some of their cells, perhaps after the letter and before the rings.
+
+    `T 4,-4` fits the regions with that cell, `0,0 2,0` the moves from 0,0 to 2,0, and `0,0 2` a placement.
+    """
+    short = SHORT.fullmatch(normalise_ply(text))
+    if short is None:
+        return []
+    letter, cells, rings = short.groups()
+
+    def fits(ply: str) -> bool:
+        kind, named = ply.partition(" ")[0], re.findall(CELL, ply)
+        left = named if kind in CELL_LISTS else iter(named)  # an iterator finds the cells only in their order
+        is_placed = rings is None or (kind == "P" and ply.endswith(f" {rings}"))
+        return letter in {None, kind} and is_placed and all(cell in left for cell in cells.split())
+
+    return [ply for ply in legal if fits(ply)]
 
 
 def _place(cell: str) -> tuple[int, ...]:

@@ -46,6 +46,8 @@ def ending(game: Game) -> str:
     """How a game was won, to follow the winner's name; "" while it is played."""
     if game.outcome is None:
         return ""
+    if game.outcome.reason == "territory" and game.variant.players > 2:  # a third or a quarter can be enough (R062)
+        return "by owning more territory than all opponents together"
     return ENDINGS[game.outcome.reason].format(rings=game.board.rings_to_win(game.variant.players))
 
 
@@ -68,7 +70,7 @@ def consequences(text: str, territory: int, eliminated: int) -> str:
         if territory:
             found.append(f"{_count(territory, 'marker')} on the way {_become(territory)} territory")
         if eliminated:
-            found.append("the top ring was eliminated by landing on a marker")
+            found.append("landing on a marker eliminates the top ring, which scores for the mover")
     elif letter == "T":
         if border := territory - len(rest.split()):
             found.append(f"{_count(border, 'marker')} around it {_become(border)} territory too")
@@ -79,7 +81,7 @@ def consequences(text: str, territory: int, eliminated: int) -> str:
 
 def question(game: Game, legal: Collection[str]) -> str:
     """What the player to move has to do now, given the texts of the legal plies."""
-    if game.over:
+    if not legal:
         return "The game is over."
     row, letters = game.row, {text.partition(" ")[0] for text in legal}
     if row[at.LINE_DUE]:

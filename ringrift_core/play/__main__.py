@@ -24,18 +24,22 @@ from config.environment import let_waiting_threads_sleep
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled, progress
 from ringrift_core.play.against import decided, match_of
+from ringrift_core.play.attempt import lesson_state
+from ringrift_core.play.lessons import lesson_named
 from ringrift_core.play.records import GamesAnswer, LiveAnswer, PlayEndAnswer, Recording, SeatRow
 from ringrift_core.play.shelf import Folders, GamesQuery, MissingGameError, Shelf
+from ringrift_core.play.studies import MissingStudyError, Studies
 from ringrift_core.play.tables import ConflictError, MissingTableError, Seated, Tables
 from ringrift_core.play.thinker import Thinker
 
 NICE = 10  # as jobs
 STATUSES: Mapping[type[RingriftError], int] = {
     MissingTableError: 404,
+    MissingStudyError: 404,
     ConflictError: 409,
     RulesError: 400,
 }  # all others: 503
-NEEDS = {"games": None, "live": KernelSet.REPLAY, "game": KernelSet.REPLAY}  # other requests need all kernels
+NEEDS = {"games": None, **dict.fromkeys(("live", "game", "lesson"), KernelSet.REPLAY)}  # others need all kernels
 
 logger = logging.getLogger(__name__)
 
@@ -51,6 +55,7 @@ class RequestHandler:
         self._shelf = Shelf(folders, wall)
         thinker = Thinker(np.random.default_rng())
         self.tables = Tables(folders.node, folders.games, settings["bytes_max"], thinker, wall)
+        self.studies = Studies(Thinker(np.random.default_rng()))
         self.missing: set[KernelSet] = set()  # kernels that are not compiled yet
 
     def answer(self, request: dict[str, Any]) -> tuple[int, bytes]:
@@ -123,6 +128,14 @@ class RequestHandler:
         """Take back a choice."""
         return self.tables.undo(table)
 
+    def do_takeback(self, table: str) -> BaseModel:
+        """Take back a turn."""
+        return self.tables.takeback(table)
+
+    def do_resign(self, table: str) -> BaseModel:
+        """Give up a game."""
+        return self.tables.resign(table)
+
     def do_hint(self, table: str) -> BaseModel:
         """Search the present position."""
         return self.tables.hint(table)
@@ -134,6 +147,18 @@ class RequestHandler:
     def do_end(self, table: str) -> BaseModel:
         """End a game."""
         return PlayEndAnswer(ended=self.tables.end(table))
+
+    # ---- learning ----
+
+    def do_lesson(self, lesson: str, plies: list[str]) -> BaseModel:
+        """A lesson after the plies of a learner."""
+        return lesson_state(lesson_named(lesson), plies)
+
+    def do_study(self, kind: str, game: str, key: str = "", plies: list[str] | None = None) -> BaseModel:
+        """The review or the puzzles of a finished game, as far as they are done; with `plies` the work is begun."""
+        if plies is not None:
+            self.studies.begin(kind, game, key, plies)
+        return self.studies.answer(kind, game)
 
 
 def error(message: str, **more: str) -> bytes:
@@ -173,6 +198,7 @@ def main() -> None:
         room.missing = {part for part in KernelSet if not is_compiled(part)}
         threading.Thread(target=room.compile, daemon=True).start()
     threading.Thread(target=room.tables.run, daemon=True).start()
+    threading.Thread(target=room.studies.run, daemon=True).start()
     serve(room, sys.stdin.buffer, answers)
     os._exit(0)  # without waiting for a search
 

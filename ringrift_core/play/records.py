@@ -13,6 +13,10 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 Kind = Literal["selfplay", "gauntlet", "person"]
 Phase = Literal["place", "move", "capture", "line", "region"]
 PlyKind = Literal["place", "swap", "move", "capture", "slide", "line", "region", "pay", "pass"]
+Verdict = Literal["open", "wrong", "solved"]
+Difficulty = Literal["easy", "medium", "hard"]
+Result = Literal["won", "lost", "ring", "territory", "other"]
+RESIGNED = "resigned"  # the reason of a game that a person gave up
 
 
 class PlayRecord(BaseModel):
@@ -116,6 +120,7 @@ class PlyRow(PlayRecord):
     standing: tuple[Standing, ...]  # after the ply
     values: tuple[float, ...] | None  # chance to win of each seat before the ply; None: not searched
     searched: tuple[SearchedPly, ...] | None  # most visits first
+    forced: bool = False  # no other ply was legal
 
 
 class Recording(GameHead):
@@ -149,6 +154,7 @@ class PlayState(Recording):
     asks: str  # what to do now
     legal: tuple[LegalPly, ...]  # empty unless a person is to move
     may_undo: bool
+    may_take_back: bool = False  # a person has made a choice, and the game is not over
     changes: int  # of the game so far: an answer with fewer is older
 
 
@@ -157,6 +163,8 @@ class HintAnswer(PlayRecord):
 
     values: tuple[float, ...]
     searched: tuple[SearchedPly, ...]
+    says: str  # how the search would play the rest of the turn, and what that gains
+    plies: tuple[str, ...]  # the same in notation
 
 
 class PlayEndAnswer(PlayRecord):
@@ -172,12 +180,92 @@ class PlayerRow(PlayRecord):
     name: str
     version: int | None
     elo: float | None
+    searches: bool = True  # False: `sims` and `seconds` do not change how it plays
 
 
 class PlayersAnswer(PlayRecord):
     """Who can play a configuration here, the champion first."""
 
     players: tuple[PlayerRow, ...]
+    games: tuple[str, ...] = ()  # all configurations that can be played
+
+
+class LessonRow(PlayRecord):
+    """A lesson and the rule that it teaches."""
+
+    id: str
+    title: str
+    rule: str
+    letters: tuple[str, ...]  # the rule applies when a legal ply begins with one of these
+
+
+class LessonsAnswer(PlayRecord):
+    """The lessons in their order, and the first game to play after them."""
+
+    lessons: tuple[LessonRow, ...]
+    game: str
+    opponent: str
+
+
+class LessonState(PlayRecord):
+    """A lesson after some plies of the learner, who has seat 1."""
+
+    board: BoardShape
+    limits: Limits
+    cells: dict[int, str]  # those that are not empty now
+    standing: tuple[Standing, ...]
+    plies: tuple[PlyRow, ...]  # with the forced ones
+    verdict: Verdict
+    says: str  # the task, the help after a wrong ply, or what was achieved
+    legal: tuple[LegalPly, ...]  # empty unless the verdict is open
+    solution: str | None  # one ply that solves the task
+
+
+class Mistake(PlayRecord):
+    """A ply that lowered its player's chance to win, and a better one."""
+
+    ply: int
+    seat: int
+    chance: float  # after the ply
+    better: str
+    better_chance: float
+    better_says: str  # the better ply and the rest of its turn, to follow the name of a player
+
+
+class ReviewAnswer(PlayRecord):
+    """The review of a finished game."""
+
+    progress: float  # 0 to 1; the other fields are empty before 1
+    values: tuple[tuple[float, ...], ...] = ()  # chance to win of each seat before each ply, and at the end
+    mistakes: tuple[Mistake, ...] = ()  # the worst ones, in the order of the game
+
+
+class PuzzleTry(PlayRecord):
+    """A legal ply of a puzzle, and where it leads."""
+
+    ply: LegalPly
+    changes: dict[int, str]
+    standing: tuple[Standing, ...]
+    chance: float  # to win afterwards
+
+
+class Puzzle(PlayRecord):
+    """A position of a game in which one ply wins and no other comes close."""
+
+    ply: int
+    seat: int
+    difficulty: Difficulty
+    asks: str
+    solution: str
+    says: str  # the solution and the rest of its turn, to follow the name of a player
+    tries: tuple[PuzzleTry, ...]
+
+
+class PuzzlesAnswer(PlayRecord):
+    """The puzzles in a finished game."""
+
+    progress: float  # 0 to 1; `puzzles` is empty before 1
+    puzzles: tuple[Puzzle, ...] = ()
 
 
 class Choice(PlayRecord):

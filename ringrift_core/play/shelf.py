@@ -17,20 +17,21 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state import REASONS
-from ringrift_core.game.words import ending
 from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, Findings, GameFile, read_game
 from ringrift_core.play.records import (
+    RESIGNED,
     GameHead,
     GameRow,
     GamesAnswer,
     Kind,
     Recording,
+    Result,
     SeatRow,
     cursor_at,
     order,
     page_of,
 )
-from ringrift_core.play.tape import Tape, limits_of, shape_of
+from ringrift_core.play.tape import Tape, ending_of, limits_of, shape_of
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import Shard, read_shard
@@ -65,6 +66,9 @@ class GamesQuery(NamedTuple):
     model: str | None = None  # first digits of a digest
     after: tuple[float, str] | None = None  # time and id of the last game of the page before
     limit: int = 50
+    result: Result | None = None  # won or lost by `model`, or what decided the game
+    plies_min: int = 0
+    plies_max: int | None = None
 
 
 class Source(NamedTuple):
@@ -200,7 +204,7 @@ class Shelf:
             **dict(head),
             board=shape_of(tape.board),
             limits=limits_of(tape.game),
-            ending=ending(tape.game),
+            ending=ending_of(tape.game, head.reason),
             start={},
             plies=tuple(tape.plies[first:]),
         )
@@ -379,20 +383,31 @@ def _files(
 def _is_asked(row: GameRow, query: GamesQuery) -> bool:
     models = (seat.sha256 or "" for seat in row.seats)
     is_of_model = query.model is None or any(it.startswith(query.model) for it in models)
-    return is_of_model and (query.after is None or order(row) > (-query.after[0], query.after[1]))
+    is_later = query.after is None or order(row) > (-query.after[0], query.after[1])
+    is_of_length = query.plies_min <= row.plies and (query.plies_max is None or row.plies <= query.plies_max)
+    return is_of_model and is_later and is_of_length and _has_result(row, query)
+
+
+def _has_result(row: GameRow, query: GamesQuery) -> bool:
+    """A net that played against itself has both won and lost."""
+    if query.result in {"won", "lost"}:
+        seats = (seat for number, seat in enumerate(row.seats, 1) if (number == row.winner) == (query.result == "won"))
+        return any((seat.sha256 or "").startswith(query.model or "") for seat in seats)
+    return query.result in {None, row.reason if row.reason in {"ring", "territory"} else "other"}
 
 
 def _checked(head: GameHead, tape: Tape, plies: int | None) -> tuple[GameHead, Tape]:
     """The head with what the replay shows; StorageError if the game ends otherwise than recorded."""
     outcome, agents = tape.game.outcome, tape.game.agent_of_seat
-    if plies is not None:
-        found = None if outcome is None else (outcome.winner_agent, outcome.reason, len(tape.plies))
-        if found != (head.winner, head.reason, plies):
-            raise StorageError(f"game {head.id} does not end as recorded")
+    winner, reason = (None, None) if outcome is None else (outcome.winner_agent, outcome.reason)
+    if outcome is None and head.reason == RESIGNED:
+        winner, reason = head.winner, head.reason
+    if plies is not None and (winner, reason, len(tape.plies)) != (head.winner, head.reason, plies):
+        raise StorageError(f"game {head.id} does not end as recorded")
     update = {
         "seats": tuple(head.seats[agent - 1] for agent in agents),
-        "winner": None if outcome is None else outcome.winner,
-        "reason": None if outcome is None else outcome.reason,
+        "winner": None if winner is None else agents.index(winner) + 1,
+        "reason": reason,
         "turns": tape.game.turn,
     }
     return head.model_copy(update=update), tape

@@ -13,19 +13,18 @@ from typing import NamedTuple
 
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game import Board
-from ringrift_core.game.notation import Position
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import Row
-from ringrift_core.game.words import describe, ending, question
+from ringrift_core.game.words import describe, question
 from ringrift_core.play.game_file import FORM, new_id, path_of, prune, write_game
-from ringrift_core.play.records import GameHead, GameRow, HintAnswer, LegalPly, PlayState, PlyKind, SeatRow
-from ringrift_core.play.tape import PHASES, Tape, by_seat, cells_in, limits_of, searched, shape_of
+from ringrift_core.play.hint import hint_in
+from ringrift_core.play.records import RESIGNED, GameHead, GameRow, HintAnswer, LegalPly, PlayState, PlyKind, SeatRow
+from ringrift_core.play.tape import PHASES, Tape, cells_in, ending_of, limits_of, shape_of, standing
 from ringrift_core.play.thinker import Snapshot, Thinker
 
 TABLES_MAX = 32
 LEFT_S = 1800.0  # without a request after which a game may be ended for a new one
 PERSON = "person"
-HINT_SIMS = 64
 KINDS: dict[str, PlyKind] = {
     "P": "place",
     "SW": "swap",
@@ -71,6 +70,17 @@ class Table:
     changes: int = 0  # counts them
     trouble: str = ""  # why a computer player cannot continue
     saved: GameRow | None = None
+    resigned: int | None = None  # the seat that gave up
+
+    @property
+    def end(self) -> tuple[int, str] | None:
+        """The seat that won, and the reason; after a resignation the others rank by territory, then rings."""
+        game = self.tape.game
+        if self.resigned is None:
+            return None if (outcome := game.outcome) is None else (outcome.winner, outcome.reason)
+        counts = {seat: (it.territory, it.eliminated) for seat, it in enumerate(standing(game.row), 1)}
+        del counts[self.resigned]
+        return max(counts, key=counts.__getitem__), RESIGNED
 
     @property
     def to_move(self) -> Seated:
@@ -81,13 +91,17 @@ class Table:
     @property
     def is_for_computer(self) -> bool:
         """Whether a computer player is to move."""
-        return not self.tape.game.over and self.to_move.who != PERSON
+        return self.end is None and self.to_move.who != PERSON
 
     @property
     def may_undo(self) -> bool:
         """Whether a person's last choice belongs to the current turn."""
-        game, plies = self.tape.game, self.tape.plies
-        return bool(self.chosen) and not game.over and plies[self.chosen[-1]].turn == game.turn
+        return self.may_take_back and self.tape.plies[self.chosen[-1]].turn == self.tape.game.turn
+
+    @property
+    def may_take_back(self) -> bool:
+        """Whether a person has made a choice, and the game is not over."""
+        return bool(self.chosen) and self.end is None
 
 
 class Tables:
@@ -147,21 +161,37 @@ class Tables:
             table.tape.cut(number)
             return self._changed(table, number)
 
+    def takeback(self, table_id: str) -> PlayState:
+        """Undo all choices of the latest turn in which a person made one, and everything that followed."""
+        with self._lock:
+            table = self._table(table_id)
+            if not table.may_take_back:
+                raise ConflictError("no turn can be taken back")
+            plies = table.tape.plies
+            number = next(it for it in table.chosen if plies[it].turn == plies[table.chosen[-1]].turn)
+            del table.chosen[table.chosen.index(number) :]
+            table.tape.cut(number)
+            return self._changed(table, number)
+
+    def resign(self, table_id: str) -> PlayState:
+        """End the game as a loss for the person to move."""
+        with self._lock:
+            table = self._table_of_person(table_id)
+            table.resigned = table.tape.game.player
+            return self._changed(table, len(table.tape.plies))
+
     def hint(self, table_id: str) -> HintAnswer:
         """What a search finds in the present position."""
         with self._lock:
             table = self._table_of_person(table_id)
-            position = Snapshot.of(table.tape.game)
-        found = self._thinker.choose(position, table.hints_by, HINT_SIMS).findings
-        assert found is not None, "a search was asked for"
-        plies = searched(Position(position.board, position.row), found)
-        return HintAnswer(values=by_seat(position.row, found), searched=plies)
+            game = Tape(table.tape.game).game
+        return hint_in(game, self._thinker, table.hints_by)
 
     def save(self, table_id: str) -> GameRow:
         """Keep a finished game among the recorded ones; once saved, it stays the same one."""
         with self._lock:
             table = self._table(table_id)
-            if not table.tape.game.over:
+            if table.end is None:
                 raise ConflictError("only finished games can be saved")
             if table.saved is None:
                 name = new_id()
@@ -213,7 +243,7 @@ class Tables:
 
     def _table_of_person(self, table_id: str) -> Table:
         table = self._table(table_id)
-        if table.tape.game.over:
+        if table.end is not None:
             raise ConflictError("the game is over")
         if table.is_for_computer:
             raise ConflictError(f"it is the turn of {table.to_move.row.name}")
@@ -240,27 +270,29 @@ class Tables:
     def _shown(self, table: Table, first: int) -> PlayState:
         game = table.tape.game
         is_thinking = table.is_for_computer
-        legal = [] if game.over or is_thinking else game.legal_plies()
+        end = table.end
+        legal = [] if end or is_thinking else game.legal_plies()
         row = game.row
         return PlayState(
             **dict(self._head(table)),
             board=shape_of(game.board),
             limits=limits_of(game),
-            ending=ending(game),
+            ending=ending_of(game, end and end[1]),
             start={},
             plies=tuple(table.tape.plies[first:]),
-            to_move=None if game.over else game.player,
+            to_move=None if end else game.player,
             thinking=is_thinking,
             phase=PHASES[game.phase],
             asks=f"{table.to_move.row.name} is thinking." if is_thinking else question(game, legal),
             legal=tuple(legal_ply(game.board, row, text) for text in legal),
             may_undo=table.may_undo,
+            may_take_back=table.may_take_back,
             changes=table.changes,
         )
 
     def _head(self, table: Table) -> GameHead:
         game = table.tape.game
-        outcome = game.outcome
+        winner, reason = table.end or (None, None)
         return GameHead(
             id=table.id,
             game=str(game.config_key),
@@ -268,8 +300,8 @@ class Tables:
             node=self._node,
             at=self._wall(),
             seats=tuple(table.agents[agent - 1].row for agent in game.agent_of_seat),
-            winner=None if outcome is None else outcome.winner,
-            reason=None if outcome is None else outcome.reason,
+            winner=winner,
+            reason=reason,
             turns=game.turn,
             searched=any(made.findings for made in table.tape.made),
         )
@@ -277,8 +309,8 @@ class Tables:
 
 def form_of(table: Table) -> dict[str, object]:
     """A finished game as its file has it."""
-    tape, outcome = table.tape, table.tape.game.outcome
-    assert outcome is not None, "only finished games are saved"
+    assert table.end is not None, "only finished games are saved"
+    tape, (winner, reason) = table.tape, table.end
     findings = {number: it.findings.model_dump() for number, it in enumerate(tape.made) if it.findings is not None}
     return {
         "form": FORM,
@@ -288,7 +320,7 @@ def form_of(table: Table) -> dict[str, object]:
         "agents": [it.row.model_dump() for it in table.agents],
         "choices": [it.id for it in tape.made],
         "findings": findings,
-        "end": {"winner": outcome.winner_agent, "reason": outcome.reason, "plies": len(tape.plies)},
+        "end": {"winner": tape.game.agent_of_seat[winner - 1], "reason": reason, "plies": len(tape.plies)},
     }
 
 

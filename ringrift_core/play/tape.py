@@ -13,9 +13,9 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position, legal_sequences, ply_text
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import Row, per_seat, rings_at
-from ringrift_core.game.words import consequences, describe
+from ringrift_core.game.words import PASSES, consequences, describe, ending
 from ringrift_core.play.game_file import Findings
-from ringrift_core.play.records import BoardShape, Limits, Phase, PlyRow, SearchedPly, Standing
+from ringrift_core.play.records import RESIGNED, BoardShape, Limits, Phase, PlyRow, SearchedPly, Standing
 
 PHASES: Mapping[str, Phase] = {
     "ring_placement": "place",
@@ -40,8 +40,12 @@ class Made:
 class Tape:
     """A game that describes each ply when it is complete."""
 
-    def __init__(self, key: str | ConfigKey, *, swap: bool | None = None) -> None:
-        self.game = Game.start(key, swap=swap)
+    def __init__(self, start: str | ConfigKey | Game, *, swap: bool | None = None) -> None:
+        """`start`: a configuration, or a game whose present position is copied."""
+        if isinstance(start, Game):
+            self.game = Game(start.board, start.variant, start.row, None)
+        else:
+            self.game = Game.start(start, swap=swap)
         self.plies: list[PlyRow] = []
         self.made: list[Made] = []
         self._row = self.game.row  # before the unfinished ply
@@ -72,11 +76,12 @@ class Tape:
                 phase=PHASES[phase],
                 turn=turn,
                 text=text,
-                says=describe(self.board, before, text) + consequences(text, *gains(seat, before, after)),
+                says=told(self.board, text, before, after),
                 changes=changes(self.board, before, after),
                 standing=standing(after),
                 values=None if found is None else by_seat(before, found),
                 searched=searched(Position(self.board, before), found) if found is not None and found.top else None,
+                forced=not self.made or self.made[-1].ply != len(self.plies),
             )
         )
         self._row, self._findings = after, None
@@ -140,6 +145,30 @@ def changes(board: Board, before: Row, after: Row) -> dict[int, str]:
     return {int(cell): cell_state(board, after, int(cell)) for cell in np.flatnonzero(differ)}
 
 
+def told(board: Board, text: str, before: Row, after: Row) -> str:
+    """What a ply did and what it gained, to follow the name of its player."""
+    return describe(board, before, text) + consequences(text, *gains(int(before[at.PLAYER]), before, after))
+
+
+def turn_along(start: Game, line: Iterable[int]) -> list[PlyRow]:
+    """The plies of the present turn that do something, as far as a line of a search (search/lines.py) shows them."""
+    tape = Tape(start)
+    for action_id in line:
+        tape.decide(action_id)
+        tape.advance()
+        if tape.game.over or tape.game.turn != start.turn:
+            break
+    while not tape.plies:  # the search has not reached the end of a recovery slide
+        tape.decide(tape.game.legal_decisions()[0])
+    first, *rest = (ply for ply in tape.plies if ply.turn == start.turn)
+    return [first, *(ply for ply in rest if ply.text not in PASSES)]
+
+
+def in_a_row(plies: Iterable[PlyRow]) -> str:
+    """What some plies of one player do, to follow the name of the player."""
+    return ", then ".join(ply.says for ply in plies)
+
+
 def gains(seat: int, before: Row, after: Row) -> tuple[int, int]:
     """The cells of territory and the eliminated rings that a seat gained between two states."""
     territory, eliminated = (int(after[block + seat] - before[block + seat]) for block in (at.TERRITORY, at.ELIMINATED))
@@ -177,6 +206,11 @@ def cells_in(board: Board, text: str) -> tuple[int, ...]:
     """The numbers of the cells that the text of a ply names, in its order."""
     words = text.replace(">", " ").replace("*", " ").replace("@", " ").split()
     return tuple(board.parse_cell(word) for word in words if "," in word)
+
+
+def ending_of(game: Game, reason: str | None) -> str:
+    """How a game was won, to follow the winner's name; `reason` is the recorded one."""
+    return "by resignation" if reason == RESIGNED else ending(game)
 
 
 @cache

@@ -1,8 +1,9 @@
-"""Finds the decisions of computer players and the hints for people.
+"""Finds the decisions of computer players, the hints for people, and the chances in the positions of a game.
 
 Nets stay loaded, the latest few. Each search gets arrays of its own and frees them, so that idle games take no memory.
 """
 
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from threading import Lock
 from typing import NamedTuple
@@ -11,6 +12,7 @@ import numpy as np
 
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state import Row, Variant
 from ringrift_core.play.game_file import Findings
@@ -20,12 +22,14 @@ from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import NamedEvaluator, judge_of, player_of
 from ringrift_core.search.findings import findings_at
-from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
 from ringrift_core.search.limit import SearchLimit
+from ringrift_core.search.lines import branches_of
 
 JUDGES_MAX = 4
 CACHE_ENTRIES = 1 << 10  # a search of one position profits little from more
-TIMED_CELLS_MAX = 1 << 20  # simulations times cells of a search by time, which takes up to 100 MB
+SEARCHED_CELLS_MAX = 1 << 20  # simulations times cells of the searches of one call, which take up to 100 MB
+SLOTS_MAX = 32  # positions that are searched side by side; on a CPU larger batches are no faster
 ONLY = np.zeros(1, np.int64)  # the number of the only game of a batch, and of the only slot of a search
 
 
@@ -47,12 +51,27 @@ class Snapshot:
         """The configuration."""
         return ConfigKey(self.board.board_type, self.variant.players)
 
+    @property
+    def agent(self) -> int:
+        """The agent to move."""
+        return int(self.row[at.AGENT + self.row[at.PLAYER]])
+
 
 class Found(NamedTuple):
     """A decision, and what the search found, if there was one."""
 
     decision: int
     findings: Findings | None
+    line: Sequence[int] = ()  # the decision and those that the search expects after it
+
+
+class Assessment(NamedTuple):
+    """What a search thinks of a position."""
+
+    values: Sequence[float]  # chance to win by agent, after the best decision
+    line: Sequence[int]  # the best decision and those expected after it
+    priors: Mapping[int, float]  # of all legal decisions
+    chances: Mapping[int, float]  # of the agent to move, after each decision that was visited
 
 
 class Thinker:
@@ -75,10 +94,25 @@ class Thinker:
         judge = self._judge(who, position.key)
         search = GumbelSearch(position.board, position.variant.players, 1, SearchSettings(cache_entries=CACHE_ENTRIES))
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
-        most = sims or 0 if seconds is None else TIMED_CELLS_MAX // position.board.cell_count
+        most = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
         roots = SearchLimit(most, seconds).run(search, judge.evaluator, ONLY, position.row[None], seeds)
         found = findings_at(search, roots, 0, 0)
-        return Found(int(roots.best[0]), Findings(values=tuple(found.values), top=tuple(found.top)))
+        findings = Findings(values=tuple(found.values), top=tuple(found.top))
+        return Found(int(roots.best[0]), findings, _assessment(search, roots, 0, position).line)
+
+    def assess(self, positions: Sequence[Snapshot], sims: int) -> Iterator[Assessment]:
+        """Search positions of one game side by side with the expert's net; equal calls give equal results."""
+        if not positions:
+            return
+        first = positions[0]
+        evaluator = self._judge(EXPERT, first.key).evaluator
+        slots = max(1, min(len(positions), SLOTS_MAX, SEARCHED_CELLS_MAX // (sims * first.board.cell_count)))
+        search = GumbelSearch(first.board, first.variant.players, slots, SearchSettings())
+        for begin in range(0, len(positions), slots):
+            part = positions[begin : begin + slots]
+            rows, seeds = np.stack([it.row for it in part]), np.ones(len(part), np.int64)
+            roots = SearchLimit(sims).run(search, evaluator, np.arange(len(part)), rows, seeds)
+            yield from (_assessment(search, roots, slot, it) for slot, it in enumerate(part))
 
     def _player(self, who: str, key: ConfigKey) -> Player:
         if who in BUILT_IN_PLAYERS:
@@ -92,3 +126,15 @@ class Thinker:
             while len(self._judges) > JUDGES_MAX:
                 del self._judges[next(iter(self._judges))]
             return judge
+
+
+def _assessment(search: GumbelSearch, roots: Roots, slot: int, position: Snapshot) -> Assessment:
+    ids, best = roots.legal[slot].tolist(), int(roots.best[slot])
+    branches = branches_of(*search.nodes(slot), ids, search.players)
+    chosen = branches.get(best)
+    return Assessment(
+        values=roots.values[slot].tolist() if chosen is None else chosen.values,
+        line=[best] if chosen is None else chosen.line,
+        priors=dict(zip(ids, search.prior(slot).tolist(), strict=True)),
+        chances={decision: it.values[position.agent - 1] for decision, it in branches.items()},
+    )

@@ -9,9 +9,12 @@ from pathlib import Path
 import numpy as np
 from pydantic import BaseModel
 
+from p2p.api.learning_api import COURSE
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.notation import Position
+from ringrift_core.play.attempt import lesson_state
 from ringrift_core.play.game_file import Findings
+from ringrift_core.play.lessons import lesson_named
 from ringrift_core.play.records import (
     AgainstAnswer,
     Choice,
@@ -20,11 +23,15 @@ from ringrift_core.play.records import (
     GameRow,
     GamesAnswer,
     LiveAnswer,
+    PlayEndAnswer,
     PlayerRow,
     PlayersAnswer,
+    PuzzlesAnswer,
     Recording,
+    ReviewAnswer,
     SeatRow,
 )
+from ringrift_core.play.shelf import Folders, Shelf
 from ringrift_core.play.tables import PERSON, Seated, Tables
 from ringrift_core.play.tape import Tape, limits_of, shape_of
 from ringrift_core.play.thinker import Found, Snapshot
@@ -32,11 +39,14 @@ from ringrift_core.play.thinker import Found, Snapshot
 GAMES = ("hex8_2p", "square8_3p", "square8_2p", "hex8_4p", "square19_2p", "hexagonal_2p")
 PLIES_MAX = 160  # of a recorded game; longer ones are cut there
 SEARCHED = 5  # plies that a search claims to have looked at
+ROUTES = ("/games", "/play", "/lessons", "/reviews", "/puzzles")  # how the paths that are answered here begin
+STUDIES = {"reviews": ReviewAnswer, "puzzles": PuzzlesAnswer}
 RUNNING = "now"  # the id of the game that is played now
 PLAYERS = (
     PlayerRow(who="champion", name="v14", version=14, elo=1482.0),
     PlayerRow(who="heuristic", name="heuristic", version=None, elo=1200.0),
-    PlayerRow(who="random", name="random", version=None, elo=None),
+    PlayerRow(who="beginner", name="beginner", version=None, elo=775.0, searches=False),
+    PlayerRow(who="random", name="random", version=None, elo=None, searches=False),
 )
 
 
@@ -86,6 +96,9 @@ class Played:
     def __init__(self, folder: Path) -> None:
         self.running = 60  # plies of the game that is played now
         self.more: dict[str, Recording] = {}  # recorded games beside the usual ones
+        self.studied: dict[str, BaseModel] = {}  # reviews and puzzles by path; other games have none
+        self.queries: list[dict[str, str]] = []  # of the lists of games
+        self._shelf = Shelf(Folders("node-004", folder, folder, folder, folder), time.time)  # has the saved games
         self._tables = Tables("node-004", folder, 1 << 30, Chance(), time.time)
         threading.Thread(target=self._tables.run, daemon=True).start()
 
@@ -98,6 +111,10 @@ class Played:
             return None if is_empty else decided()
         if first == "games":
             return self._recorded(rest, query, is_empty=is_empty)
+        if first == "lessons":
+            return lesson_state(lesson_named(rest[0]), body["plies"]) if rest else COURSE
+        if first in {"reviews", "puzzles"}:
+            return self.studied.get(path, STUDIES[first](progress=1))
         try:
             return self._table(method, rest, int(query.get("from", "0")), body)
         except RingriftError:
@@ -107,22 +124,24 @@ class Played:
         tables = self._tables
         match method, rest:
             case "GET", ["players"]:
-                return PlayersAnswer(players=PLAYERS)
+                return PlayersAnswer(players=PLAYERS, games=GAMES)
             case "GET", [table]:
                 return tables.state(table, since)
             case "POST", ["play"] | []:
                 return self._begin(body)
             case "POST", [table, "ply"]:
                 return tables.play(table, body["text"])
-            case "POST", [table, ("undo" | "hint" | "save") as order]:
+            case "POST", [table, ("undo" | "takeback" | "resign" | "hint" | "save") as order]:
                 return getattr(tables, order)(table)
+            case "DELETE", [table]:
+                return PlayEndAnswer(ended=tables.end(table))
         raise RingriftError(f"there is no {method} {rest}")
 
     def _begin(self, body: dict) -> BaseModel:
         agents = [
             Seated(PERSON, SeatRow(name="person"))
             if seat["who"] == PERSON
-            else Seated(seat["who"], SeatRow(name=seat["who"], sha256="e" * 64, sims=seat["sims"]))
+            else Seated(seat["who"], SeatRow(name=seat["who"], sha256="e" * 64, sims=seat.get("sims")))
             for seat in body["seats"]
         ]
         start = body["from"]
@@ -135,6 +154,7 @@ class Played:
         )
         match rest:
             case []:
+                self.queries.append(dict(query))
                 games = [] if is_empty else [game for game in GAMES if query.get("game") in {None, game}]
                 return GamesAnswer(games=tuple(row_of(recording(game)) for game in games), next=None)
             case ["live"]:
@@ -144,6 +164,8 @@ class Played:
         return self._recording(rest[0])
 
     def _recording(self, name: str) -> Recording | None:
+        if "~" in name:
+            return self._shelf.recording(name)
         game = name.removesuffix("-recorded")
         return recording(game) if game in GAMES else self.more.get(name)
 

@@ -12,7 +12,7 @@ from pydantic import BaseModel
 
 from p2p.api.dashboard_api import dashboard_handlers
 from p2p.net.errors import error_answer, errors_as_answers
-from tests.browser.played import Played
+from tests.browser.played import ROUTES, Played
 from tests.browser.prepared import Cluster
 
 
@@ -38,10 +38,10 @@ class Prepared:
         body = await request.json() if request.method == "POST" else {}
         if path == "/events" and "text/event-stream" in request.headers.get("Accept", ""):
             return await self._stream(request)
-        if request.method != "GET" and not path.startswith("/play"):
+        if request.method != "GET" and not path.startswith(ROUTES):
             cluster.orders.append(f"{path} {body}")
             return web.json_response({"text": "done"})
-        if path.startswith(("/games", "/play")) or "/against/" in path:
+        if path.startswith(ROUTES) or "/against/" in path:
             found = self.played.answer(request.method, path, request.query, body, is_empty=cluster.is_empty)
         else:
             found = cluster.answer(path, request.query)

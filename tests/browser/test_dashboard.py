@@ -17,7 +17,7 @@ from tests.browser.server import Prepared, prepared_server
 WIDTHS = (390, 768, 1280, 1920)
 PLACES = (
     "overview", "machines", "jobs/training-square8_2p-t1", "models", "games/hex8_2p-recorded/60",
-    "games/square8_3p-recorded/90", "games/hexagonal_2p-recorded/150", "games/new", "events",
+    "games/square8_3p-recorded/90", "games/hexagonal_2p-recorded/150", "games/new", "games/learn/region", "events",
 )  # fmt: skip
 ONE_BOARD = tuple(it for it in PLACES if "square8_3p" not in it and "hexagonal" not in it)  # the others are built alike
 STRANGER = ' <img src=x onerror="document.title=1"> <b>&amp;'
@@ -183,7 +183,7 @@ def test_a_whole_game_is_played_by_keyboard_alone():
         await page.open(f"{prepared.url}#games/new")
         await page.until("document.querySelector('.newgame button')")
         await page.js("document.querySelector('.newgame select').focus()")
-        await page.press("Tab", "Tab", "Tab", "Tab", "Enter")
+        await page.press("Tab", "Tab", "Tab", "Enter")
         await play_by_keys(page)
         await page.press("Tab", "Enter")
         await page.until("/^Saved/.test(document.querySelector('.said').innerText)")
@@ -211,7 +211,11 @@ def test_an_answer_that_comes_late_takes_back_no_ply():
         await page.open(f"{prepared.url}#games/new")
         await page.click("document.querySelector('.newgame .b.p:not(:disabled)')")
         places, legal = "document.querySelector('.choices .b')", "document.querySelector('.hit.legal')"
-        for element in (legal, places, legal, legal):  # a ring, then a move with its stack
+        for element in (
+            legal,
+            places,
+            f"document.querySelector('.hit[aria-selected]') && {legal}",
+        ):  # a ring, then its move
             await page.click(element)
             await asyncio.sleep(0.05)  # for the answer
         await page.until(f"{PLY} > {len(played)} && document.querySelector('.middle h2').innerText === 'Your turn'")

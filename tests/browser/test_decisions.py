@@ -77,6 +77,6 @@ def test_every_kind_of_decision_is_explained_and_made_with_the_mouse():
 
 
 def first_cell(tape: Tape, text: str) -> str:
-    """The first cell that a ply names, on the page."""
+    """The first cell that a ply names, on the page; the only piece that can act is selected already."""
     name = re.split("[*>]", text.split()[1])[0]
-    return f"document.querySelector('[data-cell=\"{tape.board.parse_cell(name)}\"].legal')"
+    return f"document.querySelector('[data-cell=\"{tape.board.parse_cell(name)}\"]:is(.legal, [aria-selected])')"

@@ -15,7 +15,10 @@ PLACES = {
     "overview": "Strength", "machines": "machines are", "jobs": "Waiting", "jobs/training-square8_2p-t1": "Loss",
     "models": "Lineage", "events": "Since", "games": "Before search",
 }  # fmt: skip
-CHANGES = "Halt all jobs|Cancel job|Roll back|Drain|Sign in|Play a game|Play from here|Play against"
+CHANGES = (
+    "Halt all jobs|Cancel job|Roll back|Drain|Sign in|Play a game|Play from here|Play against|Learn the game|Puzzles"
+    "|Review this game"
+)
 ASKED = "performance.getEntriesByType('resource').filter(it => !it.name.startsWith('data:')).length"
 PLY = "Number(document.querySelector('input[type=range]').value)"
 RINGS = "document.querySelectorAll('.board ellipse').length"

@@ -25,7 +25,7 @@ TOLD = {  # fields with words of others; all others are names of ours, by which 
     "node", "node_id", "name", "why", "reason", "second", "says", "cost", "unfit", "hardware", "progress", "label",
     "text", "arch", "last_error", "source",
 }  # fmt: skip
-NOTATION = ("/games", "/play", "/models")  # where a `text` is a ply
+NOTATION = ("/games", "/play", "/lessons", "/models")  # where a `text` is a ply
 
 
 def hostile(found: BaseModel, path: str) -> object:

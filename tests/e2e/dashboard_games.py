@@ -41,7 +41,7 @@ def crown(cluster: Cluster, game: str) -> None:
 
 async def play(page: Page, url: str, game: str, by: str) -> Answer:
     """One game from its form to its end."""
-    for name, value in (("game", game), ("strength", SIMS)):
+    for name, value in (("game", game), ("who", "champion"), ("strength", SIMS)):
         await page.js(f"localStorage['ringrift.play.{name}'] = '\"{value}\"'")
     await page.open(f"{url}#games/new")
     began = monotonic()

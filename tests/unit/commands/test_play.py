@@ -13,6 +13,8 @@ from ringrift_core.commands.play import TerminalTable, make_agents
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.play.attempt import state_of
+from ringrift_core.play.lessons import LESSONS, lesson_named
 
 
 def session(game: Game, names: list[str], lines: list[str]) -> str:
@@ -142,3 +144,34 @@ def test_after_a_swap_the_agents_sit_elsewhere():
     TerminalTable(game, [people[0], Swapper()], console).run()
     assert game.agent_of_seat == [2, 1]
     assert asked[-1].startswith("seat 2, ring placement")
+
+
+def test_a_move_is_chosen_by_its_cells_or_by_its_number_in_a_list():
+    game = Game.start("hex8_2p")
+    shown = session(game, ["human", "human"], ["7", "0,0", "2", "1,0", "2,0 0,0", "0,0 2,0", "1,1 3"])
+    assert "   2  places 2 rings on 0,0" in shown
+    assert [line for line in ("7", "1,0", "2,0 0,0") if f"No legal move fits '{line}'" not in shown] == []
+    assert game.plies == ["P 0,0 2", "M 0,0>2,0", "NL", "NT", "P 1,1 3"]
+    assert "Seat 1 moves a stack of 2 from 0,0 to 2,0." in shown
+
+
+@pytest.mark.parametrize("line", ["T 4,-3", "t 4,-3 3,-4", "4,-4", "2"])
+def test_a_region_is_claimed_by_any_of_its_cells(line: str):
+    game = Game.from_state("hex8_2p", state_of(lesson_named("region")))
+    shown = session(game, ["human", "human"], ["SP", "2,-2 0,0", line])
+    assert "T 3,-4 3,-3 4,-4 4,-3" in game.plies
+    assert "Seat 1 pays for the region with the cap of the stack on 0,0 (2 rings) (the only legal move)." in shown
+
+
+def test_the_aim_the_rules_and_a_hint_are_at_hand_and_a_person_may_resign():
+    shown = session(Game.start("hex8_2p"), ["human"], ["rules", "hint", "resign"])
+    assert shown.startswith("To win, eliminate 18 rings, or own at least 31 cells")
+    assert [it.id for it in LESSONS if it.rule not in shown] == []
+    assert "In your place, the computer places " in shown
+    assert shown.endswith("Seat 1 resigns in turn 1.\n")
+
+
+def test_the_end_says_who_won_by_what_and_for_whom_the_last_ring_scored():
+    shown = session(Game.from_state("hex8_2p", state_of(lesson_named("aim"))), ["human"], ["1,0"])
+    assert "landing on a marker eliminates the top ring, which scores for the mover." in shown
+    assert "You win by eliminating 18 rings" in shown

@@ -37,7 +37,8 @@ def test_every_legal_ply_of_random_games_is_described_and_every_phase_asks_somet
             "K 0,0*0,1>0,4",
             2,
             1,
-            "; 2 markers on the way become territory; the top ring was eliminated by landing on a marker",
+            "; 2 markers on the way become territory; landing on a marker eliminates the top ring, which scores for "
+            "the mover",
         ),
         ("T 1,1 1,2", 2, 0, ""),
         ("T 1,1 1,2", 5, 1, "; 3 markers around it become territory too; a ring in it is eliminated"),

@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.play.records import SeatRow
-from ringrift_core.play.tables import PERSON, Seated, Tables
+from ringrift_core.play.shelf import Folders, Shelf
+from ringrift_core.play.tables import PERSON, ConflictError, Seated, Tables
 from ringrift_core.play.tape import Tape
 from tests.browser.played import Chance
 
@@ -21,3 +22,46 @@ def test_who_plays_on_from_a_recorded_game_gets_the_seat_that_was_chosen(tmp_pat
     tape.play("SW" if swaps else legal[0])
     found = Tables("n1", tmp_path, 1, Chance(), lambda: 0.0).begin("hex8_2p", SEATS, [it.text for it in tape.plies], "")
     assert [it.name for it in found.seats] == ["random", PERSON]
+
+
+def two_people(folder: Path, game: str = "hex8_2p") -> tuple[Tables, str]:
+    tables = Tables("n1", folder, 1 << 20, Chance(), lambda: 0.0)
+    return tables, tables.begin(game, SEATS[1:] * int(game[-2]), [], "").id
+
+
+def test_turns_are_taken_back_one_by_one_to_the_start(tmp_path: Path):
+    tables, table = two_people(tmp_path)
+    for text in ("P 0,0 1", "M 0,0>1,0", "P 2,2 1", "M 2,2>3,1"):
+        state = tables.play(table, text)
+    assert (state.may_undo, state.may_take_back) == (False, True)
+    tables.takeback(table)
+    assert [it.text for it in tables.state(table, 0).plies] == ["P 0,0 1", "M 0,0>1,0", "NL", "NT"]
+    assert not tables.takeback(table).may_take_back
+    assert tables.state(table, 0).plies == ()
+    with pytest.raises(ConflictError, match="no turn can be taken back"):
+        tables.takeback(table)
+
+
+@pytest.mark.parametrize(
+    ("game", "plies", "winner"),
+    [("hex8_2p", [], 2), ("hex8_2p", ["P 0,0 1", "M 0,0>1,0", "SW"], 1),
+     ("hex8_3p", ["P 0,0 1", "M 0,0>1,0", "P 0,2 1", "M 0,2>0,0"], 2)],
+)  # fmt: skip
+def test_a_resigned_game_is_won_by_the_best_of_the_others_and_can_be_saved(tmp_path: Path, game, plies, winner):
+    tables, table = two_people(tmp_path, game)
+    for text in plies:
+        tables.play(table, text)
+    ended = tables.resign(table)
+    assert (ended.winner, ended.ending, ended.to_move, ended.legal) == (winner, "by resignation", None, ())
+    for refused in (tables.resign, tables.takeback, tables.undo, tables.hint):
+        with pytest.raises(ConflictError):
+            refused(table)
+    saved = Shelf(Folders("n1", *[tmp_path] * 4), lambda: 0.0).recording(tables.save(table).id)
+    assert (saved.winner, saved.ending, saved.plies) == (winner, "by resignation", tables.state(table, 0).plies)
+
+
+def test_a_ply_without_search_data_is_only_called_forced_if_it_was(tmp_path: Path):
+    tables, table = two_people(tmp_path)
+    tables.play(table, "P 0,0 1")
+    tables.play(table, "M 0,0>1,0")
+    assert [it.forced for it in tables.state(table, 0).plies] == [False, False, True, True]

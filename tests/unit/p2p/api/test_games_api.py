@@ -10,7 +10,7 @@ import pytest
 
 from ringrift_core.game import Game
 from ringrift_core.selfplay.shard import write_shard
-from tests.games_node import Json, games_node
+from tests.games_node import GamesClient, Json, games_node
 from tests.played_games import played_games, shard_head
 
 AGAINST_HEURISTIC = [{"who": "person"}, {"who": "heuristic"}]
@@ -72,6 +72,19 @@ def test_a_whole_game_against_the_heuristic_is_played_saved_and_replayed(tmp_pat
     asyncio.run(run())
 
 
+async def is_studied_and_taught(node: GamesClient, game_id: str) -> None:
+    """The routes for learning work; the game has one ply."""
+    for kind in ("puzzles", "reviews"):
+        while (found := await node.ask("POST", f"/{kind}/{game_id}", {}))["progress"] < 1:  # noqa: ASYNC110 - as pages do
+            await asyncio.sleep(0.02)
+    assert [sum(it) for it in found["values"]] == pytest.approx([1, 1], abs=0.01)
+    await node.ask("POST", "/puzzles/0123456789abcdef.0", {}, 404)
+    first = (await node.ask("GET", "/lessons"))["lessons"][0]["id"]
+    solution = (await node.ask("POST", f"/lessons/{first}", {}))["solution"]
+    assert (await node.ask("POST", f"/lessons/{first}", {"plies": [solution]}))["verdict"] == "solved"
+    await node.ask("POST", f"/lessons/{first}", {"plies": ["P 9,9 1"]}, 400)
+
+
 def test_a_choice_is_taken_back_until_the_turn_ends(tmp_path: Path):
     async def run() -> None:
         async with games_node(tmp_path) as node:
@@ -95,6 +108,13 @@ def test_a_choice_is_taken_back_until_the_turn_ends(tmp_path: Path):
             hint = await node.ask("POST", f"{path}/hint", {})
             assert sum(hint["values"]) == pytest.approx(1, abs=0.01)
             assert {it["text"] for it in hint["searched"]} <= {it["text"] for it in moved["legal"]}
+            advised = next(it for it in moved["legal"] if it["text"] == hint["plies"][0])
+            assert hint["says"].startswith(f"In your place, the computer {advised['says']}")
+            await node.ask("POST", f"/reviews/{begun['id']}", {}, 400)
+            assert (await node.ask("POST", f"{path}/takeback", {}))["legal"] == begun["legal"]
+            await node.ask("POST", f"{path}/ply", {"text": "P 0,0 2"})
+            assert (await node.ask("POST", f"{path}/resign", {}))["winner"] == 2
+            await is_studied_and_taught(node, (await node.ask("POST", f"{path}/save", {}))["id"])
 
     asyncio.run(run())
 
@@ -137,6 +157,28 @@ def test_a_player_may_search_for_a_time(tmp_path: Path):
     asyncio.run(run())
 
 
+async def is_filtered(node: GamesClient, rows: list[Json]) -> None:
+    """Each filter lets just the right games of a net pass."""
+    middle = sorted(it["plies"] for it in rows)[len(rows) // 2]
+
+    def won(row: Json) -> list[bool]:
+        return [seat == row["winner"] for seat, it in enumerate(row["seats"], 1) if it["sha256"].startswith("abab")]
+
+    filters = {
+        "result=won": lambda it: True in won(it),
+        "result=lost": lambda it: False in won(it),
+        "result=ring": lambda it: it["reason"] == "ring",
+        "result=other": lambda it: it["reason"] not in {"ring", "territory"},
+        f"plies_min={middle}": lambda it: it["plies"] >= middle,
+        f"plies_max={middle}": lambda it: it["plies"] <= middle,
+    }
+    for query, passes in filters.items():
+        found = (await node.ask("GET", f"/games?model=abababab&{query}"))["games"]
+        assert found == [it for it in rows if passes(it)] != rows, query
+    for query in ("result=won", "result=drawn", "plies_min=-1"):
+        await node.ask("GET", f"/games?{query}", status=400)
+
+
 def test_the_games_of_a_shard_are_listed_replayed_and_played_on(tmp_path: Path):
     async def run() -> None:
         played = played_games("hex8_2p", 12)
@@ -147,6 +189,7 @@ def test_the_games_of_a_shard_are_listed_replayed_and_played_on(tmp_path: Path):
             ids = [it["id"] for it in first["games"] + rest["games"]]
             with_net = [f"{path.stem}.{number}" for number, game in enumerate(played) if 1 in game.players]
             assert ids == sorted(with_net)
+            await is_filtered(node, first["games"] + rest["games"])
             for number in range(3):
                 recording = await node.ask("GET", f"/games/{path.stem}.{number}")
                 replayed(recording)

@@ -28,13 +28,14 @@ VIEWERS = (
     "/status", "/metrics", "/events", "/jobs", "/jobs/17", "/models", f"/models/{'a' * 64}", "/nodes", "/elo",
     "/openapi.json", "/advice", "/jobs/17/log", "/jobs/17/curve", "/games", "/games/live", "/games/live/1",
     "/games/1", "/costs", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
-    f"/models/{'a' * 64}/against/{'b' * 64}", "/curves",
+    f"/models/{'a' * 64}/against/{'b' * 64}", "/curves", "/lessons",
 )  # fmt: skip
 READERS = ("/config", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")
 PLAYERS = (
     *(("POST", path) for path in ("/move", "/analysis", "/position")),
     ("POST", "/play"),
-    *(("POST", f"/play/1/{it}") for it in ("ply", "undo", "hint", "save")),
+    *(("POST", f"/play/1/{it}") for it in ("ply", "undo", "takeback", "resign", "hint", "save")),
+    *(("POST", f"/{it}/1") for it in ("lessons", "reviews", "puzzles")),
     ("DELETE", "/play/1"),
 )
 WATCHERS = (

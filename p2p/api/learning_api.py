@@ -1,0 +1,61 @@
+"""Handlers for lessons, and for the reviews and puzzles of recorded games; a child process computes the answers."""
+
+import asyncio
+import json
+from functools import partial
+
+from aiohttp import web
+
+from managers.jobs.play_process import PlayProcess
+from p2p.api.forms import EmptyForm
+from p2p.api.games_api import Games, found_in
+from p2p.api.play_forms import LessonForm
+from p2p.net.errors import RequestError, body_of
+from p2p.net.json_answer import Handlers, json_answer, serialized_answer
+from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS
+from ringrift_core.play.records import LessonRow, LessonsAnswer
+
+COURSE = LessonsAnswer(
+    lessons=tuple(LessonRow(id=it.id, title=it.title, rule=it.rule, letters=it.letters) for it in LESSONS),
+    game=GAME,
+    opponent=FIRST_OPPONENT,
+)
+
+
+class LearningApi:
+    """The handlers of one node."""
+
+    def __init__(self, play: PlayProcess, games: Games) -> None:
+        self._play = play
+        self._games = games
+
+    @property
+    def handlers(self) -> Handlers:
+        """The handlers, by route."""
+        return {
+            "GET /lessons": self._lessons,
+            "POST /lessons/{id}": self._lesson,
+            "POST /reviews/{id}": partial(self._study, "review"),
+            "POST /puzzles/{id}": partial(self._study, "puzzles"),
+        }
+
+    async def _lessons(self, _request: web.Request) -> web.Response:
+        return json_answer(COURSE)
+
+    async def _lesson(self, request: web.Request) -> web.Response:
+        form = await body_of(request, LessonForm)
+        answer = await self._play.ask("lesson", lesson=request.match_info["id"], plies=form.plies)
+        return serialized_answer(found_in(answer))
+
+    async def _study(self, kind: str, request: web.Request) -> web.Response:
+        """Only the first request for a game fetches it, perhaps from another node."""
+        await body_of(request, EmptyForm)
+        game = request.match_info["id"]
+        answer = await self._play.ask("study", kind=kind, game=game)
+        if answer.status == 404:
+            recording = await asyncio.to_thread(json.loads, await self._games.recording(game))
+            if recording["winner"] is None:
+                raise RequestError("this game is still being played; try again when it is over", 409)
+            plies = [ply["text"] for ply in recording["plies"]]
+            answer = await self._play.ask("study", kind=kind, game=game, key=recording["game"], plies=plies)
+        return serialized_answer(found_in(answer))

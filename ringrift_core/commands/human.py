@@ -1,0 +1,173 @@
+"""Human: asks a person at the terminal for a ply, and answers the commands typed in between."""
+
+import json
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+
+import numpy as np
+from rich.console import Console
+from rich.text import Text
+
+from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.game import Game
+from ringrift_core.game.explain import MEANINGS, ply_letters
+from ringrift_core.game.svg import SEAT_COLOURS
+from ringrift_core.game.text_board import LEGEND, text_board
+from ringrift_core.game.typed_ply import normalise_ply, plies_meant
+from ringrift_core.game.words import describe, question
+from ringrift_core.play.hint import hint_in
+from ringrift_core.play.lessons import LESSONS, Lesson, lessons_about
+from ringrift_core.play.thinker import Thinker
+from ringrift_core.players.names import EXPERT
+from ringrift_core.typed_text import keyword
+
+UNDO = "undo"
+RESIGN = "resign"
+SEAT_STYLES = {seat: f"bold {look.fill}" for seat, look in SEAT_COLOURS.items()}
+LISTED = 40  # legal plies in one list
+MENU_MAX = 12  # legal plies that are listed without being asked for
+HELP = """\
+Type a number from the list, a move in notation, or just some of its cells:
+  0,0 2      place 2 rings on 0,0
+  0,0 2,0    move or capture from 0,0 to 2,0
+  2,0        the move, line or region with this cell; if there are several, they are listed
+Or one of:
+  ?          explain this step and list the legal moves
+  ? TEXT     list the legal moves that begin with TEXT, for example: ? M 0,0
+  rules      show all rules
+  hint       ask the computer for a move
+  undo       undo your last move; repeat it to go further back
+  svg FILE   save a picture of the position
+  save FILE  save the record of the game so far
+  resign     give up the game
+  quit       end the session"""
+
+
+class Human:
+    """A person at the terminal, who is asked until the input is a legal ply."""
+
+    def __init__(self, console: Console, read: Callable[[str], str]) -> None:
+        self._console = console
+        self._read = read
+        self._thinker = Thinker(np.random.default_rng(0))
+        self._menu: Sequence[str] = ()  # the plies of the latest numbered list
+
+    def choose(self, game: Game, task: str = "", hint: str = "") -> str | None:
+        """Read commands until one is a legal ply, UNDO or RESIGN; None ends the session.
+
+        A lesson replaces the usual question with its `task`, and the computer's advice with its `hint`.
+        """
+        show_board(self._console, game)
+        plies = game.legal_plies()
+        say(self._console, task or question(game, plies), "bold")
+        self._menu = ()
+        say(self._console, self._listed(game, plies) if len(plies) <= MENU_MAX else _how_to_type(plies))
+        while (line := self.line(f"seat {game.player}, {game.phase.replace('_', ' ')}> ")) is not None:
+            if keyword(line) in {UNDO, RESIGN}:
+                return keyword(line)
+            meant = self._meant(line, plies)
+            if len(meant) == 1:
+                return meant[0]
+            say(self._console, self._listed(game, meant) if meant else self._answer(game, line, hint))
+        return None
+
+    def line(self, prompt: str) -> str | None:
+        """What the person types; None if that ends the session."""
+        try:
+            line = self._read(prompt).strip()
+        except (EOFError, KeyboardInterrupt):
+            self._console.print()
+            return None
+        except UnicodeDecodeError:
+            raise StorageError("the input is not UTF-8; save a file of plies as UTF-8") from None
+        return None if keyword(line) in {"quit", "exit", "q"} else line
+
+    def _meant(self, line: str, plies: Sequence[str]) -> list[str]:
+        text = normalise_ply(line)
+        if text in plies:
+            return [text]
+        numbered = [ply for number, ply in enumerate(self._menu, 1) if text == str(number)]
+        return numbered or plies_meant(line, plies)
+
+    def _listed(self, game: Game, plies: Sequence[str]) -> str:
+        self._menu, row = plies[:LISTED], game.row
+        lines = [f"{number:4}  {describe(game.board, row, ply)}" for number, ply in enumerate(self._menu, 1)]
+        return "\n".join(lines) + _more(plies)
+
+    def _answer(self, game: Game, line: str, hint: str) -> str:
+        first, rest = [*line.split(maxsplit=1), "", ""][:2]
+        word = keyword(first)
+        try:
+            match word:
+                case "?":
+                    return explain_phase(game, normalise_ply(rest))
+                case "" | "help":
+                    return HELP
+                case "rules":
+                    return _rules(LESSONS)
+                case "hint":
+                    return hint or hint_in(game, self._thinker, EXPERT).says
+                case "svg" | "save":
+                    return write_file(Path(rest or f"game.{'svg' if word == 'svg' else 'json'}"), word, game)
+            if word.lstrip("-")[:1].isdigit():
+                return f"No legal move fits {line!r}. Type ? to see the rule and the legal moves."
+            game.play(line)
+        except (RulesError, StorageError) as error:
+            return str(error)
+        raise AssertionError("a ply that is not in the legal list was played")
+
+
+def say(console: Console, text: str, style: str | None = None) -> None:
+    """Print a text as it is; the terminal wraps long lines."""
+    console.print(text, style=style, highlight=False, markup=False, emoji=False, soft_wrap=True)
+
+
+def explain_phase(game: Game, prefix: str) -> str:
+    """Explain the current phase and its legal plies by kind; with a `prefix`, list the plies that begin with it."""
+    plies = game.legal_plies()
+    if prefix:
+        found = [ply for ply in plies if ply.startswith(prefix)]
+        return "\n".join(found[:LISTED]) + _more(found) if found else f"no legal move begins with {prefix!r}"
+    kinds = []
+    for letter in ply_letters(plies):
+        of_kind = [ply for ply in plies if ply.split(" ", 1)[0] == letter]
+        examples = "; ".join(of_kind[:4]) + ("; ..." if len(of_kind) > 4 else "")
+        kinds.append(f"  {letter:4}{MEANINGS[letter]} ({len(of_kind)}): {examples}")
+    return "\n".join([_rules(lessons_about(plies)), *kinds, f"Board: {LEGEND}", HELP])
+
+
+def show_board(console: Console, game: Game) -> None:
+    """Print the board, with each seat in its colour."""
+    text = Text(text_board(game, named=True))
+    text.highlight_regex(r"-?\d+,-?\d+", "dim")
+    for seat, style in SEAT_STYLES.items():
+        text.highlight_regex(rf"(?<=[\s])([*#]{seat}|[1-4]{{0,3}}{seat}|{seat}:\d+/\d+)(?=\s)", style)
+        text.highlight_regex(rf"seat {seat} .*", style.removeprefix("bold "))
+    console.print()
+    console.print(text, no_wrap=True, crop=False)
+
+
+def write_file(path: Path, kind: str, game: Game) -> str:
+    """Write a picture (`kind` svg) or the record of a game, and say so; StorageError if that fails."""
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        text = game.svg() if kind == "svg" else json.dumps(game.to_json(path.stem)) + "\n"
+        path.write_text(text, encoding="utf-8")
+    except OSError as error:
+        raise StorageError(f"cannot write {path}: {error}") from None
+    return f"wrote {path}"
+
+
+def _how_to_type(plies: Sequence[str]) -> str:
+    letters = ply_letters(plies)
+    how = "a cell and the number of rings, such as 0,0 2" if "P" in letters else "the cell to move from or to, or both"
+    passes = "".join(f"; {letter} to {MEANINGS[letter]}" for letter in letters if letter in plies)
+    return f"Type {how}{passes}; ? for help."
+
+
+def _rules(lessons: Iterable[Lesson]) -> str:
+    return "\n".join(f"{lesson.title}. {lesson.rule}\n" for lesson in lessons)
+
+
+def _more(plies: Sequence[str]) -> str:
+    return f"\n... and {len(plies) - LISTED} more" if len(plies) > LISTED else ""

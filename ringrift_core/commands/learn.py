@@ -1,0 +1,54 @@
+"""`ringrift learn`: the lessons in the terminal, and then a first game."""
+
+from collections.abc import Callable
+
+from rich.console import Console
+
+from ringrift_core.commands.human import RESIGN, UNDO, Human, say, show_board
+from ringrift_core.commands.play import TerminalTable, make_agents
+from ringrift_core.game import Game
+from ringrift_core.game.text_board import LEGEND
+from ringrift_core.game.words import PASSES, describe
+from ringrift_core.play.attempt import Attempt
+from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS, Lesson
+
+
+def learn(first: Lesson, console: Console, read: Callable[[str], str]) -> None:
+    """Teach the lessons from `first` on, until the learner quits."""
+    learner = Human(console, read)
+    say(console, f"You are seat 1. Each cell has its name below it. Type hint to see a solution.\nBoard: {LEGEND}")
+    for number in range(LESSONS.index(first) + 1, len(LESSONS) + 1):
+        lesson = LESSONS[number - 1]
+        say(console, f"\nLesson {number} of {len(LESSONS)}: {lesson.title}", "bold")
+        console.print(lesson.rule, highlight=False, markup=False)
+        if not _solve(lesson, learner, console):
+            say(console, f"To continue later: ringrift learn {number}")
+            return
+        if learner.line("Press Enter to continue, or type quit> ") is None:
+            return
+    say(console, f"\nThat was the last lesson. Now play a whole game against {FIRST_OPPONENT}.", "bold")
+    game = Game.start(GAME)
+    TerminalTable(game, make_agents(["human", FIRST_OPPONENT], game.config_key, 0, console, read), console).run()
+
+
+def _solve(lesson: Lesson, learner: Human, console: Console) -> bool:
+    """Ask for plies until the lesson is solved; False if the learner stops."""
+    attempt = Attempt(lesson)
+    while attempt.verdict != "solved":
+        game, played = attempt.tape.game, len(attempt.tape.plies)
+        hint = f"In one solution, seat 1 {describe(game.board, game.row, attempt.solutions[0])}."
+        choice = learner.choose(game, attempt.says, hint)
+        if choice is None or choice == RESIGN:
+            return False
+        if choice != UNDO:
+            attempt.play(choice)
+        for ply in attempt.tape.plies[played:]:
+            if ply.text not in PASSES:
+                say(console, f"Seat {ply.seat} {ply.says}.")
+        if attempt.verdict == "wrong":
+            say(console, f"Not quite. {attempt.says} Try again.", "bold")
+        if choice == UNDO or attempt.verdict == "wrong":
+            attempt = Attempt(lesson)
+    show_board(console, attempt.tape.game)
+    say(console, f"Correct. {attempt.says}", "bold")
+    return True

@@ -1,0 +1,93 @@
+"""Attempt: a learner's way through one lesson, judged ply by ply."""
+
+from collections.abc import Sequence
+from fnmatch import fnmatchcase
+from typing import Any
+
+from ringrift_core.errors import RulesError
+from ringrift_core.game import Board, Game
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.state import new_row
+from ringrift_core.play.lessons import GAME, Lesson
+from ringrift_core.play.records import LessonState, Verdict
+from ringrift_core.play.tables import legal_ply
+from ringrift_core.play.tape import Tape, changes, limits_of, shape_of, standing
+
+
+class Attempt:
+    """Begins at the position of a lesson, and ends with its last task or the first wrong ply."""
+
+    def __init__(self, lesson: Lesson) -> None:
+        game = Game.from_state(GAME, state_of(lesson))
+        for text in lesson.before:
+            game.play(text)
+        game.advance()
+        self.lesson = lesson
+        self.tape = Tape(game)
+        self.verdict: Verdict = "open"
+        self._done = 0  # tasks
+
+    @property
+    def says(self) -> str:
+        """The present task, the help after a wrong ply, or what was achieved."""
+        if self.verdict == "solved":
+            return self.lesson.success
+        task = self.lesson.tasks[self._done]
+        return task.asks if self.verdict == "open" else task.help
+
+    @property
+    def solutions(self) -> list[str]:
+        """The legal plies that solve the present task."""
+        if self.verdict != "open":
+            return []
+        right = self.lesson.tasks[self._done].right
+        return [text for text in self.tape.game.legal_plies() if any(fnmatchcase(text, it) for it in right)]
+
+    def play(self, text: str) -> None:
+        """Play a ply and the forced ones after it; RulesError if it is not legal, or the attempt has ended."""
+        if self.verdict != "open":
+            raise RulesError("this attempt has ended; start the lesson again")
+        solutions, number = self.solutions, len(self.tape.plies)
+        self.tape.play(text)
+        self.tape.advance()
+        if self.tape.plies[number].text not in solutions:
+            self.verdict = "wrong"
+            return
+        self._done += 1
+        if self._done == len(self.lesson.tasks):
+            self.verdict = "solved"
+
+
+def lesson_state(lesson: Lesson, plies: Sequence[str]) -> LessonState:
+    """A lesson after the plies that a learner has chosen."""
+    attempt = Attempt(lesson)
+    for text in plies:
+        attempt.play(text)
+    game = attempt.tape.game
+    board, row = game.board, game.row
+    return LessonState(
+        board=shape_of(board),
+        limits=limits_of(game),
+        cells=changes(board, new_row(board, game.variant), row),
+        standing=standing(row),
+        plies=tuple(attempt.tape.plies),
+        verdict=attempt.verdict,
+        says=attempt.says,
+        legal=tuple(legal_ply(board, row, text) for text in game.legal_plies()) if attempt.verdict == "open" else (),
+        solution=next(iter(attempt.solutions), None),
+    )
+
+
+def state_of(lesson: Lesson) -> dict[str, Any]:
+    """The position of a lesson as game records have it; rings that are nowhere else are in the hands."""
+    supply = Board.of(ConfigKey.parse(GAME).board_type).shape.rings_per_player
+    rings = "".join(lesson.stacks.values())
+    hand = supply - rings.count("1") - lesson.eliminated[0] if lesson.hand is None else lesson.hand
+    return {
+        "s": dict(lesson.stacks),
+        "m": dict(lesson.markers),
+        "c": dict(lesson.territory),
+        "h": [hand, 2 * supply - len(rings) - sum(lesson.eliminated) - hand],
+        "e": list(lesson.eliminated),
+        "t": [list(lesson.territory.values()).count(seat) for seat in (1, 2)],
+    }

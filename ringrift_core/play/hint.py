@@ -1,0 +1,24 @@
+"""Hints: how a search would play the rest of a turn, as a sentence."""
+
+from ringrift_core.game import Game
+from ringrift_core.game.notation import Position
+from ringrift_core.play.records import HintAnswer
+from ringrift_core.play.tape import by_seat, in_a_row, searched, turn_along
+from ringrift_core.play.thinker import Snapshot, Thinker
+
+SIMS = 64
+
+
+def hint_in(game: Game, thinker: Thinker, who: str) -> HintAnswer:
+    """What the player `who` finds in a position with a choice."""
+    position = Snapshot.of(game)
+    found = thinker.choose(position, who, SIMS)
+    assert found.findings is not None, "a search was asked for"
+    values, plies = by_seat(position.row, found.findings), turn_along(game, found.line or [found.decision])
+    return HintAnswer(
+        values=values,
+        searched=searched(Position(position.board, position.row), found.findings),
+        says=f"In your place, the computer {in_a_row(plies)}. It puts your chance to win at "
+        f"{values[game.player - 1]:.0%}.",
+        plies=tuple(ply.text for ply in plies),
+    )

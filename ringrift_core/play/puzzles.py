@@ -1,0 +1,93 @@
+"""Finds puzzles in a finished game: positions in which one ply wins and no other comes close.
+
+A short search picks positions that look decisive. There the position after every legal ply gets a search of its own,
+so that no second solution is missed; a longer one then has to agree. A puzzle is the harder, the less the net likes its
+solution before any search.
+"""
+
+from collections.abc import Sequence
+
+from ringrift_core.game import Game
+from ringrift_core.game.words import question
+from ringrift_core.play.records import Difficulty, Puzzle, PuzzlesAnswer, PuzzleTry
+from ringrift_core.play.review import Played, Progress, after, choices_of, values_of
+from ringrift_core.play.tables import legal_ply
+from ringrift_core.play.tape import Tape, in_a_row, turn_along
+from ringrift_core.play.thinker import Assessment, Snapshot, Thinker
+
+PLIES = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
+POSITIONS_MAX = 24  # the last of a game that have so many plies: games are decided late
+CHECKED_MAX = 4  # positions of a game
+SIMS = 256  # for the position after each ply, in the check
+SHORTER = 4  # times fewer simulations in the searches before it
+WINNING = 0.85  # chance to win after the solution, at least
+GAP = 0.3  # between the solution and the next best ply, at least
+EASY_PRIOR = 0.4
+HARD_PRIOR = 0.1
+
+
+def puzzles_in(key: str, plies: Sequence[str], thinker: Thinker, note: Progress, sims: int = SIMS) -> PuzzlesAnswer:
+    """The puzzles of a game; RulesError if a ply is not legal."""
+    choices = [it for it in choices_of(key, plies)[0] if _is_simple(it.before)][-POSITIONS_MAX:]
+    found = thinker.assess([Snapshot.of(it.before) for it in choices], sims // 2)
+    promising = [pair for pair in zip(choices, found, strict=True) if _is_clear(list(pair[1].chances.values()), 0.1)]
+    promising.sort(key=lambda pair: pair[1].priors[pair[1].line[0]])  # hard ones are rare, so they come first
+    puzzles: dict[Difficulty, Puzzle] = {}  # one of each: within a game the same idea often wins turn after turn
+    for number, (played, first) in enumerate(promising[:CHECKED_MAX], 1):
+        note(number / (CHECKED_MAX + 1))
+        if _difficulty(first.priors[first.line[0]]) in puzzles:
+            continue
+        if not _is_clear(list(chances_in(played.before, thinker, sims // SHORTER).values()), 0.05):
+            continue
+        chances = chances_in(played.before, thinker, sims)
+        if _is_clear(list(chances.values())):
+            puzzle = _puzzle(played, chances, first, thinker, sims)
+            puzzles[puzzle.difficulty] = puzzle
+    return PuzzlesAnswer(progress=1, puzzles=tuple(puzzles.values()))
+
+
+def chances_in(game: Game, thinker: Thinker, sims: int) -> dict[str, float]:
+    """The chance of the player to move after each legal ply."""
+    legal, agent = game.legal_plies(), Snapshot.of(game).agent
+    values = values_of([after(game, [text]) for text in legal], thinker, sims)
+    return {text: it[agent - 1] for text, it in zip(legal, values, strict=True)}
+
+
+def _is_simple(game: Game) -> bool:
+    """Whether there are neither too few nor too many plies, and each is one decision."""
+    count = len(game.legal_decisions())
+    return count in PLIES and all(len(ids) == 1 for ids in game.legal().values())
+
+
+def _is_clear(chances: Sequence[float], slack: float = 0.0) -> bool:
+    """Whether one chance wins and stands out; short searches get some `slack`."""
+    best, second, *_ = *sorted(chances, reverse=True), 0.0
+    return best >= WINNING - slack and best - second >= GAP - 2 * slack
+
+
+def _puzzle(played: Played, chances: dict[str, float], first: Assessment, thinker: Thinker, sims: int) -> Puzzle:
+    game, solution = played.before, max(chances, key=chances.__getitem__)
+    (decision,), solved = game.ids_of(solution), after(game, [solution])
+    line = [] if solved.over else next(thinker.assess([Snapshot.of(solved)], sims)).line
+    return Puzzle(
+        ply=played.number,
+        seat=game.player,
+        difficulty=_difficulty(first.priors[decision]),
+        asks=question(game, chances),
+        solution=solution,
+        says=in_a_row(turn_along(game, [decision, *line])),
+        tries=tuple(try_of(game, text, chance) for text, chance in chances.items()),
+    )
+
+
+def _difficulty(prior: float) -> Difficulty:
+    return "easy" if prior >= EASY_PRIOR else "hard" if prior < HARD_PRIOR else "medium"
+
+
+def try_of(game: Game, text: str, chance: float) -> PuzzleTry:
+    """A legal ply with what it changes."""
+    tape = Tape(game)
+    tape.play(text)
+    (row,) = tape.plies
+    ply = legal_ply(game.board, game.row, text)
+    return PuzzleTry(ply=ply, changes=row.changes, standing=row.standing, chance=round(chance, 3))

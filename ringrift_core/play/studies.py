@@ -1,0 +1,88 @@
+"""Studies: the reviews and puzzles that people have asked for.
+
+They take seconds, so a thread of their own computes them one after the other, and requests only ask how far they are.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from queue import SimpleQueue
+
+from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.play.puzzles import puzzles_in
+from ringrift_core.play.records import PuzzlesAnswer, ReviewAnswer
+from ringrift_core.play.review import Progress, review_of
+from ringrift_core.play.tables import BusyError
+from ringrift_core.play.thinker import Thinker
+
+Answer = ReviewAnswer | PuzzlesAnswer
+Work = Callable[[str, Sequence[str], Thinker, Progress], Answer]
+
+KINDS: Mapping[str, tuple[Work, type[Answer]]] = {
+    "review": (review_of, ReviewAnswer),
+    "puzzles": (puzzles_in, PuzzlesAnswer),
+}
+WAITING_MAX = 8
+KEPT_MAX = 256
+
+
+class MissingStudyError(RingriftError):
+    """The study was not begun, or is no longer kept."""
+
+
+@dataclass(slots=True)
+class Study:
+    """The work on one game."""
+
+    work: Work
+    key: str
+    plies: Sequence[str]
+    answer: Answer
+    trouble: str = ""  # why it has failed
+
+    def note(self, progress: float) -> None:
+        """Show how far the work is."""
+        self.answer = self.answer.model_copy(update={"progress": round(progress, 2)})
+
+
+class Studies:
+    """The latest KEPT_MAX studies. Only one thread may call `begin` and `answer`, and another one `run`."""
+
+    def __init__(self, thinker: Thinker) -> None:
+        self._thinker = thinker
+        self._studies: dict[tuple[str, str], Study] = {}  # by kind and id of the game
+        self._waiting: SimpleQueue[Study] = SimpleQueue()
+
+    def begin(self, kind: str, game_id: str, key: str, plies: Sequence[str]) -> None:
+        """Queue a study unless it exists; BusyError if too many are waiting."""
+        if (kind, game_id) in self._studies:
+            return
+        if self._waiting.qsize() >= WAITING_MAX:
+            raise BusyError("this node is busy analysing other games; try again in a minute")
+        work, answer = KINDS[kind]
+        study = self._studies[kind, game_id] = Study(work, key, plies, answer(progress=0))
+        self._waiting.put(study)
+        if len(self._studies) > KEPT_MAX:
+            del self._studies[next(iter(self._studies))]
+
+    def answer(self, kind: str, game_id: str) -> Answer:
+        """A study as far as it is done; StorageError if it has failed, and then it can be begun again."""
+        study = self._studies.get((kind, game_id))
+        if study is None:
+            raise MissingStudyError("this game has not been analysed")
+        if study.trouble:
+            del self._studies[kind, game_id]
+            raise StorageError(study.trouble)
+        return study.answer
+
+    def run(self) -> None:
+        """Compute studies for ever."""
+        while True:
+            self.compute_next()
+
+    def compute_next(self) -> None:
+        """Wait for a study, and compute it."""
+        study = self._waiting.get()
+        try:
+            study.answer = study.work(study.key, study.plies, self._thinker, study.note)
+        except (RingriftError, MemoryError) as error:
+            study.trouble = f"the game cannot be analysed: {str(error) or 'not enough memory'}"

@@ -1,0 +1,34 @@
+"""`ringrift learn`: the lessons with a scripted learner."""
+
+import io
+
+from rich.console import Console
+
+from ringrift_core.commands.learn import learn
+from ringrift_core.play.lessons import LESSONS, lesson_named
+
+SOLUTIONS = (
+    "1,0", "3,0", "0,0 2 / 2,0", "0,0 1", "3,0", "-2,0", "1,0 / 1,2", "1,0 3,0 / 3,0", "2", "0,0 / 4,-4", "-3,0",
+    "-4,0", "1",
+)  # fmt: skip
+
+
+def session(first: str, lines: list[str]) -> str:
+    out, typed = io.StringIO(), iter([*lines, "quit"])
+    learn(lesson_named(first), Console(file=out, width=1000, color_system=None), lambda _: next(typed))
+    return out.getvalue()
+
+
+def test_all_lessons_are_solved_by_typing_cells_and_numbers_and_a_game_follows():
+    shown = session("1", [line for it in SOLUTIONS for line in (*it.split(" / "), "")])
+    assert [it.id for it in LESSONS if it.rule not in shown or f"Correct. {it.success}" not in shown] == []
+    assert "Not quite" not in shown
+    assert shown.endswith("stopped after 0 plies\n")
+
+
+def test_a_wrong_move_is_explained_and_the_lesson_begins_again():
+    shown = session("markers", ["-3,0", "hint"])
+    assert "Not quite. Only your own markers become territory" in shown
+    assert shown.count("Gain two cells of territory") == 2
+    assert "In one solution, seat 1 moves a ring from 0,0 to 3,0." in shown
+    assert shown.endswith("To continue later: ringrift learn 5\n")

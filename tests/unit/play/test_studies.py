@@ -1,0 +1,65 @@
+"""Reviews and puzzles, with the expert's net, in a race that the first player wins by one turn or throws away."""
+
+from collections.abc import Iterator
+
+import numpy as np
+import pytest
+
+from ringrift_core.errors import StorageError
+from ringrift_core.play.puzzles import puzzles_in
+from ringrift_core.play.review import review_of
+from ringrift_core.play.studies import WAITING_MAX, MissingStudyError, Studies
+from ringrift_core.play.tables import BusyError
+from ringrift_core.play.thinker import Thinker
+
+GAME = "hex8_2p"
+THINKER = Thinker(np.random.default_rng(0))
+WINS, BLUNDER, REPLY = "M -3,3>-4,3", "M -3,3>-2,3", "M 4,0>4,-1"
+
+
+def turns(first: str, second: str, aside: str) -> Iterator[list[str]]:
+    """One ring is put aside; each of the other 17 lands on the marker of the one before."""
+    yield [f"P {first} 1", f"M {first}>{aside}", "NL", "NT"]
+    for number in range(17):
+        start, landing = (first, second) if number % 2 else (second, first)
+        yield [f"P {start} 1", f"M {start}>{landing}", "NL", "NT"]
+
+
+BOTH = zip(turns("-4,4", "-4,3", "-3,3"), turns("3,0", "4,-1", "4,0"), strict=True)
+RACE = [*(text for first, second in BOTH for text in first + second), "NP"]
+
+
+def test_a_review_marks_the_ply_that_threw_the_game_away_and_names_the_one_that_won():
+    plies, progress = [*RACE, BLUNDER, "NL", "NT", "NP", REPLY, "NL", "NT"], []
+    found = review_of(GAME, plies, THINKER, progress.append, sims=16)
+    worst = found.mistakes[-1]
+    assert (worst.ply, worst.seat, worst.better) == (len(RACE), 1, WINS)
+    assert worst.better_chance - worst.chance > 0.7
+    assert worst.better_says.startswith("moves a ring from -3,3 to -4,3; landing on a marker")
+    assert (len(found.values), found.values[len(RACE)], found.values[-1]) == (len(plies) + 1, (1, 0), (0, 1))
+    assert progress == sorted(progress)
+    assert 0 < progress[0] < progress[-1] < 1
+
+
+def test_a_ply_that_wins_is_not_a_mistake_and_as_the_only_one_it_is_a_puzzle():
+    plies = [*RACE, WINS, "NL", "NT"]
+    assert len(RACE) not in [it.ply for it in review_of(GAME, plies, THINKER, lambda _: None, sims=4).mistakes]
+    puzzles = puzzles_in(GAME, plies, THINKER, lambda _: None, sims=32).puzzles
+    assert puzzles
+    assert len({it.difficulty for it in puzzles}) == len(puzzles)
+    for puzzle in puzzles:
+        assert [it.ply.text for it in puzzle.tries if it.chance > 0.7] == [puzzle.solution] == [plies[puzzle.ply]]
+
+
+def test_studies_wait_in_a_bounded_queue_and_one_that_fails_can_be_begun_again():
+    studies = Studies(THINKER)
+    for number in (0, *range(WAITING_MAX)):
+        studies.begin("review", str(number), GAME, ["P 9,9 1"])
+    with pytest.raises(BusyError):
+        studies.begin("puzzles", "0", GAME, [])
+    assert studies.answer("review", "0").progress == 0
+    studies.compute_next()
+    with pytest.raises(StorageError, match="cannot be analysed"):
+        studies.answer("review", "0")
+    with pytest.raises(MissingStudyError):
+        studies.answer("review", "0")
