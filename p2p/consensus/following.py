@@ -238,7 +238,6 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         """Load the state from a voter; NoVoterError when none sends it in time."""
         await self._tasks.__aenter__()
         self._reach.since_s = asyncio.get_running_loop().time()
-        self._reach.turn = int(self._chance() * max(1, len(self.voters)))
         self._working = [self._tasks.create_task(self._watch(), name="watch")]
         try:
             async with asyncio.timeout(self._timing.begin_s) as self._limit:
@@ -330,7 +329,9 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         except TimeoutError:  # by `leave_voter`
             self._note_failure(voter, "it is not responding")
             return False
-        self._reach = _Reach(asyncio.get_running_loop().time(), turn=self._reach.turn)
+        # Contacts are asked in order, since voters come first among them. Then followers spread over the voters.
+        turn = self._reach.turn + (0 if self._loaded.is_set() else int(self._chance() * len(self.voters)))
+        self._reach = _Reach(asyncio.get_running_loop().time(), turn=turn)
         self._loaded.set()
         return True
 

@@ -19,6 +19,7 @@ from random import Random  # noqa: TID251 - the protocol wants a generator of it
 from types import MappingProxyType
 
 from managers.cluster.observation import Observation
+from managers.cluster.size import is_large
 from managers.jobs.job_manager import NodeIdentity
 from managers.runtime.every import every
 from managers.runtime.service import Beat
@@ -151,7 +152,7 @@ class GossipService:
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:
             self._carry_out(HangUp(peer))
         missing = self._missing()
-        if missing:
+        if self._rng.random() < dial_chance(len(missing), self._state()):
             node = self._rng.choice(missing)
             self._try_at[node] = time.monotonic() + AGAIN_S * self._rng.uniform(0.5, 1.5)
             self._start(self._dial(node, wanted=False))
@@ -281,6 +282,14 @@ class GossipService:
         known = self._keys.known(node)
         public = self._key.public if node == self._own.node else None if known is None else known.public
         return public is not None and verify(public, self._signed(content), signature)
+
+
+def dial_chance(missing: int, state: ClusterState) -> float:
+    """How likely a node is to dial one of the members that it misses.
+
+    All nodes miss a newcomer at the same time. In a large cluster about one of them dials it, so it is not flooded.
+    """
+    return missing / len(state.members) if is_large(state) else min(1, missing)
 
 
 def observation(status: Status, record: Record) -> Observation:

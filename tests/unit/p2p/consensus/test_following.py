@@ -338,6 +338,19 @@ def test_in_a_large_cluster_the_leader_is_followed_only_if_no_other_voter_answer
     asyncio.run(run())
 
 
+def test_a_newcomer_asks_its_contacts_in_order_and_then_any_voter():
+    async def run() -> None:
+        async with voters("n1", "n2", *(f"other{number}" for number in range(60))) as found:
+            for number in (1, 2):
+                await found.do(joining(number))
+            await found.do(SetVoters(voters=("n1", "n2")))
+            async with following(found, chance=0.9):
+                await until(lambda: len(found.asked) > 1)
+            assert found.asked[:2] == ["n1 /cluster/watch", "n2 /cluster/watch"]
+
+    asyncio.run(run())
+
+
 def test_what_is_proposed_is_answered_when_it_is_applied_here():
     async def run() -> None:
         async with voters("v1") as found, following(found) as follower:
