@@ -34,7 +34,7 @@ MBIT_BYTES = 125_000
 GB = 1_000_000_000
 FETCHED_AT_ONCE = 2
 FETCHED_PER_PASS = 64  # then the newest shards are determined again
-# Between the first passes of a node that has announced nothing, so that the games of a new cluster count early.
+# Between the first passes of a node that has announced nothing, so that the games of a small cluster count early.
 SOON_S = 1.0
 SOON_PASSES = 120
 PASS_MAX_S = 600.0  # for one pass, its fetches included
@@ -181,7 +181,8 @@ class ShardKeeper:
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
             await self.fetch_missing()
-            if self.passes.started < SOON_PASSES and not any(map(self._announced.of, self._games)):
+            is_new = self.passes.started < SOON_PASSES and not any(map(self._announced.of, self._games))
+            if is_new and self._alive().ring is None:
                 asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
 
         await every(

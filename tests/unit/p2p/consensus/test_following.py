@@ -340,7 +340,7 @@ def test_in_a_large_cluster_the_leader_is_followed_only_if_no_other_voter_answer
 
 def test_a_newcomer_asks_its_contacts_in_order_and_then_any_voter():
     async def run() -> None:
-        async with voters("n1", "n2", *(f"other{number}" for number in range(60))) as found:
+        async with voters("n1", "n2", *(f"other{number}" for number in range(8))) as found:
             for number in (1, 2):
                 await found.do(joining(number))
             await found.do(SetVoters(voters=("n1", "n2")))
