@@ -208,10 +208,10 @@ function Arrow({ board, arrow }) {
  * A board with what each cell holds.
  *
  * `last`: text of the latest ply; `search`: `[{text, share}]`, lettered A, B, ...; `arrows`: `[{text, kind}]`;
- * `choose`: set of the cells that may be chosen, `chosen`, `marked`: cells with an outline.
+ * `choose`: set of the cells that may be chosen, `chosen`, `marked`: cells with an outline, `named`: cells that show their name.
  * With `isGrid` the cells can be focused and picked.
  */
-export function Board({ board, cells, label, last, search = [], arrows = [], choose, chosen, marked = [],
+export function Board({ board, cells, label, last, search = [], arrows = [], choose, chosen, marked = [], named = [],
   isGrid = false, owner = (seat) => `of seat ${seat}`, canDo = 'can be chosen', onPick, onLook }) {
   const { box, outline, centres } = geometryOf(board);
   const [frame, width] = useWidth(600);
@@ -235,16 +235,17 @@ export function Board({ board, cells, label, last, search = [], arrows = [], cho
   };
   const heat = new Map();
   for (const { text: ply, share } of search) {
-    const { to, cells: named } = partsOf(board, ply);
-    for (const cell of to === null ? named : [to]) heat.set(cell, (heat.get(cell) ?? 0) + share);
+    const { to, cells: touched } = partsOf(board, ply);
+    for (const cell of to === null ? touched : [to]) heat.set(cell, (heat.get(cell) ?? 0) + share);
   }
   const seen = new Map();
   const letters = search.flatMap(({ text: ply }, index) => {
-    const { to, cells: named } = partsOf(board, ply);
-    const cell = to ?? named[0];
+    const { to, cells: touched } = partsOf(board, ply);
+    const cell = to ?? touched[0];
     if (cell === undefined) return [];
     seen.set(cell, (seen.get(cell) ?? -1) + 1);
-    return [{ cell, shift: seen.get(cell) * 20, letter: 'ABCDEFGH'[index], isBest: index === 0 }];
+    const lift = cells[cell][0] === 'm' ? 20 : 0; // a letter would hide the marker
+    return [{ cell, shift: seen.get(cell) * 20, lift, letter: 'ABCDEFGH'[index], isBest: index === 0 }];
   });
   const lastCells = last ? partsOf(board, last) : null;
   const dashed = lastCells === null ? [] : lastCells.to === null ? lastCells.cells : [lastCells.to];
@@ -280,11 +281,13 @@ export function Board({ board, cells, label, last, search = [], arrows = [], cho
         ${arrows.map((arrow) => html`<${Arrow} board=${board} arrow=${arrow} />`)}
         ${marked.map((cell) => html`<path d=${outline(cell, 0.86)} class="marked" />`)}
         ${letters.map(
-          ({ cell, shift, letter, isBest }) => html`<g
-            transform="translate(${centres[cell][0] + shift} ${centres[cell][1]}) scale(${Math.max(1,
+          ({ cell, shift, lift, letter, isBest }) => html`<g
+            transform="translate(${centres[cell][0] + shift} ${centres[cell][1] - lift}) scale(${Math.max(1,
             text / 12).toFixed(2)})" class="letter ${isBest ? 'best' : ''}">
             <circle r="9.5" /><text y="4.3">${letter}</text></g>`,
         )}
+        ${named.map((cell) => html`<text x=${centres[cell][0]} y=${centres[cell][1] - 16} font-size=${text}
+          class="height named">${board.names[cell]}</text>`)}
         ${hasNames && html`<${Names} board=${board} text=${text} />`}
         ${isGrid && html`<${Cells} ...${{ board, cells, owner, choose, chosen, canDo, onPick, onLook }} />`}
       </svg>

@@ -4,7 +4,7 @@ import { ChoiceBoard, useChoice } from './choosing.js';
 import { begin } from './new_game.js';
 import { Refused, ask } from './node.js';
 import { Missing, html, useKept } from './parts.js';
-import { didSomething } from './record.js';
+import { didSomething, partsOf } from './record.js';
 import { Legend, SeatPanel, TurnSoFar } from './replay.js';
 import { useLessons } from './rules.js';
 import { Task } from './task.js';
@@ -62,7 +62,7 @@ function Lesson({ course, lesson, onSolved }) {
       <${Task} verdict=${state.verdict} text=${solution ? `${state.says} In one solution, red ${solution.says}.` : state.says}>
         ${buttons[state.verdict]}<//>
       <${ChoiceBoard} choice=${choice} board=${state.board} cells=${state.board.names.map((_, cell) => state.cells[cell] ?? '')}
-        label="Board" last=${done.at(-1)?.text} search=${solution ? [{ text: solution.text, share: 0.7 }] : []}
+        label="Board" named=${partsOf(state.board, state.says).cells} last=${done.at(-1)?.text} search=${solution ? [{ text: solution.text, share: 0.7 }] : []}
         owner=${(seat) => (seat === 1 ? 'yours' : 'of your opponent')} />
     </section>
     <aside class="beside">

@@ -21,7 +21,7 @@ export function TurnSteps({ phase, done }) {
   return html`<ol class="steps">
     ${PHASE_NAMES.map((name, index) => {
       const sign = index < now ? (done.has(PHASES[index]) ? '✓' : '–') : index + 1;
-      return html`<li class=${index === now ? 'now' : index < now ? 'done' : ''}
+      return html`<li class=${index === now ? 'now' : index < now ? 'past' : ''}
         aria-current=${index === now ? 'step' : undefined}><b>${sign}</b>${name}</li>`;
     })}
   </ol>`;

@@ -156,7 +156,8 @@ def turn_along(start: Game, line: Iterable[int]) -> list[PlyRow]:
     for action_id in line:
         tape.decide(action_id)
         tape.advance()
-        if tape.game.over or tape.game.turn != start.turn:
+        is_swapped = tape.game.agent_of_seat != start.agent_of_seat  # the turn continues, but with the other player
+        if tape.game.over or tape.game.turn != start.turn or is_swapped:
             break
     while not tape.plies:  # the search has not reached the end of a recovery slide
         tape.decide(tape.game.legal_decisions()[0])

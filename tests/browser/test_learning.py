@@ -58,6 +58,7 @@ def test_all_lessons_are_solved_with_the_mouse_and_lead_to_a_game_with_the_same_
         await page.until(button("Learn the game"))
         assert not await page.js("performance.getEntries().some(it => /learn|lessons|\\/play\\.js/.test(it.name))")
         await page.click(button("Learn the game"))
+        assert await page.until("document.querySelector('.board .named')?.textContent") == "1,0", "as in the task"
         await page.click(cell("0,0"))  # without choosing the only stack first
         await page.until(shows(f"Not quite. {LESSONS[0].tasks[0].help}"))
         await page.press("Enter")

@@ -7,7 +7,7 @@ import pytest
 from ringrift_core.play.records import SeatRow
 from ringrift_core.play.shelf import Folders, Shelf
 from ringrift_core.play.tables import PERSON, ConflictError, Seated, Tables
-from ringrift_core.play.tape import Tape
+from ringrift_core.play.tape import Tape, turn_along
 from tests.browser.played import Chance
 
 SEATS = [Seated("random", SeatRow(name="random", sha256="e" * 64)), Seated(PERSON, SeatRow(name=PERSON))]
@@ -65,3 +65,11 @@ def test_a_ply_without_search_data_is_only_called_forced_if_it_was(tmp_path: Pat
     tables.play(table, "P 0,0 1")
     tables.play(table, "M 0,0>1,0")
     assert [it.forced for it in tables.state(table, 0).plies] == [False, False, True, True]
+
+
+def test_advice_to_swap_sides_leaves_out_what_the_other_player_does_then():
+    tape = Tape("hex8_2p")
+    for text in ("P 0,0 1", "M 0,0>1,0", "NL", "NT"):
+        tape.play(text)
+    swap, place = (tape.game.ids_of(text)[0] for text in ("SW", "P 2,2 1"))
+    assert [it.text for it in turn_along(tape.game, [swap, place])] == ["SW"]
