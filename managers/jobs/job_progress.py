@@ -61,7 +61,7 @@ def progress_of(
 
 def compiling_text(share: float) -> str:
     """What a job is waiting for while this share of its kernels is ready."""
-    return f"compiling the game engine, only once on each machine: {share:.0%}"
+    return f"compiling the game engine (once per machine), {share:.0%} done"
 
 
 def progress_text(kind: str, report: Mapping[str, object]) -> str:

@@ -7,7 +7,7 @@ from typing import Literal
 from managers.events.outcomes import short
 from managers.report.advice_records import AdviceLine, Headline
 from managers.report.status_records import ChampionStatus, GameStatus, Status
-from managers.report.words import DAY_S, ago, between, counted, date, ended, lasting, listed, sentence, since
+from managers.report.words import DAY_S, MINUTE_S, ago, between, counted, date, ended, lasting, listed, sentence, since
 from managers.state.members import SESSION_LEAST
 
 RECENT_S = 6 * 3600.0  # in which something should have got stronger
@@ -156,7 +156,8 @@ def _first_champion(game: GameStatus) -> str:
     """When the first champion is expected; until that is known, when the next step is."""
     verdict = next((it for it in game.milestones if it.what == "verdict"), None)
     if verdict is not None and verdict.in_s_low is not None and verdict.in_s_high is not None:
-        return f"The first champion is expected {between(verdict.in_s_low, verdict.in_s_high)}."
+        low_s, high_s = (MINUTE_S * round(it / MINUTE_S) for it in (verdict.in_s_low, verdict.in_s_high))  # as its text
+        return f"The first champion is expected {between(low_s, high_s)}."
     known = next((it for it in game.milestones if it.in_s is not None), None)
     return "It is too early to say when the first champion will be ready." if known is None else sentence(known.text)
 

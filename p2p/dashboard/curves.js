@@ -46,7 +46,7 @@ function Charts({ curves: { samples, trainings, gauntlets, heuristic_needed: nee
   const whole = [first, last];
   return html`<div class="curves">
     <${Curve} title="Games played" empty="No games yet" whole=${whole} valueText=${SHORT.format} also=${[0]}
-      line=${sampled(games, 'games', (it) => `${num(it)} games`)} />
+      line=${games.at(-1)?.games ? sampled(games, 'games', (it) => `${num(it)} games`) : []} />
     <${Curve} title="Games per hour" empty="Not measured yet" whole=${whole} valueText=${SHORT.format} also=${[0]}
       line=${sampled(samples, 'games_per_h', (it) => `${num(it)} games per hour`)} />
     <${Curve} title="Training loss" empty="Appears when training starts" whole=${whole} marks=${losses}

@@ -121,9 +121,11 @@ class Watcher:
         run, statuses = self._run, await asyncio.gather(*(self.get(f"{url}/status") for url in self._urls))
         if statuses[0] is None:
             return
-        at_s, games = self.now_s, [it["games"][0] for it in statuses if it is not None]
-        if run.answered_s is None:
-            run.answered_s = at_s
+        at_s, games = self.now_s, [it["games"][0] for it in statuses if it is not None and "games" in it]
+        run.answered_s = run.answered_s or at_s
+        if "games" not in statuses[0]:  # it is still looking for the others
+            return
+        if not run.page_bytes:
             await self.visit()
         text = str(await self._page.js(PROGRESS))
         self._first_text = self._first_text or text
@@ -145,10 +147,8 @@ class Watcher:
         await self._page.call("Network.clearBrowserCache")
         await self._page.open(f"{self._urls[0]}/dashboard")
         await self._page.js("performance.setResourceTimingBufferSize(1e6)")
-        await self._page.until(
-            "document.querySelector('.curves') && performance.getEntries().some(it => /events.js/.test(it.name))"
-        )
-        await asyncio.sleep(POLL_S)
+        await self._page.until("document.querySelector('.curves')")
+        await asyncio.sleep(POLL_S)  # for the scripts of the other views
         self._run.page_bytes = max(self._run.page_bytes, int(await self._page.js(BYTES)))
         self._requests = []
 

@@ -64,7 +64,7 @@ def test_selfplay_has_a_speed_and_unsaved_games_but_no_end():
 
 def test_a_job_says_that_it_is_waiting_for_the_compiler_until_it_has_the_kernels():
     waiting, ready = gauges(SELFPLAY, *((1.0, {"event": "compiling", "compiled": it, "kernels": 4}) for it in (1, 4)))
-    assert progress_of("selfplay", {}, None, 60.0, waiting).progress.endswith("25%")
+    assert progress_of("selfplay", {}, None, 60.0, waiting).progress.endswith("25% done")
     assert progress_of("selfplay", {}, None, 60.0, ready).progress == ""
 
 

@@ -28,7 +28,7 @@ def test_a_champion_comes_by_games_training_gauntlet_and_promotion():
 def test_the_first_games_wait_for_the_compiler_and_say_so():
     loop = Loop()
     loop.selfplay()
-    assert step(loop, 0, gauge=JobGauge(compiled=0.5)).text.endswith("only once on each machine: 50%")
+    assert step(loop, 0, gauge=JobGauge(compiled=0.5)).text.endswith("(once per machine), 50% done")
     assert step(loop, 0).text == "0 of 120 new games"
 
 
