@@ -50,7 +50,7 @@ export function SeatPanel({ game, names, standing, values, notes = [] }) {
           <span class="t f">${notes[index] ?? (isKnown(it.hand) ? `${num(it.hand)} in hand` : '')}</span>
           ${values && html`<strong>${percent(values[index])}</strong><span class="t f">to win</span>`}
         </div>
-        <div class="race">${race(index + 1, 'rings eliminated', it.eliminated, limits.eliminated)}${race(index + 1,
+        <div class="race">${race(index + 1, 'rings scored', it.eliminated, limits.eliminated)}${race(index + 1,
           'territory', it.territory, limits.territory)}</div>
       </div>`;
     })}
