@@ -51,6 +51,8 @@ class Outlook:
             return Estimate(likely_s, low_s, high_s).after(spent_s)
         if job.kind == "selfplay":
             return UNKNOWN
+        if (compiled := self.gauge(job).compiled) is not None and self.guess is not None:  # its work has not begun
+            return self.guess.compiling(compiled).then(self.duration(job.game, job.kind, job))
         if longer_s := [it for it in self._durations_s(job.game, job.kind) if it > spent_s]:
             return Estimate.of(longer_s).after(spent_s)
         expected = self.duration(job.game, job.kind, job).after(spent_s)

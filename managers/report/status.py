@@ -235,7 +235,9 @@ class _GameStatusBuilder:
         state, learner = outlook.state, outlook.state.learner(game)
         playing = [outlook.gauge(job) for job in state.jobs.of_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, sight.now)
-        per_h, total = sight.games_per_h.get(game) or _per_h(playing), learner.total_without(sight.withdrawn)
+        counted_per_h, total = sight.games_per_h.get(game), learner.total_without(sight.withdrawn)
+        # The first counts include the wait for the compiler
+        per_h = counted_per_h if counted_per_h and learner.nets else _per_h(playing) or counted_per_h
         unsaved = self._unsaved(game, total.games, playing)
         missing = signals.games_wanted - signals.new_games
         missing = max(1, missing - unsaved) if missing > 0 else missing
@@ -256,7 +258,7 @@ class _GameStatusBuilder:
             new_games=signals.new_games,
             unsaved_games=unsaved,
             games_wanted=signals.games_wanted,
-            games_per_h=per_h or sight.games_per_h.get(game),
+            games_per_h=per_h,
             freshness_h=signals.freshness_h,
             rows_per_new_row=signals.rows_per_new_row,
             elo_per_h=signals.elo_per_h,

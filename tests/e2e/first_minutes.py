@@ -164,6 +164,11 @@ class Watcher:
     async def picture(self, name: str) -> None:
         (self._folder / f"{name}.png").write_bytes(await self._page.picture())
 
+    def save(self) -> None:
+        """Keep what was seen so far, also for a run that does not finish."""
+        seen = {**asdict(self._run), "looks": [list(map(asdict, it)) for it in self.looks]}
+        (self._folder / "seen.json").write_text(json.dumps(seen))
+
     def _count_requests(self, count: int) -> None:
         self._requests.append((self.now_s, count))
         if minute := [it for it in self._requests if it[0] <= self.now_s - 60]:
@@ -213,13 +218,13 @@ async def watch(folder: Path, *, compiled: bool) -> dict:
         watcher = Watcher(folder, [plan.url for plan in plans], http, page, run)
         while READY not in printed or run.champion_s is None:
             await watcher.look()
+            watcher.save()
             await asyncio.sleep(POLL_S)
         await asyncio.sleep(STAY_S)
         await watcher.visit()
         await watcher.picture("champion")
         run.stayed = all([await watcher.get(f"{plan.url}/status") for plan in plans])
         run.errors = [it for it in page.errors if "status of 503" not in it and "status of 404" not in it]
-    (folder / "looks.json").write_text(json.dumps([list(map(asdict, it)) for it in watcher.looks]))
     command = ("report", folder / "report.html", "--data-dir", folder / "demo")
     report = await asyncio.create_subprocess_exec(BIN / "ringrift", *command, stdout=asyncio.subprocess.DEVNULL)
     run.report_code = await report.wait()

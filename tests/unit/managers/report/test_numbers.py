@@ -114,3 +114,14 @@ def test_curves_have_the_finished_trainings_from_the_state():
     found = curves_of(loop.state, GAME, (), GateForm())
     assert [(it.version, it.loss) for it in found.trainings] == [(1, 2.5), (2, 2.5)]
     assert found.heuristic_needed == 0.6
+
+
+def test_the_wait_for_the_compiler_shortens_no_forecast_and_lowers_no_speed():
+    loop = Loop()
+    playing, training = loop.selfplay(), loop.queue_training()
+    loop.begin(training)
+    gauges = {playing: JobGauge(per_s=10.0), training: JobGauge(compiled=0.5)}
+    (early,) = status_of(replace(sight(loop, **gauges), games_per_h={GAME: 40.0})).games
+    loop.now += 100
+    (late,) = status_of(sight(loop, **gauges)).games
+    assert (early.games_per_h, late.milestones) == (36_000.0, early.milestones)
