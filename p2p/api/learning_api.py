@@ -1,9 +1,9 @@
 """Handlers for lessons, and for the reviews and puzzles of recorded games; a child process computes the answers."""
 
 import asyncio
-import json
 from functools import partial
 
+import orjson
 from aiohttp import web
 
 from managers.jobs.play_process import PlayProcess
@@ -53,7 +53,7 @@ class LearningApi:
         game = request.match_info["id"]
         answer = await self._play.ask("study", kind=kind, game=game)
         if answer.status == 404:
-            recording = await asyncio.to_thread(json.loads, await self._games.recording(game))
+            recording = await asyncio.to_thread(orjson.loads, await self._games.recording(game))
             if recording["winner"] is None:
                 raise RequestError("this game is still being played; try again when it is over", 409)
             plies = [ply["text"] for ply in recording["plies"]]

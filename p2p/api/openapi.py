@@ -1,10 +1,10 @@
 """Describes the table of routes in OpenAPI 3.1. Pure; takes some tens of milliseconds, so call it in a thread."""
 
-import json
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+import orjson
 from pydantic import BaseModel
 from pydantic.json_schema import models_json_schema
 
@@ -33,7 +33,7 @@ ERROR: dict[str, object] = {
 
 def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> str:
     """The OpenAPI description as JSON."""
-    return json.dumps(openapi(routes, title), sort_keys=True)
+    return orjson.dumps(openapi(routes, title), option=orjson.OPT_SORT_KEYS).decode()
 
 
 def openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, object]:

@@ -6,8 +6,8 @@ POST /play/ID/ply       {"text": "P 0,0 2"}
 """
 
 import asyncio
-import json
 
+import orjson
 from aiohttp import web
 
 from managers.jobs.play_process import PlayProcess
@@ -71,7 +71,7 @@ class PlayApi:
 
     async def _plies(self, start: StartForm, key: ConfigKey) -> list[str]:
         """The plies of a recorded game before the position from which to play."""
-        recording = await asyncio.to_thread(json.loads, await self._games.recording(start.id))
+        recording = await asyncio.to_thread(orjson.loads, await self._games.recording(start.id))
         if recording["game"] != str(key):
             raise RequestError(f"{start.id} is a game of {recording['game']}, not of {key}")
         if start.ply > len(recording["plies"]):

@@ -1,4 +1,8 @@
-"""Builds JSON responses from records, and reads the query parameter `limit`."""
+"""Builds JSON responses from records, and reads the query parameter `limit`.
+
+Records are written by pydantic's own serializer, which is faster than converting them for orjson. orjson writes what is
+large and not a record: the OpenAPI description and recorded games.
+"""
 
 from collections.abc import Mapping
 

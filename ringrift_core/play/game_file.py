@@ -5,7 +5,6 @@ or rated from them, so a damaged one is left out, and none is synced to the disk
 """
 
 import gzip
-import json
 import secrets
 import zlib
 from collections.abc import Mapping
@@ -13,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Literal, get_args
 
+import orjson
 from pydantic import Field, ValidationError, model_validator
 
 from ringrift_core.errors import StorageError
@@ -87,7 +87,7 @@ def write_game(path: Path, form: Mapping[str, object]) -> None:
     make_folder(path.parent)
     aside = path.with_name(f"{TEMPORARY}{path.stem}")  # without the suffix, so that no reader takes it for a game
     try:
-        aside.write_bytes(gzip.compress(json.dumps(form, separators=(",", ":")).encode(), 3, mtime=0))
+        aside.write_bytes(gzip.compress(orjson.dumps(form, option=orjson.OPT_NON_STR_KEYS), 3, mtime=0))
         aside.replace(path)
     except OSError as error:
         raise StorageError(f"{path}: cannot be written ({error.strerror})") from error
