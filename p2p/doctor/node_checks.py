@@ -118,7 +118,7 @@ def check_running(facts: RunningFacts | None) -> CheckResult:
             "node", f"{name} is halted", "resume with: ringrift loop --resume --data-dir DIR (the node's folder)"
         )
     if facts.reasons:
-        return warn("node", f"{name} is running without {'; '.join(facts.reasons)}", "see logs/coordination.log")
+        return warn("node", f"{name} is running, but reports: {'; '.join(facts.reasons)}", "see logs/coordination.log")
     return ok("node", f"{name} is healthy")
 
 
