@@ -22,7 +22,7 @@ from managers.state.proposer import Proposer
 from managers.state.record import Count, Digest, Game, StateRecord, Text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry import RollbackEvent, Trigger
+from ringrift_core.registry import ModelRegistry, RollbackEvent, Trigger
 
 WRITE_S = 10.0  # for a rollback to be written, while the connection of the request stays open
 SHORT = 16  # digits of a digest in messages
@@ -97,7 +97,7 @@ class ManualRollback:
         if not reason.strip():
             raise RulesError("a manual rollback needs a reason")
         learner = self._learner(model_id)
-        to = former_champion(learner, to_version, to_sha256)
+        to = await asyncio.to_thread(former_champion, learner, to_version, to_sha256, self._installer.registry)
         body = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
         if body is None:
             why = "no champion" if learner.champion is None else "no earlier champion that is not blocked"
@@ -151,18 +151,21 @@ class ManualRollback:
         return self._consensus.state.learner(str(ConfigKey.parse(model_id)))
 
 
-def former_champion(learner: Learner, to_version: int | None, to_sha256: str | None) -> str | None:
+def former_champion(
+    learner: Learner, to_version: int | None, to_sha256: str | None, registry: ModelRegistry
+) -> str | None:
     """The digest of the former champion with a version number or with these first digits of its digest.
 
     None if neither is given. RulesError if they name none, or several: nets with the same parent have the same number.
+    A number that no net has in the state is looked up in this node's registry, as released versions do; reads the disk.
     """
     if to_version is None and to_sha256 is None:
         return None
     former = dict.fromkeys(reign.sha256 for reign in reversed(learner.reigns) if reign.sha256 != learner.champion)
-    fits = [
-        it for it in former
-        if it.startswith(to_sha256 or "") and to_version in {None, learner.version_of(it)}
-    ]  # fmt: skip
+    numbered = {it.sha256 for it in learner.nets.values() if it.version == to_version} or {
+        it.sha256 for it in registry.versions(ConfigKey.parse(learner.game)) if it.version == to_version
+    }
+    fits = [it for it in former if it.startswith(to_sha256 or "") and (to_version is None or it in numbered)]
     if len(fits) == 1:
         return fits[0]
     what = f"version {to_version}" if to_sha256 is None else f"the digest {to_sha256[:SHORT]}"

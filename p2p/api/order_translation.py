@@ -5,6 +5,7 @@ instead, as `versions/DIGEST.pth`, and fetches the net from this node. A version
 leaders of earlier versions have numbers of their own. In responses, paths become those of this node.
 """
 
+import asyncio
 import json
 import re
 from collections.abc import Mapping
@@ -77,7 +78,9 @@ class OrderTranslation:
     async def _rollback(self, content: bytes) -> bytes:
         form = parse_form(content, RollbackSection)
         learner = self._pipeline.consensus.state.learner(str(ConfigKey.parse(form.game)))
-        named = former_champion(learner, form.to_version, form.to_sha256)
+        named = await asyncio.to_thread(
+            former_champion, learner, form.to_version, form.to_sha256, self._installer.registry
+        )
         return changed(content, {"to_version": None, "to_sha256": named})
 
     # ---- answers ----
