@@ -160,7 +160,7 @@ const Cause = ({ cause, isCostly }) => html`<p class="cause">
 /** What to say about a machine without a problem. */
 function remarkOn(node, share) {
   if (node.cores === 0) return node.voter ? 'only votes, and runs no jobs' : 'runs no jobs';
-  if (node.expected_per_h === 0 && !node.draining) return 'busy with other jobs than selfplay';
+  if (node.expected_per_h === 0 && !node.draining) return 'busy with jobs other than selfplay';
   if (share === null) return 'no comparison yet';
   return share < LOW ? 'slower than comparable machines; no cause was found' : 'as expected';
 }

@@ -64,7 +64,7 @@ function useViews(areWanted) {
 
 const showKeys = () =>
   confirm({
-    title: 'Keys',
+    title: 'Keyboard shortcuts',
     content: html`<table class="keys"><tbody>
       ${KEYS.map(([key, meaning]) => html`<tr><td><kbd>${key}</kbd></td><td>${meaning}</td></tr>`)}
     </tbody></table>`,

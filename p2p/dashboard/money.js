@@ -19,9 +19,9 @@ const budget = (plan) => ({
 });
 
 const END_ALL = {
-  title: 'End all rented machines',
+  title: 'Shut down all rented machines',
   text: 'All rented machines are destroyed at once. Games that were not copied to another machine are lost.',
-  verb: 'End all machines',
+  verb: 'Shut down all machines',
   path: 'admin/budget',
   body: { end_all: true },
   typed: 'end all',
@@ -34,12 +34,12 @@ function Spending({ costs }) {
   return html`<section class="panel pad">
     <h3>${dollars(costs.dollars)} of ${dollars(plan.budget_dollars)} spent${rate}</h3>
     <div class="spent"><${Bar} share=${costs.dollars / plan.budget_dollars} /></div>
-    <p class="s">${isKnown(costs.lasts_h) ? `At this rate the budget lasts another ${span(costs.lasts_h * 3600)}.` : 'No machine is rented.'}
+    <p class="s">${isKnown(costs.lasts_h) ? `At this rate the budget lasts another ${span(costs.lasts_h * 3600)}.` : 'No machines are rented.'}
       ${' '}${costs.waits}</p>
     ${costs.troubles.map((text) => html`<p class="bad">${text}</p>`)}
     <div class="acts">
       <${Act} request=${budget(plan)}>Change the budget</${Act}>
-      ${machines.length > 0 && html`<${Act} kind="q" request=${END_ALL}>End all machines</${Act}>`}
+      ${machines.length > 0 && html`<${Act} kind="q" request=${END_ALL}>Shut down all machines</${Act}>`}
     </div>
   </section>`;
 }
