@@ -107,7 +107,8 @@ LESSONS = (
         id="control",
         title="Taking over a stack",
         rule="You may instead place exactly one ring on any stack, yours or an opponent's. Whoever owns the top ring "
-        "controls the whole stack. In a game of two, the second player may also swap sides once, on their first turn.",
+        "controls the whole stack, and you must then move it, so it needs room to move. In a game of two, the second "
+        "player may also swap sides once, on their first turn.",
         letters=("P", "SW"),
         stacks={"0,0": "22", "-3,1": "1"},
         before=(),
