@@ -167,7 +167,7 @@ def test_a_mismatch_is_reported_with_its_place_and_exit_code(tmp_path: Path):
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (b"not json\n", ":1: not JSON"),
+        (b"not json\n", ":1: not valid JSON"),
         (b"[1, 2]\n", ":1: a game must be a JSON object"),
         (b'{"bd": "hex9", "n": 2}\n', "unknown board type 'hex9'"),
         (b'{"bd": "hex8", "n": 5}\n', "2, 3 or 4 players"),

@@ -449,7 +449,7 @@ def test_r180_no_swap_without_the_option_or_with_more_players():
     game = Game.start("square8_3p")
     play(game, "P 0,0 1", "M 0,0>0,1", "NL", "NT")
     assert "SW" not in game.legal_plies()
-    with pytest.raises(RulesError, match="two players"):
+    with pytest.raises(RulesError, match="two-player games"):
         Game.start("square8_3p", swap=True)
 
 

@@ -86,7 +86,9 @@ def test_a_job_changes_its_net_twice_and_loses_no_game(tmp_path: Path, command: 
         for number in range(1, NETS):
             lead_to(tmp_path / "player.pth", net(tmp_path, number))
             digests.append(until("net")["model"])
-            until("progress")
+            before = until("progress")["games"]
+            while until("progress")["games"] == before:  # a net is in a shard only once it has finished a game
+                pass
         process.send_signal(signal.SIGTERM)
         done = until("done")
     shards = whole_shards(tmp_path)

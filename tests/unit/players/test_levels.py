@@ -15,7 +15,7 @@ from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.players.level_player import plausible_ids
 from ringrift_core.players.levels import LEVELS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net
-from ringrift_core.players.roster import player_of
+from ringrift_core.players.roster import agent_of, player_of
 
 KEY = ConfigKey.parse("hex8_2p")
 
@@ -51,7 +51,8 @@ def test_the_expert_of_a_large_board_has_the_weights_of_the_small_one(game):
 def test_the_expert_beats_the_heuristic(game):
     key = ConfigKey.parse(game)
     names = ("Expert : 0", *["heuristic"] * (key.players - 1))
-    players = [player_of(name, key, np.random.default_rng(1)) for name in names]
+    # in fp32: otherwise the precision is chosen by timing, and the games differ from run to run
+    players = [agent_of(it, key, device="cpu", deterministic=True).player(np.random.default_rng(1)) for it in names]
     assert players[0].name == "expert:0"
     openings = random_openings(key, 30 if key.board_type in ("hex8", "square8") else 2, 7)
     assert play_match(key, players, openings).share(0)[0] > share_at(0.65, key.players)
