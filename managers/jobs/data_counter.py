@@ -100,7 +100,6 @@ class DataCounter:
         self.missing = missing
         self.guests = guests
         self._next_at = 0.0  # when this node may report again, in monotonic seconds
-        self._waits: tuple[Wait, ...] = ()  # of the latest count
         self._counted: dict[str, _Counted] = {}  # folders that have not changed between two scans, by configuration
 
     @property
@@ -109,16 +108,15 @@ class DataCounter:
         return time.monotonic() >= self._next_at
 
     def decide(self, state: ClusterState) -> Decision:
-        """The counts that have grown beyond the state's, and waits for games that cannot be counted yet."""
+        """The counts that have grown beyond the state's, and waits for games that cannot be counted yet; if due."""
         if not self.is_due:
-            return Decision(waits=self._waits)
+            return Decision()
         learners = [state.learner(game) for game in self._settings.games]
         own = sum(map(self._decide, learners), Decision())
         least_s = GUEST_S
         if not is_guest(self._settings.node.node_id):
             own += Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))
             least_s = 0.0
-        self._waits = own.waits
         if own.bodies:
             pause_s = len(own.bodies) * count_pause_s(state, self._settings.node.node_id)
             self._next_at = time.monotonic() + max(least_s, pause_s)

@@ -20,6 +20,8 @@ from ringrift_core.game.config_key import ConfigKey
 
 FRESH_S = 1.0  # how long a list of nets or ratings is cached
 THREAD_S = 30.0  # for a thread to be free and the disk to answer
+DIGITS_MIN = 8  # of a digest
+DIGITS = frozenset("0123456789abcdef")
 
 T = TypeVar("T")
 
@@ -98,3 +100,10 @@ def one_of(request: web.Request, name: str, words: tuple[str, ...]) -> str | Non
     if text is not None and text not in words:
         raise RequestError(f"{name} is {text[:40]!r}; use one of {', '.join(words)}")
     return text
+
+
+def digits_of(text: str) -> str:
+    """The first digits of a digest; RequestError if it is none."""
+    if not (DIGITS_MIN <= len(text) <= 64 and DIGITS.issuperset(text.lower())):
+        raise RequestError(f"{text[:80]!r} is not a digest; use at least {DIGITS_MIN} of its 64 hex digits")
+    return text.lower()

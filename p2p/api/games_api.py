@@ -20,9 +20,8 @@ from pydantic import ValidationError
 from managers.jobs.play_process import PlayAnswer, PlayProcess
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import GauntletTask
-from p2p.api.cluster_api import game_of, one_of
+from p2p.api.cluster_api import digits_of, game_of, one_of
 from p2p.api.guard import SENDER
-from p2p.api.models_api import DIGITS, DIGITS_MIN
 from p2p.api.shared_answers import SharedAnswers
 from p2p.exchange.exchange import Exchange
 from p2p.net.errors import RequestError
@@ -189,13 +188,6 @@ def first_of(request: web.Request) -> int:
     if not (text.isascii() and text.isdecimal() and len(text) < 7):
         raise RequestError(f"from is {text[:20]!r}; use a ply number, starting at 0")
     return int(text)
-
-
-def digits_of(text: str) -> str:
-    """The first digits of a digest; RequestError if it is none."""
-    if not (DIGITS_MIN <= len(text) <= 64 and DIGITS.issuperset(text.lower())):
-        raise RequestError(f"{text[:80]!r} is not a digest; use at least {DIGITS_MIN} of its 64 hex digits")
-    return text.lower()
 
 
 def unique(rows: Iterable[GameRow]) -> Iterable[GameRow]:

@@ -22,12 +22,11 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import TrainingOutcome, TrainingTask
 from p2p.api.answers import CurveAnswer, CurveRow, JobAnswer, JobLogAnswer, JobsAnswer
-from p2p.api.cluster_api import game_of, in_thread, made, one_of
+from p2p.api.cluster_api import digits_of, game_of, in_thread, made, one_of
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.event_stream import EventStreams, write_part
 from p2p.api.events_api import LAST_ID, STREAM
 from p2p.api.forms import NO_REASON, CancelForm
-from p2p.api.games_api import digits_of
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer, limit_of, number_of
 from ringrift_core.errors import StorageError

@@ -17,7 +17,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import NetStatus
 from p2p.api.answers import GateAnswer, LineageAnswer, ModelsAnswer
-from p2p.api.cluster_api import ResultCache, game_of, in_thread, made
+from p2p.api.cluster_api import ResultCache, digits_of, game_of, in_thread, made
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.guard import SENDER
 from p2p.exchange.refs import Kind, Ref
@@ -26,8 +26,6 @@ from p2p.net.json_answer import Handlers, json_answer
 from ringrift_core.errors import StorageError
 from ringrift_core.registry import ModelRegistry
 
-DIGITS_MIN = 8  # of a digest
-DIGITS = frozenset("0123456789abcdef")
 HOLDERS_MAX = 3  # nodes that are asked for the same thing
 GAPS_MAX = 5  # ancestors that other nodes are asked about
 
@@ -156,8 +154,7 @@ def why_no_gate(row: ModelRow) -> str:
 
 def one_model(rows: Sequence[ModelRow], prefix: str) -> ModelRow:
     """The net whose digest begins with `prefix`; RequestError if there is none, or several."""
-    if len(prefix) < DIGITS_MIN or not DIGITS.issuperset(prefix):
-        raise RequestError(f"{prefix[:80]!r} is not a digest; use at least {DIGITS_MIN} of its 64 hex digits")
+    prefix = digits_of(prefix)
     found = [row for row in rows if row.sha256.startswith(prefix)]
     if not found:
         raise RequestError(f"no net has a digest that begins with {prefix}", 404)
