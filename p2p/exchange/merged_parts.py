@@ -63,7 +63,7 @@ class MergedParts:
             if len(self.false) < FALSE_MAX:
                 self.false.add(merged.sha256)
             logger.warning(
-                "SHARD_MERGER: merged shard %s of %s lacks the games of %d shards that it lists; keeping those "
+                "SHARD_MERGER: merged shard %s of %s lacks games from %d shards that it lists; keeping those "
                 "shards: %s",
                 *(merged.stem, ", ".join(nodes), len(parts) - len(found), answer.problem or "they differ"),
             )

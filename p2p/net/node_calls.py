@@ -17,7 +17,8 @@ address gets calls only after the node has proven its identity there (address_pr
 Retries: after a connection breaks off, only GET and HEAD requests are sent again. Every attempt is signed again, even
 when aiohttp repeats a request because the node had closed the idle connection.
 
-Circuit breaker: connection errors and timeouts count as failures, refusals do not.
+Circuit breaker: connection errors and timeouts count as failures, refusals do not. While a node's addresses wait for
+their proofs, calls fail without reaching it; they count once in UNPROVEN_S, because a node that starts needs a moment.
 
 Clocks: if a node refuses a call with `clock_off`, calls to it are dated by its clock from then on, if that differs by
 at most OFFSET_MAX_S. The clock of this machine is never changed.
@@ -47,6 +48,7 @@ from ringrift_core.errors import RingriftError
 CONNECTIONS_PER_NODE_MAX = 6
 CONNECT_S = 4.0  # to one address
 RELAYED_S = 60.0
+UNPROVEN_S = 3.0
 ERROR_BYTES_MAX = 64 << 10
 OFFSET_LEAST_S = 0.01  # smallest change to retry with; this small, as a node refuses calls dated before its start
 OFFSET_MAX_S = 900.0  # so that a lying node gets no signature that is valid much later
@@ -76,6 +78,10 @@ class CallError(RingriftError):
 
 class Unreachable(CallError):  # noqa: N818 - an expected condition, which callers handle
     """No connection, or it broke off."""
+
+
+class Unproven(Unreachable):
+    """No connection, and the node has not proven its identity at an address."""
 
 
 class CallTimedOut(CallError):  # noqa: N818
@@ -149,6 +155,7 @@ class NodeCalls:
         self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler)
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
         self._met: OrderedDict[str, frozenset[str]] = OrderedDict()  # codes of the error of the latest failed call
+        self._unproven_at: OrderedDict[str, float] = OrderedDict()  # when such a failure counted last
         self._good: OrderedDict[str, tuple[str, float]] = OrderedDict()  # the address that answered last, until when
 
     async def __aenter__(self) -> Self:
@@ -230,13 +237,24 @@ class NodeCalls:
             self._breaker.record_failure(node, f"no complete response within {call.timeout_s:g} s")
             raise CallTimedOut(node, f"no complete response within {call.timeout_s:g} s") from None
         except (Unreachable, CallTimedOut) as error:
-            self._breaker.record_failure(node, str(error))
+            if self._counts(error):
+                self._breaker.record_failure(node, str(error))
             _remember(self._met, node, error.codes)
             raise
         except CallError:
             self._breaker.record_success(node)
             raise
         self._breaker.record_success(node)
+
+    def _counts(self, error: CallError) -> bool:
+        """Whether a failure counts for the circuit breaker."""
+        if not isinstance(error, Unproven):
+            return True
+        now = asyncio.get_running_loop().time()
+        if now < self._unproven_at.get(error.node, -math.inf) + UNPROVEN_S:
+            return False
+        _remember(self._unproven_at, error.node, now)
+        return True
 
     async def _dated(self, call: NodeRequest) -> aiohttp.ClientResponse:
         """Send a call; if it is refused because of its date, send it once more, dated by the other node's clock."""
@@ -269,12 +287,13 @@ class NodeCalls:
     async def _somewhere(self, call: NodeRequest) -> aiohttp.ClientResponse:
         """The response from the first address that gives one; Unreachable if none does."""
         node, reasons, codes = call.node, list[str](), set[str]()
-        addresses = self._ways_to(node)
+        addresses, failure = self._ways_to(node), Unreachable
         if not addresses:
             raise Unreachable(node, "its address is not known")
         for address in addresses:
             if not await self._may_call(node, address):
                 reasons.append(f"{address}: {UNPROVEN}")
+                failure = Unproven
                 continue
             try:
                 answer = await self._answered(call, address)
@@ -292,7 +311,7 @@ class NodeCalls:
             else:
                 self._remember_way(node, address)
                 return answer
-        raise Unreachable(node, "; ".join(reasons), frozenset(codes))
+        raise failure(node, "; ".join(reasons), frozenset(codes))
 
     def _ways_to(self, node: str) -> list[str]:
         """The addresses at which a node is called, in this order."""

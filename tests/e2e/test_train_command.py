@@ -113,10 +113,10 @@ def test_kill_9_at_any_instant_and_going_on_gives_the_same_run_to_the_bit(tmp_pa
 
 
 def started(data: Path, out: Path, *options: str) -> "subprocess.Popen[str]":
-    """A run in a process group of its own, as a shell starts it."""
+    """A run in a process group of its own, as a shell starts it; in fp32, since `auto` depends on timing."""
     command = [str(RINGRIFT), "train", str(data), "--out", str(out), "--size", "nano", "--seed", "3", "--batch", "16"]
     return subprocess.Popen(
-        [*command, "--max-age-hours", "0", "--threads", "1", "--json", *options],
+        [*command, "--max-age-hours", "0", "--threads", "1", "--precision", "fp32", "--json", *options],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,

@@ -75,6 +75,22 @@ def test_calls_in_a_row_use_one_connection_so_that_those_of_a_burst_expire():
     assert (len({*ports[:3]}), len({*ports[3:]})) == (3, 1)
 
 
+def test_calls_that_wait_for_a_proof_do_not_open_the_circuit_at_once():
+    proofs = iter([False] * 5 + [True])
+
+    async def is_there(_node: str, _address: str) -> bool:
+        return next(proofs)
+
+    async def test(calls: NodeCalls) -> None:
+        calls._is_there = is_there
+        for _ in range(5):
+            with pytest.raises(Unreachable, match="did not prove"):
+                await ask(calls)
+        assert await ask(calls)
+
+    run(mesh(), test, CircuitBreaker(failure_threshold=3))
+
+
 def test_a_refusal_has_status_code_and_words():
     async def test(calls: NodeCalls) -> None:
         with pytest.raises(CallRefused) as caught:
