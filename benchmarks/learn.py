@@ -281,7 +281,7 @@ def main() -> None:
     parser.add_argument(
         "--set", action="append", default=[], dest="settings", help="a setting of the loop (repeatable)"
     )
-    parser.add_argument("--begin", type=Path, help="a net of this game that the run begins with; default: none")
+    parser.add_argument("--begin", type=Path, help="a net for this game that the run begins with; default: none")
     parser.add_argument("--core-minutes", type=float, default=120.0)
     parser.add_argument("--positions", type=float, default=math.inf, help="end once nets have judged so many")
     parser.add_argument("--every", type=float, default=30.0, help="core-minutes between two points of the curve")

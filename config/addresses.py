@@ -39,7 +39,7 @@ def as_public_url(text: str) -> str:
     found = PUBLIC_URL.fullmatch(text)
     if found is None:
         raise ValueError(
-            f"{for_message(text)} is not a URL without a query; use one such as https://example.org/games/"
+            f"{for_message(text)} is not a valid URL, or has a query string; use one such as https://example.org/games/"
         )
     as_address(found[2], NODE_PORT)
     return f"{found[1].lower()}://{found[2].lower()}{found[3]}/"
@@ -87,7 +87,9 @@ def as_listening_host(text: str) -> str:
 
 def _refuse_user(text: str) -> None:
     if "@" in text:
-        raise ValueError(f"{for_message(text)} contains a user name, which node addresses do not have; use HOST:PORT")
+        raise ValueError(
+            f"{for_message(text)} contains a user name, which is not allowed in a node address; use HOST:PORT"
+        )
 
 
 def _parts(place: str) -> tuple[str, str | None]:

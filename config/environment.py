@@ -138,7 +138,7 @@ VARIABLES = {
         "run no jobs on this node, and prefer it as a voter", BOOLEAN, "node.coordinator"
     ),
     "RINGRIFT_SWIM_ENABLED": Variable(
-        "take part in gossip; otherwise only the leader hears from this node", BOOLEAN, "node.swim_enabled"
+        "take part in gossip; otherwise this node reports only to the leader", BOOLEAN, "node.swim_enabled"
     ),
     "RINGRIFT_RAFT_ENABLED": Variable(
         "use Raft for consensus; false is allowed only for a node without peers", BOOLEAN, "node.raft_enabled"
@@ -147,7 +147,7 @@ VARIABLES = {
         "only true is accepted, because every loop is a supervised service", ONLY_TRUE, default="true"
     ),
     "USE_P2P_ORCHESTRATOR": Variable(
-        "accepted and ignored: a node that has `node.peers` coordinates with them", BOOLEAN, default="not set"
+        "accepted and ignored: a node coordinates with its peers if `node.peers` is set", BOOLEAN, default="not set"
     ),
     "RINGRIFT_P2P_URL": Variable("URL of the node that client commands contact", URL, default="`P2P_ORCHESTRATOR_URL`"),
     "P2P_ORCHESTRATOR_URL": Variable("the same", URL, default="`RINGRIFT_COORDINATOR_URL`"),
@@ -161,7 +161,7 @@ VARIABLES = {
         "make decisions and monitor, but start no jobs on this machine", BOOLEAN, "node.disable_local_tasks"
     ),
     "RINGRIFT_AUTO_PROMOTE": Variable(
-        "promote nets that pass the gauntlet; false: wait for someone to promote them",
+        "promote nets that pass the gauntlet; false: wait for manual promotion",
         BOOLEAN,
         "promotion.auto_promote",
     ),
@@ -191,17 +191,17 @@ VARIABLES = {
     "RINGRIFT_CACHE_DIR": Variable(
         "folder for compiled kernels",
         TEXT,
-        default="`ringrift` in `$XDG_CACHE_HOME` or `~/.cache`; without a home folder, in the temporary folder",
+        default="`ringrift` in `$XDG_CACHE_HOME` or `~/.cache`, or in the temporary folder if there is no home folder",
     ),
     "RINGRIFT_ADMIN_TOKEN": Variable(
-        "token that allows changes; takes precedence over the file of `node.admin_token_file`",
+        "token that authorizes changes; takes precedence over `node.admin_token_file`",
         TEXT,
         default="not set",
         secret=True,
     ),
     "RINGRIFT_CLUSTER_AUTH_TOKEN": Variable(
-        "token that nodes need to join the cluster, or several separated by commas: the node presents the first "
-        "and accepts all; takes precedence over the file of `node.cluster_token_file`",
+        "token that nodes need to join the cluster, or a comma-separated list: the node sends the first and "
+        "accepts any; takes precedence over `node.cluster_token_file`",
         TEXT,
         default="not set",
         secret=True,
@@ -211,7 +211,7 @@ VARIABLES = {
     ),
     "RUNPOD_API_KEY": Variable("the same for Runpod", TEXT, default="not set", secret=True),
     "RINGRIFT_UNIFIED_LOOP_LEGACY": Variable(
-        "accepted and ignored: `ringrift loop` has `--halt` and `--resume` without it", TEXT, default="not set"
+        "accepted and ignored: `ringrift loop` supports `--halt` and `--resume` without it", TEXT, default="not set"
     ),
 }
 SECRETS = tuple(name for name, variable in VARIABLES.items() if variable.secret)
@@ -287,7 +287,7 @@ def environment_remarks(environment: Mapping[str, str]) -> list[str]:
     if environment.get("RINGRIFT_UNIFIED_LOOP_LEGACY"):
         remarks.append("RINGRIFT_UNIFIED_LOOP_LEGACY is ignored: it is no longer needed")
     if environment.get("USE_P2P_ORCHESTRATOR"):
-        remarks.append("USE_P2P_ORCHESTRATOR is ignored: a node that has node.peers coordinates with them")
+        remarks.append("USE_P2P_ORCHESTRATOR is ignored: a node coordinates with its peers whenever node.peers is set")
     for name in sorted(environment):
         if name.startswith("RINGRIFT_") and name not in VARIABLES:
             near = get_close_matches(name, VARIABLES, 1, SIMILAR)

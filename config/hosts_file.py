@@ -50,7 +50,7 @@ def read_hosts(path: Path) -> HostsFile:
     listed = top.pop(HOSTS, None)
     if listed is None or not listed.below:
         raise ConfigError(
-            f"{path}: no machines are listed; add `hosts:`, and below it a line `NAME: {{ssh_host: ADDRESS}}` for "
+            f"{path}: no machines are listed; add `hosts:` with a line `NAME: {{ssh_host: ADDRESS}}` under it for "
             "each machine"
         )
     found = [_host(name, entry) for name, entry in listed.below.items()]

@@ -112,7 +112,7 @@ def _named(pairs: Iterable[tuple[str, Entry]]) -> dict[str, Entry]:
     for path, entry in pairs:
         ours = "games" if path == CONFIGURATIONS else ALIASES.get(path, path)
         if ours in sections():
-            raise ConfigError(f"{entry.source}: {path} is a section; put its settings below it, each as NAME: VALUE")
+            raise ConfigError(f"{entry.source}: {path} is a section; put its settings under it, each as NAME: VALUE")
         if ours not in catalog():
             raise ConfigError(f"{entry.source}: {unknown(path)}")
         if ours in found:

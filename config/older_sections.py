@@ -5,19 +5,19 @@ from collections.abc import Mapping
 _HOSTS = (
     "machines that are reached over SSH are in config/distributed_hosts.yaml, for deploy/deploy_cluster_resilience.py"
 )
-_EXCHANGE = "nodes exchange games, nets and ratings automatically; the section exchange has the limits"
+_EXCHANGE = "nodes exchange games, nets and ratings automatically; set the limits in the exchange section"
 _MESH = "nodes find and monitor each other automatically; list their addresses in node.peers"
 _LEARNING = "RingRift does not need it; training.size chooses among nets of fixed sizes"
-_VERDICT = "gauntlets and shadow tournaments judge each net; see the sections evaluation and promotion"
+_VERDICT = "gauntlets and shadow tournaments evaluate each net; see the evaluation and promotion sections"
 
 OLDER_SECTIONS: Mapping[str, str] = {
-    "adaptive_control": "the sections scheduler and curriculum decide what gets more computing time",
+    "adaptive_control": "the scheduler and curriculum sections control how compute time is allocated",
     "alerting": "alerts are Prometheus rules, in deploy/grafana/ringrift-alerts.yaml",
     "auto_scaling": "RingRift uses the machines that run a node, and rents none",
     "auto_sync": _EXCHANGE,
     "cluster": _MESH,
     "cluster_sync": _EXCHANGE,
-    "cmaes": "the weights of the heuristic are fixed, and nets replace it",
+    "cmaes": "the heuristic's weights are fixed, and nets replace the heuristic",
     "daemon": "`ringrift loop` does all this work in one program",
     "data_aggregation": _EXCHANGE,
     "data_ingestion": _EXCHANGE,
@@ -33,19 +33,19 @@ OLDER_SECTIONS: Mapping[str, str] = {
     "notifications": "use notify.url",
     "p2p": _MESH,
     "p2p_daemon": _MESH,
-    "p2p_voters": "the cluster chooses its voters; node.coordinator prefers a machine, node.spot excludes it",
+    "p2p_voters": "the cluster chooses its voters; node.coordinator makes a machine preferred, node.spot excludes it",
     "pbt": _LEARNING,
-    "pipeline": "`ringrift loop` does all steps; the sections training, evaluation and promotion decide when",
+    "pipeline": "`ringrift loop` runs every step; the training, evaluation and promotion sections control when",
     "plateau_detection": "learning continues unchanged until it is stopped",
     "proactive_monitoring": "`/advice` and the dashboard show what is wrong and what to do",
     "protocols": "each purpose has its own protocol; node.swim_enabled and node.raft_enabled turn off gossip and Raft",
     "provider_detection": _MESH,
     "provider_timeouts": _MESH,
-    "queue_populator": "the leader keeps every free core busy; the section scheduler has the weights",
-    "regression": "the section rollback decides when a net is rolled back",
-    "replay_buffer": "the section training decides which games a net learns from",
+    "queue_populator": "the leader keeps every free core busy; set the weights in the scheduler section",
+    "regression": "the rollback section controls when a net is rolled back",
+    "replay_buffer": "the training section controls which games a net learns from",
     "resource_targets": "node.cores and jobs.memory_gb_max limit how much of a machine is used",
-    "safeguards": "the sections safety and jobs have the limits",
+    "safeguards": "set the limits in the safety and jobs sections",
     "self_healing": _MESH,
     "ssh": _HOSTS,
     "storage": "everything is in node.data_dir",

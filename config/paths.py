@@ -42,11 +42,11 @@ def _as_path(value: object, wanted: str) -> object:
             f"typographic quotes would become part of the name; put {wanted} in straight quotes, or use none"
         )
     if value[0] == "$":
-        raise ValueError("variables are not expanded in settings; use ~ for the home folder, or a complete path")
+        raise ValueError("variables are not expanded in settings; use ~ for the home folder, or a full path")
     try:
         return _with_accents_composed(Path(value).expanduser())
     except RuntimeError:
-        raise ValueError("this home folder does not exist; use a complete path") from None
+        raise ValueError("this home folder does not exist; use a full path") from None
 
 
 def _with_accents_composed(path: Path) -> Path:

@@ -23,7 +23,7 @@ class MachineRequest(Section):
         default=None,
         ge=1,
         le=1000,
-        description="maximum number of these machines at the same time; null: as many as allowed",
+        description="maximum number of these machines at a time; null: up to the overall limit",
     )
 
     @property
@@ -54,14 +54,16 @@ class RentalPlan(Section):
     )  # fmt: skip
     max_nodes: int = Field(default=8, ge=0, le=1000, description="maximum number of rented machines at the same time")
     max_dollars_per_hour: float = Field(
-        default=5, ge=0, le=100_000, description="maximum price of all rented machines together"
+        default=5, ge=0, le=100_000, description="maximum combined price of all rented machines"
     )
     budget_dollars: float = Field(
         default=0,
         ge=0,
         le=1e8,
-        description="total budget for rented machines; they are returned when it is spent. 0: a dry run "
-        "that only shows what would be rented",
+        description=(
+            "total budget for rented machines; they are released when it is spent. 0: a dry run that only shows "
+            "what would be rented"
+        ),
     )
 
 
@@ -78,16 +80,16 @@ class RentalSettings(RentalPlan):
         default="docker.io/library/python:3.12-slim",
         min_length=1,
         max_length=500,
-        description="container image in which their nodes run",
+        description="container image for rented machines",
         json_schema_extra={"allowed": "the name of an image"},
     )
-    idle_minutes: float = Field(default=15, gt=0, le=10_000, description="idle time after which a machine is returned")
+    idle_minutes: float = Field(default=15, gt=0, le=10_000, description="idle time after which a machine is released")
     start_minutes: float = Field(default=20, gt=0, le=1000, description="time allowed for a machine to start and join")
     drain_minutes: float = Field(
         default=10,
         ge=0,
         le=1000,
-        description="time allowed for the jobs of a machine to finish and its files to be copied",
+        description="time allowed for a machine to finish its jobs and have its files copied",
     )
     lost_minutes: int = Field(
         default=30,
@@ -105,7 +107,7 @@ class RentalSettings(RentalPlan):
         le=DAY_S,
         description=(
             "how long a new machine may be missing from its provider's list; also how long renting pauses when "
-            "another node takes it over"
+            "another node takes over"
         ),
     )
     proof_seconds: float = Field(

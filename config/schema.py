@@ -37,7 +37,7 @@ ALIASES = {
 CONFIGURATIONS = "configurations"  # an alternative form of `games`
 BACKENDS = {  # documented names that are no longer a choice, and what to use instead
     "p2p": "jobs always run in the node's own cluster; use auto",
-    "ssh": "machines that are reached over SSH are set up as nodes by deploy/deploy_cluster_resilience.py; use auto",
+    "ssh": "use deploy/deploy_cluster_resilience.py to set up SSH machines as nodes, and set this to auto",
 }
 DIGITS = ("2", "3", "4")
 

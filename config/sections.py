@@ -94,7 +94,7 @@ class NodeSettings(Section):
     node_id: str = Field(
         default_factory=host_name,
         pattern=f"^{NODE_NAME}$",
-        description="name of this node; by default the name of the machine",
+        description="name of this node; defaults to the machine name",
         json_schema_extra={"allowed": "up to 64 letters, digits, `.`, `_`, `-`"},
     )
     data_dir: Folder = Field(default=Path(), description="folder with `models/`, `data/` and `logs/`")
@@ -104,8 +104,8 @@ class NodeSettings(Section):
     disk_floor_gb: float = Field(default=2, ge=0, le=1e6, description="minimum free disk space for starting jobs")
     disable_local_tasks: bool = Field(default=False, description="make decisions and monitor, but start no jobs here")
     coordinator: bool = Field(default=False, description="run no jobs on this node, and prefer it as a voter")
-    metrics_port: int = Field(default=9090, ge=0, le=65_535, description="port of the metrics and `/health`; 0: none")
-    health_port: int = Field(default=8780, ge=0, le=65_535, description="second port of `/health`; 0: none")
+    metrics_port: int = Field(default=9090, ge=0, le=65_535, description="port for metrics and `/health`; 0: none")
+    health_port: int = Field(default=8780, ge=0, le=65_535, description="additional port for `/health`; 0: none")
     admin_token_file: File | None = Field(
         default=None,
         description="file with the token that allows changes; null: `RINGRIFT_ADMIN_TOKEN`, or no token",
@@ -118,11 +118,11 @@ class NodeSettings(Section):
     )
     tls_cert: File | None = Field(
         default=None,
-        description="PEM file of the certificates that this node presents (first its own) and trusts; null: plain HTTP",
+        description="PEM file of the certificates that this node presents (its own first) and trusts; null: plain HTTP",
         json_schema_extra=FILE_OR_NULL,
     )
     tls_key: File | None = Field(
-        default=None, description="PEM key of `tls_cert`, not encrypted", json_schema_extra=FILE_OR_NULL
+        default=None, description="unencrypted PEM key for `tls_cert`", json_schema_extra=FILE_OR_NULL
     )
 
     host: Host = Field(default="127.0.0.1", description="address to listen on; 0.0.0.0: all addresses")
@@ -130,12 +130,12 @@ class NodeSettings(Section):
         default=NODE_PORT,
         ge=0,
         le=PORT_MAX,
-        description="port of the node; consensus uses the next one; 0: no port (`ringrift-p2p`: any free one)",
+        description="node port; consensus uses this port + 1; 0: no port (`ringrift-p2p`: any free port)",
     )
     peers: Annotated[tuple[Address, ...], BeforeValidator(as_peers)] = Field(
         default=(),
         max_length=PEERS_MAX,
-        description="nodes that this one contacts to join the cluster; none: a cluster of one",
+        description="nodes to contact to join the cluster; none: a single-node cluster",
         json_schema_extra={"allowed": f"up to {PEERS_MAX} addresses or URLs, such as [10.0.0.1:8770, gpu-2]"},
     )
     advertise: Address | None = Field(
@@ -144,14 +144,14 @@ class NodeSettings(Section):
     )
     public_url: Annotated[str, AfterValidator(as_public_url)] | None = Field(
         default=None,
-        description="address at which a web server serves this node; then local users need a token too; null: none",
+        description="URL of a web server in front of this node; if set, local users also need a token; null: none",
         json_schema_extra={"allowed": "a URL such as https://example.org/games/, or null"},
     )
     bootstrap_expect: int | None = Field(
         default=None,
         ge=1,
         le=PEERS_MAX + 1,
-        description="nodes that must agree before a cluster is founded; null: a majority of the peers and this node",
+        description="nodes that must agree before a cluster is formed; null: a majority of the peers and this node",
     )
     spot: bool = Field(default=False, description="this machine may be reclaimed at any time, so it never votes")
     forget_after_hours: float = Field(
@@ -161,7 +161,7 @@ class NodeSettings(Section):
         default=24, ge=0, le=1e6, description="like `forget_after_hours`, for spot nodes"
     )
     swim_enabled: bool = Field(
-        default=True, description="take part in gossip; otherwise only the leader hears from this node"
+        default=True, description="take part in gossip; otherwise this node reports only to the leader"
     )
     raft_enabled: bool = Field(default=True, description="use Raft for consensus; false is allowed only without peers")
 
@@ -187,7 +187,7 @@ class SelfplaySettings(Section):
     """Games of the current net against itself."""
 
     bootstrap: Literal["heuristic", "none"] = Field(
-        default="heuristic", description="who plays before there is a net; none: a net with random weights"
+        default="heuristic", description="player used before the first net; none: a net with random weights"
     )
     bootstrap_games: int = Field(
         default=8000, ge=0, le=10_000_000, description="games per configuration before the first net"
@@ -212,13 +212,13 @@ class SelfplaySettings(Section):
         default=20,
         ge=0,
         le=100_000,
-        description="decisions per game that are sampled from the search's result; after that, the best is played",
+        description="decisions per game that are sampled from the search result; after that, the best move is played",
     )
     minutes_per_job: float = Field(default=10, gt=0, le=1440, description="length of a job")
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")
     heuristic_share: float = Field(default=0, ge=0, le=1, description="share of games against the heuristic")
     minimum_share_of_cores: float = Field(
-        default=0.5, ge=0, le=1, description="share of the cores that selfplay keeps while training and gauntlets wait"
+        default=0.5, ge=0, le=1, description="share of cores reserved for selfplay while training and gauntlets wait"
     )
 
     @model_validator(mode="after")
@@ -254,7 +254,7 @@ class TrainingSettings(Section):
     )
     steps: Steps | Literal["auto"] = Field(
         default="auto",
-        description="steps of a later run; auto: each new row is drawn about twice; 0: as many as the data allows",
+        description="steps of a later run; auto: each new row is sampled about twice; 0: as many as the data allows",
     )
     batch_size: BatchSize | Literal["auto"] = Field(
         default="auto", description="samples per step; auto: 256, and up to 4,096 in long runs"
@@ -264,7 +264,7 @@ class TrainingSettings(Section):
     )
     weight_decay: float = Field(default=1e-4, ge=0, le=1, description="weight decay")
     ema_decay: float = Field(
-        default=0.999, ge=0, lt=1, description="decay per step of the weight average that is published"
+        default=0.999, ge=0, lt=1, description="per-step decay of the published moving average of weights"
     )
     ownership_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the ownership loss")
     score_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the score loss")
@@ -275,7 +275,7 @@ class TrainingSettings(Section):
         description="share of the search's root value in the value target; the rest is the target of the next decision",
     )
     passes: float = Field(
-        default=4, gt=0, le=1000, description="how often each position may be used in training, on average"
+        default=4, gt=0, le=1000, description="average number of times a position may be used in training"
     )
     max_age_hours: float = Field(default=48, ge=0, le=1e6, description="maximum age of the newest shard; 0: no limit")
     save_every: int = Field(default=200, ge=1, le=10_000_000, description="steps between saved states")
@@ -324,7 +324,7 @@ class EvaluationSettings(Section):
         ),
     )
     split_max: int = Field(
-        default=8, ge=0, le=8, description="chunks of a gauntlet that other nodes may play in advance; 0: none"
+        default=8, ge=0, le=8, description="gauntlet chunks that other nodes may play in advance; 0: none"
     )
     proving_games: int = Field(
         default=64, ge=0, le=100_000, description="shadow games of a new champion right after its installation"
@@ -347,7 +347,7 @@ class PromotionSettings(Section):
     """When a candidate becomes champion; win rates are those of two-player games."""
 
     auto_promote: bool = Field(
-        default=True, description="promote nets that pass the gauntlet; false: wait for someone to promote them"
+        default=True, description="promote nets that pass the gauntlet; false: wait for manual promotion"
     )
     skip_gauntlet: bool = Field(default=False, description="promote every candidate without a gauntlet")
     random_win_rate: Rate = Field(
@@ -376,11 +376,14 @@ class RollbackSettings(Section):
 
     enabled: bool = Field(default=True, description="false: only manual rollbacks")
     settling_seconds: float = Field(
-        default=120, ge=0, le=DAY_S, description="time after an installation during which no automatic rollback happens"
+        default=120,
+        ge=0,
+        le=DAY_S,
+        description="grace period after a champion is installed, with no automatic rollbacks",
     )
-    elo_drop_threshold: float = Field(default=50, ge=0, le=1000, description="largest tolerated loss of Elo")
-    elo_drop_window_hours: float = Field(default=24, ge=1, le=720, description="time over which a loss is measured")
-    win_rate_drop_threshold: Rate = Field(default=0.10, description="largest tolerated loss of win rate")
+    elo_drop_threshold: float = Field(default=50, ge=0, le=1000, description="largest tolerated Elo drop")
+    elo_drop_window_hours: float = Field(default=24, ge=1, le=720, description="time window for measuring a drop")
+    win_rate_drop_threshold: Rate = Field(default=0.10, description="largest tolerated drop in win rate")
     error_rate_threshold: Rate = Field(
         default=0.05, description="largest tolerated share of games that end in an error"
     )
@@ -436,7 +439,7 @@ class ScoreWeights(Section):
 class SchedulerSettings(Section):
     """Which configuration plays next."""
 
-    weights: ScoreWeights = Field(default=ScoreWeights(), description="parts of a configuration's score")
+    weights: ScoreWeights = Field(default=ScoreWeights(), description="components of a configuration's score")
     minimum_share: float = Field(
         default=0.1,
         ge=0,
@@ -475,12 +478,10 @@ class JobSettings(Section):
     hang_seconds: float = Field(
         default=300, ge=1, le=DAY_S, description="time without a report after which a job is stopped"
     )
-    stop_seconds: float = Field(
-        default=15, ge=0, le=3600, description="time that a job has to stop before it is killed"
-    )
-    memory_gb_max: MemoryLimits = Field(default=MemoryLimits(), description="memory at which a job is stopped")
+    stop_seconds: float = Field(default=15, ge=0, le=3600, description="time a job gets to exit before it is killed")
+    memory_gb_max: MemoryLimits = Field(default=MemoryLimits(), description="memory usage at which a job is stopped")
     gpu_slots_per_device: GpuSlots | Literal["auto"] = Field(
-        default="auto", description="jobs that share a GPU; auto: one for each core that the node has for it"
+        default="auto", description="jobs that share a GPU; auto: one per CPU core available to that GPU"
     )
     trained_by: Trusted = Field(
         default="rented",
@@ -527,7 +528,7 @@ class ExchangeSettings(Section):
         default=5, ge=0.2, le=3600, description="interval between checks of which files other nodes have"
     )
     shards_gb: float = Field(
-        default=20, ge=0, le=1e6, description="space for shards of other nodes; the oldest are deleted first"
+        default=20, ge=0, le=1e6, description="space for shards from other nodes; the oldest are deleted first"
     )
     nets_gb: float = Field(
         default=10,
@@ -539,12 +540,12 @@ class ExchangeSettings(Section):
         default=0,
         ge=0,
         le=1e6,
-        description="Mbit/s for background copies of shards, and also for relaying; 0: no limit, 1 to 7 count as 8",
+        description="Mbit/s limit for background shard transfers and for relaying; 0: no limit, 1 to 7 count as 8",
     )
     backup_folder: Folder | None = Field(
         default=None,
         description=(
-            "folder that this node is backed up to whenever it exists, for example on a removable drive; null: none"
+            "backup folder for this node, used whenever it exists, for example on a removable drive; null: none"
         ),
         json_schema_extra={"allowed": "a folder or null"},
     )
@@ -558,7 +559,7 @@ class LogSettings(Section):
         default=10_000, ge=1, le=10_000_000, description="number of log records after which a snapshot is written"
     )
     snapshot_bytes: int = Field(
-        default=1 << 24, ge=1 << 12, le=1 << 32, description="bytes of log after which a snapshot is written"
+        default=1 << 24, ge=1 << 12, le=1 << 32, description="log size in bytes that triggers a snapshot"
     )
 
 
@@ -579,7 +580,7 @@ class NotifySettings(Section):
 
     url: Annotated[SecretStr, AfterValidator(as_web_address)] | None = Field(
         default=None,
-        description="URL to which the leader posts problems and new champions; null: none; it is kept secret",
+        description="URL to which the leader posts problems and new champions; treated as a secret; null: none",
         json_schema_extra={"allowed": "an http:// or https:// URL or null"},
     )
 
@@ -587,12 +588,12 @@ class NotifySettings(Section):
 class MonitoringSettings(Section):
     """Display and logging."""
 
-    refresh_seconds: float = Field(default=1, ge=0.1, le=3600, description="interval between updates of `--watch`")
+    refresh_seconds: float = Field(default=1, ge=0.1, le=3600, description="refresh interval for `--watch`")
     debug: bool = Field(default=False, description="log extra details for debugging")
     recorded_games_mb: float = Field(
         default=64,
         ge=0,
         le=1e6,
-        description="space for games with search data, a third each for selfplay, gauntlets and people; the oldest "
-        "are deleted first; 0: jobs keep none",
+        description="space for games with search data, a third each for selfplay, gauntlet and human games; the oldest "
+        "are deleted first; 0: jobs save none",
     )

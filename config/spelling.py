@@ -57,7 +57,7 @@ def _refuse_unclear(written: str, entry: Entry, setting: Setting) -> None:
     if LEADING_ZERO.fullmatch(written):
         advice = f"use {written.lstrip('-+0_') or '0'}, without a leading 0"
     elif WITH_COMMA.fullmatch(written):
-        advice = "use a point before decimals, and no thousands separator"
+        advice = "use a decimal point and no thousands separator"
     elif "number" not in setting.types and THOUSANDS.fullmatch(written):
         advice = f"use {written.replace('.', '')}, or {written.partition('.')[0]} if you meant a decimal point"
     else:

@@ -86,11 +86,11 @@ def cache_warning() -> str:
     if not jit.COMPILED:
         return ""
     if not can_cache():
-        why = f"{usual} cannot be written to or is full, so every process has to compile them again"
+        why = f"{usual} is full or not writable, so every process has to recompile them"
     elif used != usual:
-        why = f"kept in {used}, because {usual} cannot be written to or is full"
+        why = f"cached in {used}, because {usual} is full or not writable"
     elif usual.parent.name == SPARE_CACHE:
-        why = f"kept in {used}, because this user has no home folder"
+        why = f"cached in {used}, because this user has no home folder"
     else:
         return ""
     return f"kernels: {why}; set RINGRIFT_CACHE_DIR to choose another folder"
@@ -132,12 +132,12 @@ def warmup(write: Write) -> None:
         write("NUMBA_DISABLE_JIT is set: kernels run uncompiled, so nothing is compiled")
         return
     if not can_cache():
-        raise StorageError(f"cannot keep compiled kernels in {folders()[0]}; choose another RINGRIFT_CACHE_DIR")
+        raise StorageError(f"cannot cache compiled kernels in {folders()[0]}; choose another RINGRIFT_CACHE_DIR")
     for folder in folders():
         with suppress(OSError):  # a read-only folder stays as it is
             (folder / KernelSet.ALL).unlink(missing_ok=True)
     if is_compiled(KernelSet.ALL):
-        write(f"kernels: all are in {folders()[0].parents[1]}, which is read-only")
+        write(f"kernels: all are cached in {folders()[0].parents[1]}, which is read-only")
     ensure_compiled(KernelSet.ALL, write)
 
 
@@ -253,9 +253,9 @@ def compile_entries(names: Sequence[str]) -> bool:
         mark_ready(name)
         kept = bool(entry.compiled.stats.cache_hits)
         say(f"{name} {KEPT if kept else f'in {time.perf_counter() - started:.1f} s'}")
-        troubles.add(entry.files.trouble if entry.files is not None else "no folder can be written to")
+        troubles.add(entry.files.trouble if entry.files is not None else "no writable folder")
     for trouble in troubles - {""}:
-        text = f"kernels: not kept, so every process has to compile them again: {trouble}"
+        text = f"kernels: not cached, so every process has to recompile them: {trouble}"
         print(text, file=sys.stderr, flush=True)  # noqa: T201 - standard output has a line for each entry
     return troubles <= {""}
 

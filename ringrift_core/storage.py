@@ -21,7 +21,7 @@ FLUSHED_BYTES = 1 << 22
 TEMPORARY = ".tmp-"  # prefix of the names of unfinished files
 ADVICE = {
     errno.ENOSPC: "the disk is full: free some space",
-    errno.EDQUOT: "the disk quota is used up: free some space",
+    errno.EDQUOT: "the disk quota is exceeded: free some space",
     errno.EACCES: "make the folder writable for this user",
     errno.EPERM: "make the folder writable for this user",
     errno.EROFS: "the file system is read-only: choose another folder",
@@ -144,7 +144,7 @@ def read_bounded(path: Path, size_max: int) -> bytes:
     except OSError as error:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
     if len(content) > size_max:
-        raise StorageError(f"{path}: larger than the maximum of {size_max} bytes for such a file")
+        raise StorageError(f"{path}: exceeds the limit of {size_max} bytes for this file type")
     return content
 
 

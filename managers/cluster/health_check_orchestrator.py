@@ -137,7 +137,7 @@ class HealthCheckOrchestrator:
         found = next((it for it in self._breaker.status() if it.target == node), None)
         if found is None:
             return "not checked"
-        return f"not checked for another {found.retry_in_s:.0f} s: failed {found.failures} times, last: {found.reason}"
+        return f"next check in {found.retry_in_s:.0f} s: failed {found.failures} times, last error: {found.reason}"
 
     def _since(self, began: float) -> float:
         return 1000 * (self._monotonic() - began)

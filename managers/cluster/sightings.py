@@ -175,7 +175,7 @@ class Sightings:
         else:
             protocol, rules, hindered = member.protocol or PROTOCOL_OLDEST, member.rules, ""
         if protocol < PROTOCOL_OLDEST:
-            return f"{Hindrance.PROTOCOL}{protocol}, {PROTOCOL_OLDEST} is the oldest that is understood: update it"
+            return f"{Hindrance.PROTOCOL}{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}: update it"
         if rules and rules != PRESENT.rules:
             return f"{Hindrance.RULES}({rules[:12]}, here {PRESENT.rules[:12]}): update it"
         return hindered

@@ -37,7 +37,7 @@ AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and sma
 AGEING = 10
 FILLERS = frozenset({"selfplay", "part"})  # use spare cores only, so that they wait for some is normal and not reported
 NODES_MAX = 5  # nodes that a reason names
-ROOM = "has room; the job starts within a second"
+ROOM = "has capacity; the job will start within a second"
 NOBODY: Mapping[str, str] = MappingProxyType({})
 UNHEARD: Mapping[str, NodeCapacity] = MappingProxyType({})
 
@@ -197,7 +197,7 @@ class RoomTable:
         found |= {node: room.why_not(job) for node, room in self._rooms.items()}
         found |= {node: why for node, why in self._selector.refusals(job).items() if node in self._rooms}
         for node, why in (
-            (self._barred(job, now), "ran out of memory on this job, so another node tries first"),
+            (self._barred(job, now), "ran out of memory on this job, so another node will try first"),
             (judge_of(job, self._state), "is running that gauntlet itself"),
         ):
             if node is not None and node in self._rooms:

@@ -95,7 +95,7 @@ class RollbackManager:
             return ""
         for guest, others in second_opinions(state, learner):
             if self._policy.should_rollback(observations_of(others), utc(now)).action is Action.KEEP:
-                source = f"the games of {guest}" if guest else "games whose machine is no longer known"
+                source = f"the games of {guest}" if guest else "games from a machine that is no longer known"
                 return (
                     f"this result depends on {source}, so the champion stays until other machines confirm it. "
                     f"To roll back now, run `ringrift promote --rollback --game {learner.game}`"

@@ -72,7 +72,7 @@ def waits_for(state: ClusterState, silent_s: Mapping[str, float]) -> str:
     members, voters = state.members, state.voters
     heard = [it.node for it in members.values() if is_able(it) and it.node not in silent_s]
     if max(len(heard), len(voters)) < GROUP:
-        parts.append(f"for {GROUP} nodes that can vote; in contact with: {', '.join(heard) or 'nobody'}")
+        parts.append(f"for {GROUP} nodes that can vote; reachable: {', '.join(heard) or 'nobody'}")
     elif len(voters) < GROUP and _steady([members[it] for it in heard]) == 1:
         parts.append("for a second node that can vote and is not a spot instance")
     spare = sorted(set(heard) - set(voters))

@@ -232,7 +232,9 @@ class EventRouter(BaseRouter):
         """
         page = self.journal.after((seq, LAST), KEPT_MAX)
         if page.gap:
-            raise RulesError(f"events after {seq} are no longer kept; read the state, then continue from there")
+            raise RulesError(
+                f"events after {seq} are no longer available; read the current state, then resume from there"
+            )
         events = [entry.event for entry in page.entries if (entry.event.seq or 0) > seq]
         end = max(0, limit)
         while 0 < end < len(events) and events[end].seq == events[end - 1].seq:

@@ -94,7 +94,9 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
             return "outcome", f"gauntlet of {name(task.candidate)} started"
         case TrainingTask() as task, _ if what is TransitionKind.JOB_STARTED:
             if _may_have_run(state, job):
-                return "outcome", f"training of {task.steps:,} steps is running, from its last checkpoint if it has one"
+                return "outcome", (
+                    f"a {task.steps:,}-step training run is in progress, resumed from its last checkpoint if it has one"
+                )
             parent = name(task.parent) if task.parent else "random weights"
             return "outcome", f"training started: {task.steps:,} steps from {parent}"
         case _:

@@ -194,7 +194,11 @@ class Subscriber:
         if self._in_a_row <= FAILURES_LOGGED_MAX:
             logger.error("%s failed at %s", self.name, event.type, exc_info=error)
         if self._in_a_row == FAILURES_LOGGED_MAX:
-            logger.error("%s failed %d times in a row; not logged again until it works", self.name, self._in_a_row)
+            logger.error(
+                "%s failed %d times in a row; further failures are not logged until it recovers",
+                self.name,
+                self._in_a_row,
+            )
         self._handled(event, self.name, f"{type(error).__name__}: {error}"[:ERROR_LETTERS_MAX])
 
 

@@ -50,7 +50,7 @@ async def _running(
         process = await asyncio.to_thread(_spawn, command, variables, log, theirs)
     except OSError as error:
         mine.close()
-        raise StorageError(f"the process for games cannot be started: {error.strerror}; free some memory") from error
+        raise StorageError(f"cannot start the game process: {error.strerror}; free some memory") from error
     reader, writer = await asyncio.open_unix_connection(sock=mine)
     try:
         yield ConnectedProcess(process.pid, reader, writer)

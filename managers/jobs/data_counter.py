@@ -135,7 +135,7 @@ class DataCounter:
         try:
             counted = self._count(learner.game, folder)
         except (StorageError, OSError) as error:
-            why = f"new games cannot be counted: {error}"
+            why = f"cannot count new games: {error}"
             return Decision(waits=(Wait(learner.game, "data", why, is_trouble=True),))
         total, pending = counted.total, counted.pending
         newest = 0.0 if total.newest_at is None else total.newest_at.timestamp()

@@ -361,7 +361,7 @@ class JobManager:
         """Start the processes of a job: all of them, or none."""
         job, cores, children = running.job, running.cores, list[Child]()
         if cores < job.cores:
-            logger.warning("job %s asks for %d cores; it gets the %d of this node", job.id, job.cores, cores)
+            logger.warning("job %s requested %d cores; limited to the %d on this node", job.id, job.cores, cores)
         try:
             for process in team_of(job, cores):
                 children.append(await self._launcher.start(await self._order(running, process)))

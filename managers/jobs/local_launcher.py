@@ -208,7 +208,7 @@ class LocalLauncher:
             group.signal(signal.SIGKILL)
             self._writer.submit(group.wait)
             child.abandon()
-            raise LaunchError(f"job {order.name}: no thread can be started; run fewer jobs here") from None
+            raise LaunchError(f"job {order.name}: cannot start a thread; run fewer jobs here") from None
         if not self._open:  # the launcher was closed while this job was started
             group.signal(signal.SIGKILL)
             child.abandon()
@@ -242,7 +242,7 @@ class LocalLauncher:
             async with asyncio.timeout(SAMPLE_S_MAX):
                 return await sampling
         except TimeoutError:
-            log.error("the processes of jobs could not be checked for %.0f s", SAMPLE_S_MAX)  # noqa: TRY400
+            log.error("job processes could not be checked for %.0f s", SAMPLE_S_MAX)  # noqa: TRY400
             return {}
 
     def _sample(self, pids: list[int]) -> dict[int, Load]:

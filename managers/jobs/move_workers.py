@@ -111,7 +111,7 @@ class MoveWorkers:
     @asynccontextmanager
     async def _free_worker(self, game: int) -> AsyncIterator[_Worker]:
         if self.open_requests >= OPEN_MAX * self.count:
-            raise BusyError(f"the server is working on {self.open_requests} requests, its maximum; try again")
+            raise BusyError(f"the server is at its limit of {self.open_requests} concurrent requests; try again")
         self.open_requests += 1
         try:
             try:

@@ -86,7 +86,7 @@ class OwnSelfplay:
         elif (task := self._next_task(state)) is not None and now - self._failed_s >= FAILED_S:
             await self._begin(await asyncio.to_thread(self._with_next_net, task, state), group)
         self.waits = tuple(
-            Wait(it.job.game, "selfplay", f"playing on its own ({progress_text('selfplay', it.report)}): {trouble}")
+            Wait(it.job.game, "selfplay", f"playing independently ({progress_text('selfplay', it.report)}): {trouble}")
             for it in self._playing.values()
         )
 

@@ -92,7 +92,7 @@ class PlayProcess:
     async def ask(self, what: str, **arguments: object) -> PlayAnswer:
         """Ask the process, which is started if necessary; StorageError if it fails, TimeoutError if it hangs."""
         if len(self._questions) >= WAITING_MAX:
-            raise StorageError("too many requests for games; try again")
+            raise StorageError("too many game requests; try again")
         now = time.monotonic()
         if not self._questions:
             self._answered_at = now

@@ -177,11 +177,11 @@ def end_of(job: SlurmJob) -> str:
 def why_ended(state: str) -> str:
     """The reason for a job that has ended without a result."""
     if state == OUT_OF_MEMORY:
-        return out_of_memory("Slurm stopped the job; ask for more in slurm.options (--mem)")
+        return out_of_memory("Slurm stopped the job; request more memory in slurm.options (--mem)")
     if state in RAN_TO_END:
         return (
-            f"Slurm ended the job ({state or 'it no longer knows the job'}), but no result has appeared; check "
-            "that all machines have the data folder at the same path"
+            f"Slurm ended the job ({state or 'it no longer knows the job'}), but no result was found; check that "
+            "all machines have the data folder at the same path"
         )
     return f"Slurm ended the job: {state}"
 

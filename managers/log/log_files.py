@@ -126,7 +126,7 @@ class DiskFiles:
             os.close(lock)
             if not holder:
                 raise StorageError(
-                    f"{self._folder}: cannot be locked ({error.strerror}); choose a folder on a disk of this machine"
+                    f"{self._folder}: cannot be locked ({error.strerror}); choose a folder on a local disk"
                 ) from error
             raise InUseError(
                 f"{self._folder}: {holder} is using the log in this folder: stop it, or choose another folder"

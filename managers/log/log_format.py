@@ -28,7 +28,7 @@ LOG_BYTES_MAX = 1 << 28  # of one log file; it is read into memory as a whole
 SNAPSHOT_BYTES_MAX = 1 << 28
 HEAD_BYTES = HEAD.size + CHECK_BYTES
 FRAME_HEAD_BYTES = FRAME.size + CHECK_BYTES
-MEND = "restore the folder from a copy, or move it away to start without its contents"
+MEND = "restore the folder from a backup, or move it aside to start without its contents"
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +131,7 @@ def _salt(content: bytes, magic: bytes, number: int, name: str) -> bytes:
             "that wrote it"
         )
     if found != number:
-        raise StorageError(f"{name}: was written for record {found} and renamed; {MEND}")
+        raise StorageError(f"{name}: was written for record {found} but has been renamed; {MEND}")
     return bytes(salt)
 
 

@@ -80,7 +80,7 @@ def read_back(files: LogFiles) -> LogFolderContent | None:
     records += _after(number, tail)
     if tail.content.last < number:
         raise StorageError(
-            f"{files.where}: the log ends with record {tail.content.last}, before the snapshot of {number}; {MEND}"
+            f"{files.where}: the log ends at record {tail.content.last}, before the snapshot at record {number}; {MEND}"
         )
     return LogFolderContent(number, snapshot, tuple(records), tuple(damaged), tuple(firsts), tail)
 

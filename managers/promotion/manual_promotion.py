@@ -196,7 +196,7 @@ class ManualPromotion:
                 game=game, candidate=net.sha256, expected=forced.replaces, how="manual", reason=forced.reason
             )
         if state.halt is not None:
-            return f"no gauntlet can start, because {state.halt.by} halted all jobs: resume them first"
+            return f"cannot start a gauntlet because {state.halt.by} halted all jobs: resume them first"
         passed = next((it for it in passed_nets(learner) if it.sha256 == net.sha256), None)
         if passed is not None and request.gauntlet_games is None:
             self._controller.refused.pop(passed.gauntlet or "", None)  # perhaps it can be read now

@@ -100,7 +100,7 @@ class ManualRollback:
         to = await asyncio.to_thread(former_champion, learner, to_version, to_sha256, self._installer.registry)
         body = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
         if body is None:
-            why = "no champion" if learner.champion is None else "no earlier champion that is not blocked"
+            why = "no champion" if learner.champion is None else "no unblocked former champion"
             return RollbackResult(
                 model_id=model_id, success=False, reason=reason, failure_reason=f"{model_id} has {why}"
             )

@@ -130,18 +130,14 @@ class NetIntake:
         except subprocess.TimeoutExpired:
             raise StorageError(f"{path}: reading it took more than {READ_S:g} s; try again") from None
         except OSError as error:
-            raise StorageError(f"{path}: no process could be started to read it: {error.strerror}") from error
+            raise StorageError(f"{path}: cannot start a process to read it: {error.strerror}") from error
         if child.returncode != 0:
-            lines = child.stderr.strip().splitlines() or [
-                f"the process that reads it ended with exit code {child.returncode}"
-            ]
+            lines = child.stderr.strip().splitlines() or [f"the reader process exited with code {child.returncode}"]
             raise StorageError(lines[-1].removeprefix("error: ")[:TEXT_CHARS_MAX])
         try:
             return AdmittedNet.model_validate_json(child.stdout)
         except ValidationError:
-            raise StorageError(
-                f"{path}: it could not be read, because the reading process returned an invalid result"
-            ) from None
+            raise StorageError(f"{path}: cannot be read: the reader process returned an invalid result") from None
 
 
 def version_path(sha256: str) -> str:

@@ -58,7 +58,7 @@ class AutoScaling:
         elif pause := _pause(ledger, now):
             why = pause
         elif count >= plan.max_nodes:
-            why = f"the limit is reached: {count} machines are rented, and {plan.max_nodes} are allowed"
+            why = f"limit reached: {count} machines are rented (maximum {plan.max_nodes})"
         else:
             return min(self._settings.nodes_per_check, plan.max_nodes - count), ""
         return 0, why
@@ -71,7 +71,7 @@ class AutoScaling:
             if not why:
                 return choice, ""
             first = first or why
-        return None, first or "no machine on offer fits the plan"
+        return None, first or "no available machine matches the plan"
 
     def foreseen(self, ledger: Ledger, choices: Iterable["Choice"], count: int, now: float) -> list["Choice"]:
         """What would be rented if there were a budget."""
@@ -103,9 +103,9 @@ class AutoScaling:
         if offer.dollars_per_hour > request.max_dollars_per_hour:
             return "it is too expensive"
         if rate > plan.max_dollars_per_hour:
-            return f"all machines would cost {rate:.2f} dollars per hour; {plan.max_dollars_per_hour:g} are allowed"
+            return f"the total cost would be {rate:.2f} dollars per hour (maximum {plan.max_dollars_per_hour:g})"
         if request.max_nodes is not None and same >= request.max_nodes:
-            return f"{same} such machines are rented, and {request.max_nodes} are allowed"
+            return f"{same} machines of this kind are rented (maximum {request.max_nodes})"
         if bad is not None and now - bad.at < BAD_S[min(bad.failures, len(BAD_S)) - 1]:
             return "its machines failed to start, or cost more than advertised"
         if plan.budget_dollars and money_lasts_s(ledger, offer.dollars_per_hour) < self._least_s:
@@ -157,6 +157,8 @@ def _pause(ledger: Ledger, now: float) -> str:
     if not pause_s or left_s <= 0:
         return ""
     what = (
-        "did not start or cost too much" if ledger.failed_starts == failures else "stayed idle although there was work"
+        "failed to start or were too expensive"
+        if ledger.failed_starts == failures
+        else "stayed idle although there was work"
     )
     return f"{failures} machines in a row {what}; trying again in {left_s:.0f} s"

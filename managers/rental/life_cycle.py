@@ -198,6 +198,6 @@ def _adopted(ledger: Ledger, machine: Machine, at: float) -> Rental:
         phase=Phase.ENDING if is_double else Phase.STARTING,
         since=at,
         planned_at=at - age_s,
-        why="another machine has its name" if is_double else "",
+        why="another machine has the same name" if is_double else "",
         dollars=age_s / HOUR_S * machine.dollars_per_hour,
     )

@@ -80,7 +80,7 @@ def _idle(node: str, idle: list[GpuRow], beside: Job | None, queued: Job | None)
         )
     elif job is beside:
         why = (
-            "the GPU had failed or was in use when the job started, so the next job gets it; the node's log "
+            "the GPU had failed or was in use when the job started, so the next job will use it; the node's log "
             "shows what failed"
         )
     else:

@@ -129,7 +129,7 @@ def after_cancelling(job: Job) -> str:
         case SelfplayTask():
             return "its finished games are kept; the cluster may start other selfplay on the free core right away"
         case TrainingTask():
-            return "its progress is lost; the cluster may start another training right away"
+            return "its progress is lost; the cluster may start another training run right away"
         case GauntletTask():
             return "the cluster may start another gauntlet of the newest candidate right away"
         case _:

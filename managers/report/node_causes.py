@@ -158,7 +158,7 @@ class CauseFinder:
             text = f"{listed(sorted(caller for caller, _ in callers))} cannot reach it: {callers[0][1]}"
             yield Cause(kind="network", text=text, value=len(callers))
         elif row.round_trip_s is not None and row.round_trip_s > SLOW_S:
-            text = f"it takes {row.round_trip_s:.1f} s to reach the leader"
+            text = f"its round trip to the leader takes {row.round_trip_s:.1f} s"
             yield Cause(kind="network", text=text, value=row.round_trip_s)
 
     def _without_work(self, row: NodeRow) -> Iterator[Cause]:

@@ -116,7 +116,7 @@ class CircuitBreaker:
     def record_failure(self, target: str, reason: str = "") -> None:
         """Report that a call failed. RulesError for a target whose name is too long."""
         if len(target) > TARGET_LETTERS_MAX:
-            raise RulesError(f"a target's name can have at most {TARGET_LETTERS_MAX} letters, not {target[:60]!r}...")
+            raise RulesError(f"a target name can have at most {TARGET_LETTERS_MAX} characters; got {target[:60]!r}...")
         now, record = self._clock(), self._records.get(target)
         if record is None:
             self._make_room()

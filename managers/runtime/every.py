@@ -89,4 +89,4 @@ def _check(interval_s: float, jitter: float, min_interval_s: float, *, has_rng: 
     if not (0 < interval_s < math.inf and 0 <= min_interval_s <= interval_s):
         raise RulesError(f"a loop needs 0 <= min_interval_s <= interval_s, not {min_interval_s} and {interval_s}")
     if not 0 <= jitter < 1 or (jitter > 0 and not has_rng):
-        raise RulesError(f"jitter must be a share of the interval below 1, and needs an rng; it is {jitter}")
+        raise RulesError(f"jitter must be a fraction of the interval (less than 1) and requires an rng; got {jitter}")

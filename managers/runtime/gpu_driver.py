@@ -104,14 +104,14 @@ def _not_made(known: Sequence[int]) -> str:
     options = " ".join(f"-c {minor}" for minor in (CONTROL[1], *known))
     return (
         f"{_gpus(len(known))} cannot be used, because device files in /dev are missing; create them: sudo "
-        f"nvidia-modprobe {options} && sudo nvidia-modprobe -u -c 0. To have them after each boot, reinstall "
+        f"nvidia-modprobe {options} && sudo nvidia-modprobe -u -c 0. To recreate them at every boot, reinstall "
         "RingRift's services"
     )
 
 
 def _not_given(count: int) -> str:
     return (
-        f"this container has no access to the {'GPU' if count == 1 else f'{count} GPUs'} of its machine; start it with "
+        f"this container has no access to the host's {'GPU' if count == 1 else f'{count} GPUs'}; start it with "
         f"--gpus all (docker) or --device nvidia.com/gpu=all (podman). {NOT_WANTED}"
     )
 

@@ -51,7 +51,8 @@ def slowdowns(slowdown: Slowdown, gpus: Iterable[Gpu]) -> Iterator[Lack]:
     if slowdown.hot_share is not None and slowdown.hot_share >= HOT_SHARE:
         percent = f"{slowdown.hot_share:.0%}"
         text = (
-            f"heat throttled the processor for {percent} of the last 30 seconds: clean its fans, or improve the airflow"
+            f"the CPU was thermally throttled for {percent} of the last 30 seconds: clean its fans, or improve "
+            "the airflow"
         )
         yield Lack(kind="heat", text=text, value=slowdown.hot_share)
     if slowdown.stopped_share is not None and slowdown.stopped_share >= STOPPED_SHARE:

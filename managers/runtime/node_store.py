@@ -33,7 +33,7 @@ MIGRATIONS = (  # statements that lead from each version to the next; one that w
            retry_at REAL) WITHOUT ROWID""",
     ),
 )
-NAME, DAMAGED = "state of a node", "stop the node and move the file away: the node then creates a new one"
+NAME, DAMAGED = "state of a node", "stop the node and move the file aside: the node will create a new one"
 EPOCH = "cluster_epoch"  # a name in node_meta; its value never decreases
 MINUTE_S, HOUR_S = 60, 3600
 SAMPLES_S = 48 * HOUR_S  # how long samples are kept
@@ -187,7 +187,7 @@ class NodeStore:
         if version > len(MIGRATIONS):
             raise StorageError(
                 f"{self.path}: has format version {version}, but this program supports {len(MIGRATIONS)}: use the "
-                "program that wrote it, or move the file away; the node can do without its contents"
+                "program that wrote it, or move the file aside; the node can run without its contents"
             )
         found = [str(row[0]) for row in connection.execute("PRAGMA quick_check(1)")]
         if found != ["ok"]:
@@ -233,7 +233,7 @@ def put_facts(facts: Mapping[str, Json]) -> StoreAction:
             )
         (count,) = connection.execute("SELECT count(*) FROM node_meta").fetchone()
         if count > FACTS_MAX:
-            raise RulesError(f"a node can keep at most {FACTS_MAX} facts; delete some")
+            raise RulesError(f"a node can store at most {FACTS_MAX} facts; delete some")
 
     return act
 
@@ -259,7 +259,7 @@ def add_refusals(code: str, count: int, at: float) -> StoreAction:
     """Return a database action that adds `count` to the requests refused with this error code in the hour of `at`."""
     hour, name = int(at // HOUR_S), code[:NAME_LETTERS_MAX]
     if not 0 < count <= COUNT_MAX:
-        raise RulesError(f"the count of refusals must be from 1 to {COUNT_MAX}, not {count}")
+        raise RulesError(f"the number of refused requests must be from 1 to {COUNT_MAX}, not {count}")
 
     def act(connection: sqlite3.Connection) -> None:
         others = {row[0] for row in connection.execute("SELECT code FROM refusals WHERE hour = ?", (hour,))} - {OTHER}
@@ -288,7 +288,7 @@ def put_breakers(rows: Iterable[BreakerRow]) -> StoreAction:
 
 def _json(name: str, value: Json) -> str | None:
     if not 0 < len(name) <= NAME_LETTERS_MAX:
-        raise RulesError(f"a fact's name must have 1 to {NAME_LETTERS_MAX} letters, not {name[:60]!r}")
+        raise RulesError(f"a fact name must be 1 to {NAME_LETTERS_MAX} characters long; got {name[:60]!r}")
     if name == EPOCH and (isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 1 << 62):
         raise RulesError(f"{EPOCH} must be a whole number of at least 0, not {value!r}"[:200])
     if value is None:
@@ -296,7 +296,7 @@ def _json(name: str, value: Json) -> str | None:
     try:
         text = json.dumps(value, allow_nan=False, sort_keys=True)
     except (TypeError, ValueError, RecursionError) as error:
-        raise RulesError(f"the fact {name} cannot be kept as JSON: {error}") from None
+        raise RulesError(f"the fact {name} cannot be stored as JSON: {error}") from None
     if len(text) > VALUE_BYTES_MAX:
-        raise RulesError(f"the fact {name} has {len(text)} bytes; at most {VALUE_BYTES_MAX} are kept")
+        raise RulesError(f"the fact {name} is {len(text)} bytes; the maximum is {VALUE_BYTES_MAX}")
     return text

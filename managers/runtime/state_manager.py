@@ -198,7 +198,7 @@ class StateManager:
             rest = list(self._waiting)
             self._waiting.clear()
         for call in rest:
-            call.fail(StorageError(f"{self._store.path}: was closed before this finished"))
+            call.fail(StorageError(f"{self._store.path}: the store was closed before this call finished"))
 
     # ---- on the thread of the file ----
 

@@ -113,7 +113,7 @@ class Supervisor:
         """Start a service that is down, done or failed, with a fresh budget; dependencies that are down start first."""
         unit = self._unit(name)
         if self._ending.is_set():
-            raise RulesError(f"{name} cannot be started: everything is being stopped")
+            raise RulesError(f"cannot start {name}: shutdown is in progress")
         for dependency in unit.service.depends_on:
             if self._units[dependency].state in DOWN:
                 self.start(dependency)
@@ -252,7 +252,7 @@ class Supervisor:
         try:
             observer(status)
         except Exception:  # a failing observer must not stop the Supervisor
-            logger.exception("an observer of the supervisor failed at %s", status.name)
+            logger.exception("a supervisor observer failed while handling %s", status.name)
 
     def _status(self, unit: "_Unit") -> ServiceStatus:
         now, every_s = self._now(), unit.service.progress_s

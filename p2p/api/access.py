@@ -63,7 +63,7 @@ def access_of(node: NodeSettings, environment: Mapping[str, str]) -> Access:
     credentials = load_credentials(node, environment)
     if credentials.admin is None and not is_loopback(node.host):
         raise ConfigError(
-            f"node.host is {node.host}, where other machines can reach it, but no admin token is set: set "
+            f"node.host is {node.host}, which other machines can reach, but no admin token is set: set "
             f"{ADMIN_VARIABLE} (or node.admin_token_file), or listen on 127.0.0.1"
         )
     if credentials.admin is None and node.public_url is not None:

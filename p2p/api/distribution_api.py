@@ -92,7 +92,7 @@ def _refusal(learner: Learner, path: Path, sha256: str) -> str:
         what = "is unknown"
     return (
         f"{file} has the digest {sha256[:16]}, which {what}; the champion of {learner.game} is {champion}: "
-        'promote it (/admin/promote), or set "force": true to make it champion'
+        'promote the file (/admin/promote), or set "force": true to make it champion'
     )
 
 

@@ -155,7 +155,7 @@ def _host(gate: Gate, request: web.Request, peer: Peer) -> HostHeader:
     on_socket = not peer.own_address
     names = SOCKET_NAMES if on_socket else gate.names | LOOPBACK_NAMES
     if host is None or not (host.name in names or (not on_socket and is_address(host.name))):
-        raise _refused("other_host", 421, f"the Host header is not a name of this node; {SET_PUBLIC_URL}")
+        raise _refused("other_host", 421, f"the Host header does not match this node; {SET_PUBLIC_URL}")
     return host
 
 

@@ -151,7 +151,7 @@ class JobLogs:
         source = self._source
         job = source.state.jobs.get(name)
         if job is None:
-            raise RequestError(f"{name} is no longer kept in the cluster's state", 404)
+            raise RequestError(f"{name} is no longer in the cluster state", 404)
         node = place(source, job)
         if self._elsewhere.must_ask(request, node):
             return await self._elsewhere.read(node, f"/jobs/{name}/log?from={first}", JobLogAnswer)
@@ -226,7 +226,7 @@ def _curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> CurveAnswe
     except StorageError:
         if work is None:
             raise RequestError(
-                f"the files of {job.id} are no longer kept, or it has not trained any steps yet", 404
+                f"the files of {job.id} have been deleted, or the job has not run any training steps yet", 404
             ) from None
         points = ()
     rows = (CurveRow(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)

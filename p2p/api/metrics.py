@@ -138,10 +138,10 @@ class NodeCollector:
         members = [it for it in self._state.members.values() if not is_invitation(it)]
         alive = {status.node_id, *status.alive_peers}
         silent = ((it.node, it.node not in alive and not it.draining) for it in members)
-        yield gauge("node_silent", "Whether a node is unexpectedly silent.", "host", silent)
+        yield gauge("node_silent", "Whether a node has unexpectedly stopped responding.", "host", silent)
         yield gauge(
             "node_idle",
-            "Whether a node gets no jobs although it should.",
+            "Whether a node is idle when it should be getting jobs.",
             "host",
             ((it.node, it.node in idle) for it in members),
         )
@@ -149,7 +149,7 @@ class NodeCollector:
         counts = ((kind, sum(it.startswith(kind) for it in troubles)) for kind in TROUBLES)
         yield gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
         if not status.voters or status.node_id in status.voters:
-            yield plain("majority", "Whether this voter reaches a majority of the voters.", has_majority(status))
+            yield plain("majority", "Whether this voter can reach a majority of the voters.", has_majority(status))
 
     def _of_the_node(self) -> Iterator[Metric]:
         status, host = self._status, self._status.node_id
@@ -164,7 +164,7 @@ class NodeCollector:
         yield services
         wrong = GaugeMetricFamily(
             "ringrift_canonical_wrong",
-            "Whether the canonical file on this node is not the champion.",
+            "Whether the canonical file on this node differs from the champion.",
             labels=("host", "config"),
         )
         found = {it.game for it in status.findings if it.what in CANONICAL}
@@ -187,8 +187,8 @@ class NodeCollector:
         relayed = counter("relayed_bytes", "Bytes that this node relayed between other nodes.", ())
         relayed.add_metric([], self._counts.relayed_bytes)
         yield relayed
-        yield plain("event_loop_lag_seconds", "Longest delay of the event loop in the last minute.", self._counts.lag_s)
-        yield plain("tasks", "Tasks of the event loop.", self._counts.tasks)
+        yield plain("event_loop_lag_seconds", "Longest event loop delay in the last minute.", self._counts.lag_s)
+        yield plain("tasks", "Number of event loop tasks.", self._counts.tasks)
 
     def _tally(self, game: str, name: str) -> int:
         learner = self._state.learners.get(game)

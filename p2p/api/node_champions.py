@@ -58,7 +58,7 @@ class NodeChampions:
         sha256, state = request.match_info["sha256"], self._pipeline.consensus.state
         game = next((it for it in map(str, CONFIG_KEYS) if state.learner(it).champion == sha256), None)
         if game is None:
-            raise RequestError(f"{sha256} is not a champion now; GET /players lists them", 404)
+            raise RequestError(f"{sha256} is not a current champion; GET /players lists the champions", 404)
         champion = await self.champion(game)
         if champion is None or champion.file.sha256 != sha256:
             raise StorageError(f"the champion of {game} has not reached this node yet; try again")

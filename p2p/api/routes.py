@@ -107,27 +107,27 @@ def post(
 FULL = (Query("peers", "`full`: all other nodes; default: at most 50"),)
 EVENTS = (
     Query("since", "a seq, or `next` from an earlier response; default: from the earliest event kept"),
-    Query("limit", "maximum number, 1 to 1000 (100)", number=True),
+    Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
     Query("types", "names of events, separated by commas"),
     Query("weight", "one or more of `outcome`, `trouble` and `step`, separated by commas"),
     Query("game", "only events of this configuration"),
     Query("node", "only events about this node, or from it"),
 )
 JOBS = (
-    Query("status", "`active`, `ended`, or one such as `queued`"),
+    Query("status", "`active`, `ended`, or a status such as `queued`"),
     Query("game", "a configuration"),
     Query("kind", "selfplay, training, gauntlet, part or canary"),
     Query("node", "the node that has the job, or had it last"),
-    Query("model", "8 or more digits of the net that the job trained, tests or began to play with"),
-    Query("limit", "maximum number, 1 to 1000 (100)", number=True),
+    Query("model", "8 or more digest digits of the net that the job trained, tests or started playing with"),
+    Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
 )
 MACHINES = (
-    Query("limit", "maximum number, 1 to 1000, ordered by name; default: all", number=True),
+    Query("limit", "maximum results, 1 to 1000, ordered by name; default: all", number=True),
     Query("cursor", "`next` from an earlier response"),
     Query("cause", "only machines with this cause, such as `heat`; `any`: with any cause"),
     Query("fields", "names of fields, separated by commas; `node_id` is always included"),
 )
-BYTE = (Query("from", "the first byte, `next` from an earlier response; default: the earliest kept", number=True),)
+BYTE = (Query("from", "byte offset, or `next` from an earlier response; default: the earliest available", number=True),)
 GAME = (Query("game", "a configuration"),)
 HELD = (
     Query("kind", "net, shard, match or gauntlet"),
@@ -144,12 +144,12 @@ CHUNKS = (Query("bytes", "chunk size: a power of two from 65536 to 1048576 (the 
 WATCH = (
     Query("since", "the latest version that the caller has; 0: none", number=True),
     Query("wait", "seconds to wait for a change, at most 30", number=True),
-    Query("dump", "version of a snapshot of which the caller has a part", number=True),
+    Query("dump", "version of a snapshot that the caller has partly downloaded", number=True),
     Query("offset", "bytes of that snapshot that the caller has", number=True),
     Query("copied", "version of the copy of the state on the caller's disk; 0: none", number=True),
 )
-FROM = (Query("from", "the address under which the peer lists name the calling node"),)
-GOSSIP = (Query("key", "a new X25519 key of the caller, in base64url"),)
+FROM = (Query("from", "the calling node's address as it appears in the peer lists"),)
+GOSSIP = (Query("key", "the caller's new X25519 key, in base64url"),)
 GAMES = (
     Query("game", "a configuration"),
     Query("kind", "selfplay, gauntlet or person"),
@@ -158,9 +158,9 @@ GAMES = (
     Query("plies_min", "only games of at least this length", number=True),
     Query("plies_max", "only games of at most this length", number=True),
     Query("cursor", "`next` from an earlier response"),
-    Query("limit", "maximum number, 1 to 1000 (100)", number=True),
+    Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
 )
-PLIES = (Query("from", "number of the first ply in the answer, from 0", number=True),)
+PLIES = (Query("from", "number of the first ply to return, counting from 0", number=True),)
 BEHIND = (Query("version", "state version on which the command is based; the voter waits for it", number=True),)
 
 GAME_ROUTES = (
@@ -169,9 +169,9 @@ GAME_ROUTES = (
     get("/games/live/{id}", "one live game; after it has ended, the recorded game", play.Recording, queries=PLIES),
     get("/games/{id}", "a game with what each ply changed and what the search saw; from any node that has it",
         play.Recording, queries=PLIES),
-    get("/models/{sha256}/against/{other}", "positions that decided the gauntlet of a net against another one",
+    get("/models/{sha256}/against/{other}", "positions that decided a net's gauntlet against another net",
         play.AgainstAnswer),
-    get("/play/players", "who can play a configuration on this node", play.PlayersAnswer, READERS, GAME),
+    get("/play/players", "the players available for a configuration on this node", play.PlayersAnswer, READERS, GAME),
     Route("POST", "/play", READERS, "start a game on this node, optionally from a position of a recorded one; `who` is "
           "`person`, `champion`, "
     "`expert`, a digest, a built-in player or a level such as `level:beginner`",
@@ -191,10 +191,11 @@ GAME_ROUTES = (
           forms.EmptyForm),
     Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndAnswer),
     get("/lessons", "the lessons, with the rules that they teach", play.LessonsAnswer),
-    Route("POST", "/lessons/{id}", READERS, "a lesson after some plies, and whether they solve it", play.LessonState,
+    Route("POST", "/lessons/{id}", READERS, "a lesson's state after the given plies, and whether they solve it",
+        play.LessonState,
           LessonForm),
-    Route("POST", "/reviews/{id}", READERS, "the chances and the worst mistakes in a finished game; repeat the request "
-          "until `progress` is 1", play.ReviewAnswer, forms.EmptyForm),
+    Route("POST", "/reviews/{id}", READERS, "win chances and the worst mistakes in a finished game; repeat the "
+        "request until `progress` is 1", play.ReviewAnswer, forms.EmptyForm),
     Route("POST", "/puzzles/{id}", READERS, "the puzzles in a finished game; repeat the request until `progress` is 1",
           play.PuzzlesAnswer, forms.EmptyForm),
 )  # fmt: skip
@@ -204,7 +205,7 @@ MOVE_ROUTES = (  # `ringrift serve` has them too
           serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
     Route("POST", "/analysis", READERS, "like /move, but with a longer search and with all plies that were considered",
           serving.MoveAnswer, serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
-    Route("POST", "/position", READERS, "the board, the legal plies or the result after some plies",
+    Route("POST", "/position", READERS, "the board, the legal plies or the result after the given plies",
           serving.PositionAnswer, serving.PositionForm, body_bytes_max=GAME_BYTES_MAX),
     get("/players", "the champion and the levels of each game, with their Elo", serving.ServedPlayersAnswer, READERS),
 )  # fmt: skip
@@ -237,16 +238,16 @@ ROUTES = (
     get("/openapi.json", "all routes, as OpenAPI 3.1", answers.OpenApiAnswer),
     get("/", "redirects browsers to the dashboard", None, EVERYBODY),
     get("/dashboard", "the dashboard, a page for browsers", None, EVERYBODY),
-    get("/dashboard/{file}", "a script or a style of the dashboard", None, EVERYBODY),
-    get("/dashboard/vendor/{file}", "a library of the dashboard", None, EVERYBODY),
-    get("/dashboard/{version}/{file}", "a file of the dashboard, for browsers to cache", None, EVERYBODY),
-    get("/dashboard/{version}/vendor/{file}", "a file of the dashboard, for browsers to cache", None, EVERYBODY),
+    get("/dashboard/{file}", "a dashboard script or stylesheet", None, EVERYBODY),
+    get("/dashboard/vendor/{file}", "a library used by the dashboard", None, EVERYBODY),
+    get("/dashboard/{version}/{file}", "a dashboard file that browsers can cache", None, EVERYBODY),
+    get("/dashboard/{version}/vendor/{file}", "a dashboard file that browsers can cache", None, EVERYBODY),
     get("/manifest", "the files that this node holds for others, newest first, 500 at a time; the champions installed "
         "here",
         ManifestPage, FETCHERS, HELD),
     get("/blobs/{sha256}", "a file that this node holds; accepts a byte Range (206, 416). With `Prefer: wait=5`, also "
-        "one that is "
-        "still being fetched: each chunk is sent as soon as it arrives, if that takes at most 5 s", None, FETCHERS),
+        "one that is still being fetched: each chunk is sent as soon as it arrives, if that takes at most 5 s", None,
+        FETCHERS),
     get("/blobs/{sha256}/chunks", "the digests of a file's chunks", ChunkList, FETCHERS, CHUNKS),
     Route("POST", "/blobs/{sha256}/parent", NODES, "the node from which the caller should fetch a file that many nodes "
           "are fetching", ParentAnswer, ParentForm),
@@ -265,26 +266,24 @@ ROUTES = (
     get("/admin/promote/{number}", "one promotion request and its result", Ticket, WATCHERS, forwarded=True),
     post("/admin/promote", "test a net and promote it if it passes; with `dry_run`, only report what it would play",
          PromoteForm, Ticket, status=202, others=((200, answers.PlanAnswer),)),
-    post("/admin/distribute-model", "which nodes have the champion's net; with `force`, make another net the champion: "
-        "a former champion by "
-        "a rollback, any other by a promotion", forms.DistributeForm, answers.DistributionAnswer,
+    post("/admin/distribute-model", "which nodes have the champion's net; with `force`, make another net the champion "
+        "(a rollback for a former champion, otherwise a promotion)", forms.DistributeForm, answers.DistributionAnswer,
          others=((200, RollbackResult), (202, Ticket))),
     get("/admin/rollback", "rollbacks, newest first", answers.RollbacksAnswer, WATCHERS),
     get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldAnswer, WATCHERS),
     post("/admin/rollback", "restore a former champion", RollbackSection, RollbackResult),
-    post("/admin/rollback/{game}/baseline", "record metrics of the production net as its baseline", forms.BaselineForm,
+    post("/admin/rollback/{game}/baseline", "record the production net's metrics as its baseline", forms.BaselineForm,
          answers.BaselineAnswer, forwarded=False),
-    post("/admin/train", "train a net of a configuration now, or grow it to a larger `size`", forms.TrainForm,
+    post("/admin/train", "train a configuration's net now, or grow it to a larger `size`", forms.TrainForm,
          answers.QueuedAnswer, status=202),
     get("/admin/sync", "what this node will fetch from other nodes", answers.SyncPlanAnswer, WATCHERS),
     post("/admin/sync", "fetch this node's missing files from other nodes now: `games`, `models` or `all`",
          forms.SyncForm, answers.SyncAnswer, forwarded=False),
     get("/admin/state", "the replicated state as it is stored, for backups; not for other programs", None, WATCHERS),
-    post("/admin/halt", "stop all jobs and start none", forms.HaltForm, answers.OrderAnswer),
+    post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.OrderAnswer),
     post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.OrderAnswer),
     post("/admin/nodes/{node}/drain", "give a node no new jobs, let its jobs finish, and copy the files that only it "
-        "has to other nodes; "
-        "repeat until `done`, then the machine can be switched off", forms.EmptyForm, MemberAnswer),
+        "has to other nodes; repeat until `done`, then the machine can be switched off", forms.EmptyForm, MemberAnswer),
     post("/admin/nodes/{node}/pause", "free the GPUs and cores of a node for its owner; a node can pause itself "
         "without a leader", PauseForm, MemberAnswer),
     post("/admin/nodes/{node}/resume", "end a drain and a pause", forms.EmptyForm, MemberAnswer),
@@ -292,12 +291,11 @@ ROUTES = (
         "repeat until `done`", forms.EmptyForm, MemberAnswer),
     get("/admin/tokens", "tokens of nodes that have not joined yet, and view-only tokens", TokensAnswer, WATCHERS,
         forwarded=True),
-    post("/admin/tokens", "create tokens that each let one guest machine join, or with `look` tokens that only open "
-        "the dashboard; "
-        "to revoke one, remove its node", TokenForm, TokensAnswer),
+    post("/admin/tokens", "create tokens that each let one guest machine join, or, with `look`, view-only dashboard "
+        "tokens; to revoke one, remove its node", TokenForm, TokensAnswer),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
     get("/costs", "what the cluster rents, what it costs, and the results per dollar", Costs),
-    post("/admin/budget", "how much may be spent on rented machines, and on which; `end_all` destroys them all",
+    post("/admin/budget", "the budget for rented machines, and which ones to rent; `end_all` destroys them all",
          BudgetForm, Costs, forwarded=False),
     get("/admin/daemons", "the services of the node", answers.DaemonsAnswer, WATCHERS),
     post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyForm, answers.DaemonAnswer,
@@ -309,12 +307,12 @@ ROUTES = (
           Admitted, JoinForm),
     Route("POST", "/cluster/reach", READERS, "the addresses at which this node can reach the caller, tested now",
           Reached, ReachForm),
-    Route("POST", "/cluster/proof", EVERYBODY, "a nonce, signed by the key of the node", Proof, ProofForm),
+    Route("POST", "/cluster/proof", EVERYBODY, "a nonce signed with the node's key", Proof, ProofForm),
     Route("POST", "/cluster/heartbeat", NODES, "send a node's status to the leader; the response summarizes the "
           "cluster",
           HeartbeatAnswer, NodeReport),
     get("/cluster/gossip", "a WebSocket for gossip with a member (docs/design/gossip.md)", None, NODES, GOSSIP),
-    Route("POST", "/cluster/event", NODES, "pass on an event that a program has published on some node", None,
+    Route("POST", "/cluster/event", NODES, "forward an event that a program published on any node", None,
           SharedEvent, body_bytes_max=EVENT_BYTES_MAX),
     Route("POST", "/cluster/games/{sha256}", NODES, "fetch the unfinished selfplay games of the caller, whose machine "
           "is being reclaimed, and continue them", None),
@@ -326,14 +324,13 @@ ROUTES = (
         RunRef, NODES),
     Route("POST", "/cluster/pause", frozenset({Principal.VOTER}), "the leader's order to pause this node, or to end "
           "its pause", MemberAnswer, MachineOrder),
-    get("/cluster/voters", "the voters and their leader, who is missing, and what a change of voters is waiting for; "
-        "calls the "
-        "other voters", VotersAnswer, READERS),
+    get("/cluster/voters", "the voters and their leader, which are missing, and what a voter change is waiting for; "
+        "queries the other voters", VotersAnswer, READERS),
     get("/cluster/standing", "whether this node votes, and what it knows of the voters", VoterReport, NODES),
-    get("/cluster/digests", "digests of this node's replicated state at some versions, which nodes compare to detect "
-        "differences", StateDigests, NODES),
+    get("/cluster/digests", "digests of this node's replicated state at selected versions, which nodes compare to "
+        "detect differences", StateDigests, NODES),
     get("/cluster/rental", "the ledger of rented machines, for other nodes with keys", Ledger, NODES),
-    get("/cluster/watch", "changes of the replicated state, for nodes that do not vote; msgpack", None, NODES, WATCH),
+    get("/cluster/watch", "changes to the replicated state, for non-voting nodes; msgpack", None, NODES, WATCH),
     Route("GET", "/cluster/relay", NODES, "take over this connection (`Upgrade: tcp`) to relay calls to the node that "
           "opened it", None, status=101),
     Route("GET", "/cluster/relay/{node}", NODES, "relay this connection to a node that cannot be reached directly "

@@ -102,7 +102,9 @@ async def _socket(answering: ServerParts, path: Path) -> AsyncIterator[None]:
         try:
             await web.UnixSite(runner, path, backlog=BACKLOG).start()
         except OSError as error:
-            raise StorageError(f"{path}: the node cannot listen there ({error.strerror}); remove it") from error
+            raise StorageError(
+                f"{path}: the node cannot listen on this socket ({error.strerror}); remove the file"
+            ) from error
         yield
     finally:
         await runner.cleanup()

@@ -18,7 +18,7 @@ DIGITS = 16  # of a net's digest
 
 def backup(
     target: Annotated[
-        Path, typer.Argument(metavar="FOLDER", help="Folder for the backup: a new one, or that of an earlier backup.")
+        Path, typer.Argument(metavar="FOLDER", help="Backup folder: a new one, or one that holds an earlier backup.")
     ],
     data_dir: Annotated[Path, typer.Option(help="Data folder of a node of the cluster, on this machine.")] = Path(),
     games_gb: Annotated[

@@ -18,7 +18,7 @@ def engine(
     num_players: PlayersOption = None,
     games: Annotated[int | None, typer.Option(min=1, help="Games per run (default: about two seconds' worth).")] = None,
     seed: Annotated[int, typer.Option(min=0, help="Seed of the games.")] = 1,
-    runs: Annotated[int, typer.Option(min=1, help="Runs on one core and on all, alternating.")] = 5,
+    runs: Annotated[int, typer.Option(min=1, help="Number of runs, alternating between one core and all cores.")] = 5,
     as_json: JsonOption = False,
 ) -> None:
     """Measure random legal play: plies and games per second, on one core and on all."""
@@ -36,9 +36,7 @@ def bench_search(
     game: GameOption = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
-    model: Annotated[
-        str, typer.Option(help="What evaluates positions: heuristic, random, or a net (.pth).")
-    ] = "heuristic",
+    model: Annotated[str, typer.Option(help="Position evaluator: heuristic, random, or a net (.pth).")] = "heuristic",
     sims: Annotated[list[int] | None, typer.Option(min=0, help="Simulations (repeatable).")] = None,
     slots: Annotated[int, typer.Option(min=1, max=65_536, help="Positions searched in parallel.")] = 128,
     seed: Annotated[int, typer.Option(min=0, help="Seed of the positions.")] = 1,
@@ -61,8 +59,8 @@ def bench_selfplay(
     size: Annotated[list[str] | None, typer.Option(help="Net sizes (repeatable; default micro and nano).")] = None,
     sims: Annotated[int, typer.Option(min=0, help="Simulations per decision.")] = 16,
     seconds: Annotated[float, typer.Option(min=0.1, help="Length of a run.")] = 8.0,
-    runs: Annotated[int, typer.Option(min=1, help="Runs, alternating with the bare forward pass.")] = 5,
-    seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed of weights and games.")] = 1,
+    runs: Annotated[int, typer.Option(min=1, help="Number of runs, alternating with the bare forward pass.")] = 5,
+    seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the weights and games.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
     """Compare the speed of selfplay on one core with the bare forward pass of the same net."""
@@ -85,7 +83,7 @@ def bench_train(
     size: Annotated[list[str] | None, typer.Option(help="Net sizes (repeatable; default nano and micro).")] = None,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step.")] = 256,
     steps: Annotated[int, typer.Option(min=1, help="Steps of a run.")] = 40,
-    runs: Annotated[int, typer.Option(min=1, help="Runs, alternating with the bare loop.")] = 5,
+    runs: Annotated[int, typer.Option(min=1, help="Number of runs, alternating with the bare loop.")] = 5,
     as_json: JsonOption = False,
 ) -> None:
     """Compare the speed of training with a bare PyTorch loop; measure each precision and number of threads."""

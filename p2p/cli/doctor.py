@@ -33,7 +33,7 @@ def doctor(
     gpu: Annotated[
         bool, typer.Option("--gpu", help="Measure selfplay and training on each GPU instead, within ten minutes.")
     ] = False,
-    game: Annotated[str, typer.Option(help="With --gpu: the game that is played.")] = "hex8_2p",
+    game: Annotated[str, typer.Option(help="With --gpu: the game to play.")] = "hex8_2p",
     size: Annotated[str, typer.Option(help="With --gpu: the size of the net.")] = "small",
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:

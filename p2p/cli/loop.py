@@ -47,7 +47,7 @@ def loop(
         bool, typer.Option("--watch", help="Watch the loop that is running in the folder, without starting one.")
     ] = False,
     status: Annotated[bool, typer.Option("--status", help="Print the status of the loop in the folder.")] = False,
-    halt: Annotated[bool, typer.Option("--halt", help="Stop all jobs; none is started until --resume.")] = False,
+    halt: Annotated[bool, typer.Option("--halt", help="Stop all jobs and start no new ones until --resume.")] = False,
     resume: Annotated[bool, typer.Option("--resume", help="End a halt, so that jobs are started again.")] = False,
     reason: Annotated[str, typer.Option(help="Reason for --halt, shown in the status.")] = "no reason given",
     url: Annotated[
@@ -109,9 +109,9 @@ def settings_of(
     overrides = dict(parse_override(text) for text in assignments)
     own = {**command_line, **({} if games is None else {"games": games})}
     if twice := sorted(overrides.keys() & own.keys()):
-        raise ConfigError(f"{twice[0]} is set twice on the command line; keep one of them")
+        raise ConfigError(f"{twice[0]} is set twice on the command line; set it only once")
     if len(overrides) < len(assignments):
-        raise ConfigError("a setting is given twice by --set; keep one of them")
+        raise ConfigError("--set specifies the same setting twice; set it only once")
     loaded = load(file, profile=profile, overrides={**overrides, **own}, node_conf=node_conf or NODE_CONF)
     ensure_temporary_folder(loaded.settings.node.data_dir)
     return loaded

@@ -69,17 +69,19 @@ def play(
     agents: Annotated[
         str | None,
         typer.Option(
-            help="Players in the order of seats: human, random, greedy, beginner, casual, heuristic, expert (a net "
-            "that comes with RingRift) or the path of a net; heuristic:64 and PATH:64 search "
-            "with 64 simulations, PATH:2s for two seconds, PATH:0 plays the policy alone. level:beginner, "
-            "level:novice, level:intermediate and level:advanced are easier forms of the expert. Missing players are "
-            "random.",
+            help=(
+                "Players in seat order: human, random, greedy, beginner, casual, heuristic, expert (a net that "
+                "comes with RingRift) or the path of a net; heuristic:64 and PATH:64 search with 64 simulations, "
+                "PATH:2s for two seconds, PATH:0 uses the policy without search. level:beginner, level:novice, "
+                "level:intermediate and level:advanced are easier versions of the expert. Unspecified seats play "
+                "as random."
+            ),
             show_default="you against beginner",
         ),
     ] = None,
-    seed: Annotated[int, typer.Option(min=0, help="Seed of the computer players.")] = 0,
+    seed: Annotated[int, typer.Option(min=0, help="Seed for the computer players.")] = 0,
     swap: Annotated[bool, typer.Option(help="Offer seat 2 the swap (two players only).")] = True,
-    record: Annotated[Path | None, typer.Option(help="Write the record of the game to this file.")] = None,
+    record: Annotated[Path | None, typer.Option(help="Write the game record to this file.")] = None,
 ) -> None:
     """Play a game in the terminal; ? explains every phase."""
     from rich.console import Console
@@ -119,7 +121,7 @@ def learn(
 @app.command()
 def show(
     target: Annotated[
-        str, typer.Argument(metavar="FILE[:GAME[:PLY]]", help="A recorded game or a game of a match, and a ply of it.")
+        str, typer.Argument(metavar="FILE[:GAME[:PLY]]", help="A recorded game or a match game, and optionally a ply.")
     ],
     svg: Annotated[str | None, typer.Option(help="Write a picture to this file (- for standard output).")] = None,
 ) -> None:
@@ -173,9 +175,11 @@ def selfplay(
     num_players: PlayersOption = None,
     games: Annotated[int, typer.Option(min=0, help="Games to play; 0 plays until you stop it with Ctrl-C.")] = 1000,
     model: Annotated[
-        str, typer.Option(help="What evaluates positions: heuristic, random, expert, or a net (.pth).")
+        str, typer.Option(help="Position evaluator: heuristic, random, expert, or a net (.pth).")
     ] = "heuristic",
-    sims: Annotated[int, typer.Option(min=0, help="Simulations per full search; 0 plays the policy alone.")] = 16,
+    sims: Annotated[
+        int, typer.Option(min=0, help="Simulations per full search; 0 uses the policy without search.")
+    ] = 16,
     out: Annotated[Path, typer.Option(help="Folder of the shards.")] = Path("data/shards"),
     seed: Annotated[int | None, typer.Option(min=0, help="Seed of the run (default: a new one).")] = None,
     full_share: Annotated[
@@ -187,7 +191,7 @@ def selfplay(
     ] = None,
     opening_max: Annotated[int, typer.Option(min=0, help="Each game starts with 0 to this many random decisions.")] = 6,
     opponent: Annotated[
-        list[str] | None, typer.Option(help="MODEL=SHARE: play this share of the games against it (repeatable).")
+        list[str] | None, typer.Option(help="MODEL=SHARE: play this share of the games against MODEL (repeatable).")
     ] = None,
     processes: Annotated[
         int | None, typer.Option(min=1, max=1024, help="Worker processes (default: one per core).")
@@ -232,16 +236,16 @@ def train(
     game: GameOption = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
-    out: Annotated[Path, typer.Option(help="Folder of the run; a run that was started there is continued.")] = Path(
-        "runs/1"
-    ),
+    out: Annotated[Path, typer.Option(help="Run folder; an existing run in it is resumed.")] = Path("runs/1"),
     parent: Annotated[Path | None, typer.Option(help="Checkpoint to continue training from.")] = None,
-    size: Annotated[str | None, typer.Option(help=f"{SIZES}: of a new net, or to enlarge --parent first.")] = None,
+    size: Annotated[
+        str | None, typer.Option(help=f"{SIZES}: size of a new net, or size to grow --parent to first.")
+    ] = None,
     steps: Annotated[
         int,
         typer.Option(min=0, help="Steps (0: two passes over the window, limited by --passes)."),
     ] = 0,
-    batch: Annotated[int, typer.Option(min=2, help="Rows per step, of all processes together.")] = 256,
+    batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
     learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,
     passes: Annotated[float, typer.Option(help="How often each position may be used in training, on average.")] = 4.0,
     max_age_hours: Annotated[float, typer.Option(help="Maximum age of the newest shard (0: no limit).")] = 48.0,
@@ -289,12 +293,12 @@ def train(
 
 @app.command()
 def match(
-    agents: Annotated[str, typer.Argument(help="Two players or more, such as heuristic:64,greedy (see play).")],
+    agents: Annotated[str, typer.Argument(help="Two or more players, such as heuristic:64,greedy (see play).")],
     game: GameOption = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     games: Annotated[
-        int, typer.Option(min=1, max=100_000, help="Games, rounded up to whole rotations of the seats.")
+        int, typer.Option(min=1, max=100_000, help="Number of games, rounded up to full seat rotations.")
     ] = 100,
     seed: Annotated[int, typer.Option(min=0, help="Seed for the openings and players.")] = 1,
     as_json: JsonOption = False,
@@ -326,18 +330,18 @@ def gauntlet(
     ] = None,
     games: Annotated[int | None, typer.Option(min=1, help="Minimum number of games per opponent (default 50).")] = None,
     max_games: Annotated[
-        int | None, typer.Option(min=1, help="Maximum number of games per opponent (default: that of the gate).")
+        int | None, typer.Option(min=1, help="Maximum number of games per opponent (default: the gate's limit).")
     ] = None,
     candidate_number: Annotated[
-        int, typer.Option(min=1, help="Which candidate this is since the last promotion, starting at 1.")
+        int, typer.Option(min=1, help="Number of this candidate since the last promotion, starting at 1.")
     ] = 1,
     sims: Annotated[
-        int, typer.Option(min=0, max=100_000, help="Simulations of nets that are given without a number.")
+        int, typer.Option(min=0, max=100_000, help="Simulations for nets specified without a simulation count.")
     ] = 64,
     seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the openings and players.")] = 1,
-    out: Annotated[Path, typer.Option(help="Folder of the matches and results.")] = Path("results"),
+    out: Annotated[Path, typer.Option(help="Folder for matches and results.")] = Path("results"),
     deterministic: Annotated[
-        bool, typer.Option(help="Compute nets in fp32, so that the same command plays the same games.")
+        bool, typer.Option(help="Run nets in fp32, so that the same command plays the same games.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -373,7 +377,8 @@ def gate(
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     model: Annotated[
-        Path | None, typer.Option(help="Check this net against random and heuristic, not the frozen players.")
+        Path | None,
+        typer.Option(help="Check this net against random and heuristic instead of checking the frozen players."),
     ] = None,
     seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the openings and players.")] = 1,
     output_json: Annotated[Path | None, typer.Option(help="Write the report to this file.")] = None,

@@ -61,7 +61,7 @@ def ringrift_p2p(
         typer.Option(help="Address to listen on (default: 127.0.0.1); any other needs an admin token."),
     ] = None,
     advertise: Annotated[
-        str | None, typer.Option(help="HOST:PORT at which other nodes reach this one (default: where it listens).")
+        str | None, typer.Option(help="HOST:PORT at which other nodes reach this one (default: the listen address).")
     ] = None,
     bootstrap_expect: BootstrapExpectOption = None,
     spot: SpotOption = None,

@@ -19,7 +19,7 @@ WATCH_S = 1.0  # between two requests; a node updates its status once a second
 
 WatchOption = Annotated[bool, typer.Option("--watch", help="Refresh the display every second, until Ctrl-C.")]
 GrowOption = Annotated[
-    str | None, typer.Option(metavar="SIZE", help="Train the net of --game in this larger size, such as micro.")
+    str | None, typer.Option(metavar="SIZE", help="Grow the net for --game to this size, such as micro, and train it.")
 ]
 PathArgument = Annotated[str | None, typer.Argument(metavar="PATH", help="A setting, or a section, such as training.")]
 

@@ -33,7 +33,7 @@ UrlOption = Annotated[
 FolderOption = Annotated[
     Path | None, typer.Option("--data-dir", help="Ask the node that runs in this data folder, through its Unix socket.")
 ]
-AsGivenOption = Annotated[bool, typer.Option("--json", help="Print the node's JSON answer unchanged.")]
+AsGivenOption = Annotated[bool, typer.Option("--json", help="Print the node's raw JSON response.")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,4 +144,4 @@ def _no_route(node: NodeTarget, path: str) -> str:
 
     more = "" if node.http is None else urlsplit(node.http.url).path
     advice = f"remove {more} from its URL" if more else "it runs another version of RingRift"
-    return f"the node does not know the path {more}{path}: {advice}"
+    return f"the node has no route {more}{path}: {advice}"

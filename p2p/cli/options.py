@@ -18,7 +18,7 @@ SetOption = Annotated[
 ]
 NodeConfOption = Annotated[
     Path | None,
-    typer.Option(help="File with variables of this machine (default: /etc/ringrift/node.conf, if it exists)."),
+    typer.Option(help="File with this machine's variables (default: /etc/ringrift/node.conf, if it exists)."),
 ]
 
 

@@ -44,13 +44,15 @@ def promote(
     candidate: Annotated[Path | None, typer.Option(help="The same as --gauntlet --model.")] = None,
     games: GamesOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Play the gauntlet without promoting the net.")] = False,
-    force: Annotated[bool, typer.Option("--force", help="Promote without games, even if the net is blocked.")] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Promote without playing games, even if the net is blocked.")
+    ] = False,
     reason: Annotated[str, typer.Option(help="Reason for --force or --rollback, kept in the history.")] = BY_HAND,
     sync_to_cluster: SyncOption = False,
     rollback: Annotated[bool, typer.Option("--rollback", help="Block the champion; restore an earlier one.")] = False,
     to_version: ToVersionOption = None,
     daemon: Annotated[bool, typer.Option("--daemon", help="Test and promote nets, without training.")] = False,
-    interval: Annotated[float, typer.Option(min=1, help="Seconds between two status lines of --daemon.")] = 300,
+    interval: Annotated[float, typer.Option(min=1, help="Seconds between status lines with --daemon.")] = 300,
     data_dir: Annotated[Path | None, typer.Option(help="Data folder (default: node.data_dir or this folder).")] = None,
     config: ConfigOption = None,
     url: UrlOption = None,

@@ -127,7 +127,7 @@ def end_running(target: NodeTarget) -> "Costs":
     """Have the node that rents destroy all machines; returns when it has proven that none is left."""
     costs, shown = read_costs(target, "/admin/budget", "POST", {"end_all": True}), ""
     while not costs.nothing_left:
-        text = f"{len(costs.machines)} machines are not yet confirmed to be gone"
+        text = f"{len(costs.machines)} machines are not yet confirmed destroyed"
         if text != shown:
             typer.echo(text, err=True)
             shown = text
@@ -149,7 +149,7 @@ def end_alone(loaded: "Loaded") -> int:
     settings = loaded.settings
 
     def show(ledger: "Ledger") -> None:
-        typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed to be gone", err=True)
+        typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed destroyed", err=True)
 
     file = LedgerFile(NodeFolder(settings.node.data_dir.absolute()).rental)
     asyncio.run(end_all(file, settings.rental, keys_of(process_environment()), show))

@@ -31,7 +31,7 @@ def costs_view(costs: Costs) -> RenderableType:
 def lines_of(costs: Costs) -> list[str]:
     """The money, and what waits for what."""
     plan = costs.plan
-    lasts = "" if costs.lasts_h is None else f"; the rest lasts {costs.lasts_h:.1f} h at this rate"
+    lasts = "" if costs.lasts_h is None else f"; the remaining budget lasts {costs.lasts_h:.1f} h at this rate"
     lines = [
         f"{costs.dollars:.2f} of {plan.budget_dollars:.2f} dollars spent{lasts}",
         f"{costs.dollars_per_hour:.3f} dollars per hour now, {costs.dollars_per_day:.2f} per day; "

@@ -11,27 +11,31 @@ def serve(
         list[str] | None,
         typer.Option(
             metavar="URL|FOLDER",
-            help="Where the champions come from: a node of a cluster (repeatable), a node's data folder, or a folder "
-            "with files canonical_GAME.pth. Without it, the nets that come with RingRift play.",
+            help=(
+                "Source of the champions: a cluster node (repeatable), a node's data folder, or a folder of "
+                "canonical_GAME.pth files. Default: the nets that come with RingRift."
+            ),
         ),
     ] = None,
     host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",
     port: Annotated[int, typer.Option(min=0, max=65535, help="Port to listen on; 0 picks a free one.")] = 8760,
     workers: Annotated[
-        int | None, typer.Option(min=1, max=256, help="Processes that search (default: one per core, at most 8).")
+        int | None, typer.Option(min=1, max=256, help="Search processes (default: one per core, at most 8).")
     ] = None,
     device: Annotated[str, typer.Option(help="Where nets run: cpu, cuda or cuda:1.")] = "cpu",
     tokens: Annotated[
         Path | None, typer.Option(help="File with a caller's name and token on each line; changes apply at once.")
     ] = None,
-    public: Annotated[bool, typer.Option("--public", help="Let other machines call without a token.")] = False,
-    max_open: Annotated[int, typer.Option(min=1, help="Requests that one caller may have open at once.")] = 256,
+    public: Annotated[
+        bool, typer.Option("--public", help="Allow requests from other machines without a token.")
+    ] = False,
+    max_open: Annotated[int, typer.Option(min=1, help="Maximum concurrent requests per caller.")] = 256,
     max_rate: Annotated[
-        float | None, typer.Option(min=0.001, help="Requests per second of one caller (default: no limit).")
+        float | None, typer.Option(min=0.001, help="Maximum requests per second per caller (default: no limit).")
     ] = None,
     allow_origin: Annotated[
         list[str] | None,
-        typer.Option(help="Website whose pages may call, such as https://example.org, or * for all (repeatable)."),
+        typer.Option(help="Origin allowed to call the API, such as https://example.org, or * for all (repeatable)."),
     ] = None,
     tls_cert: Annotated[Path | None, typer.Option(help="Certificate for HTTPS (PEM).")] = None,
     tls_key: Annotated[Path | None, typer.Option(help="Key of that certificate.")] = None,

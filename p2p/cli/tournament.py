@@ -22,14 +22,14 @@ def tournament(
         ),
     ] = "",
     games: Annotated[
-        int, typer.Option(min=1, max=100_000, help="Games per pairing, rounded up to whole rotations of the seats.")
+        int, typer.Option(min=1, max=100_000, help="Games per pairing, rounded up to full seat rotations.")
     ] = 20,
     seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the openings and players.")] = 1,
     out: Annotated[Path, typer.Option(help="Folder of the matches.")] = RESULTS,
     data_dir: Annotated[
         Path | None,
         typer.Option(
-            help="Data folder of a node: its champions and newest nets play, and its ratings count the games."
+            help="Data folder of a node: its champions and newest nets play, and the games count toward its ratings."
         ),
     ] = None,
     baselines: Annotated[

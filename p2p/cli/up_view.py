@@ -48,7 +48,7 @@ def leader_line(view: LocalClusterView) -> str:
         return "none: no node has responded yet"
     if len(view.clusters) > 1:
         clusters = f"they are in {len(view.clusters)} clusters"
-        return f"the nodes have not found each other: {clusters}; {leading.node_id} is shown"
+        return f"the nodes have not found each other: {clusters}; showing {leading.node_id}"
     if leading.leader_id is None:
         return f"none yet; {leading.node_id} is shown"
     term = "" if leading.term is None else f", term {leading.term}"

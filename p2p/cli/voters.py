@@ -81,9 +81,9 @@ def forget_id(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
             return
         cluster_id = found.adoption.cluster_id
         typer.echo(f"this node has adopted the cluster {cluster_id}, proposed by {found.adoption.proposer}")
-        _confirm(cluster_id[:ID_CHARS], yes=yes or not _has_terminal(), what="the first digits of its id")
+        _confirm(cluster_id[:ID_CHARS], yes=yes or not _has_terminal(), what="the first digits of the cluster id")
         forget(found)
-    typer.echo(f"forgot the cluster {cluster_id}; the next start adopts another one")
+    typer.echo(f"forgot the cluster {cluster_id}; the node will adopt another one at its next start")
 
 
 def _show(url: str | None, data_dir: Path | None, *, as_json: bool) -> None:

@@ -43,5 +43,5 @@ class DaemonAdapter:
 def get_daemon_adapter(daemon: str) -> DaemonAdapter:
     """The adapter of a daemon; RulesError for one that works on all nodes."""
     if daemon not in ROLES:
-        raise RulesError(f"{str(daemon)[:100]!r} runs on all nodes: get_daemon_manager().start() starts it")
+        raise RulesError(f"{str(daemon)[:100]!r} runs on all nodes: start it with get_daemon_manager().start()")
     return DaemonAdapter(daemon, ROLES[daemon])

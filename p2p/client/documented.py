@@ -12,7 +12,7 @@ PROMOTE = "`ringrift promote`"
 EVENTS = "p2p.client.events"
 SYNC = "`ringrift sync`"
 ROUTER = "`managers.events.event_router.EventRouter`: one router for all events"
-SAME = "the same, in a checkout of RingRift"
+SAME = "unchanged, in a RingRift checkout"
 SERVICE = "the service of this name, from `deploy/install-services.sh`"
 IDLE_SHUTDOWN = "the daemon IDLE_SHUTDOWN of a node that rents machines"
 NO_SHUTDOWN = "stop a node with Ctrl-C or SIGTERM; its jobs go back into the queue"
@@ -54,7 +54,7 @@ IMPORTS = (
     ),
     Documented(
         "app.coordination.event_router.publish",
-        "publishes an event in the node; may be awaited or not",
+        "publishes an event on the node; awaiting it is optional",
         f"{EVENTS}:publish",
     ),
     Documented(
@@ -95,8 +95,9 @@ IMPORTS = (
     ),
     Documented(
         "app.training.rollback_manager.RollbackManager",
-        "`RollbackManager(registry, thresholds=...)`: `.should_rollback`, `.rollback_model`, `.get_rollback_history`, "
-        "`.set_baseline`; other `thresholds` than those of the node (settings `rollback`) are refused",
+        "`RollbackManager(registry, thresholds=...)`: `.should_rollback`, `.rollback_model`, "
+        "`.get_rollback_history`, `.set_baseline`; `thresholds` that differ from the node's (`rollback` "
+        "settings) are rejected",
         "p2p.client.rollback:RollbackManager",
     ),
     Documented(
@@ -210,7 +211,7 @@ IMPORTS = (
     ),
     Documented(
         "app.coordination.sync_bandwidth.BandwidthCoordinatedRsync",
-        "`await .sync(source, dest, host, priority)` runs rsync when there is room: `.success`, `.error`",
+        "`await .sync(source, dest, host, priority)` runs rsync when capacity is available: `.success`, `.error`",
         "p2p.client.bandwidth:BandwidthCoordinatedRsync",
     ),
     Documented(
@@ -226,12 +227,13 @@ IMPORTS = (
     ),
     Documented(
         "app.coordination.daemon_adapters.get_daemon_adapter",
-        "`await get_daemon_adapter(DaemonType.X).run()` keeps a daemon running; `.role`: what its node holds to work",
+        "`await get_daemon_adapter(DaemonType.X).run()` keeps a daemon running; `.role`: the role a node must "
+        "hold to run it",
         "p2p.client.daemon_adapters:get_daemon_adapter",
     ),
     Documented(
         "scripts.p2p.managers.NodeSelector",
-        "`NodeSelector(state, unfit)`; `.rank_nodes(job)` with the parts of each score, `.select_best_node(job)`",
+        "`NodeSelector(state, unfit)`; `.rank_nodes(job)` with a breakdown of each score, `.select_best_node(job)`",
         "managers.deciders.node_selector:NodeSelector",
     ),
     Documented(
@@ -300,7 +302,7 @@ SCRIPTS = (
 DEPRECATED = (  # by the documents themselves
     Documented("scripts/continuous_improvement_daemon.py", LOOP),
     Documented("scripts/improvement_cycle_manager.py", LOOP),
-    Documented("scripts/pipeline_orchestrator.py", f"{LOOP}; `ringrift gate` for a check alone"),
+    Documented("scripts/pipeline_orchestrator.py", f"{LOOP}; `ringrift gate` to run only a check"),
     Documented("scripts/auto_promote_best_models.py", PROMOTE),
     Documented("scripts/auto_promote_weights.py", PROMOTE),
     Documented("app/coordination/unified_event_coordinator.py", f"`{CLIENT}`: the names are the same"),
@@ -362,7 +364,7 @@ CLASSES = (  # which the documents describe, but do not import; loops, services 
     ),
     Documented(
         "VastCpuPipelineAdapter",
-        "the daemon RENTER, which rents machines that work on everything; VAST_PIPELINE_LEADER is the role RENTER",
+        "the daemon RENTER, which rents machines for all kinds of jobs; VAST_PIPELINE_LEADER is the role RENTER",
     ),
     Documented("PipelineOrchestrator", "`managers/pipeline.py`"),
     Documented("EventBus", ROUTER),
@@ -383,9 +385,9 @@ CLASSES = (  # which the documents describe, but do not import; loops, services 
     Documented("shadow-tournament", SERVICE),
     Documented("streaming-data-collector", SERVICE),
     Documented("ringrift-resilience", SERVICE),
-    Documented("config/distributed_hosts.yaml", "the same; `config/distributed_hosts.example.yaml` shows its form"),
-    Documented("config/promotion_daemon.yaml", f"the same: the settings of {PROMOTE} `--daemon`"),
-    Documented("/etc/ringrift/node.conf", "the same: the settings of this machine"),
+    Documented("config/distributed_hosts.yaml", "unchanged; `config/distributed_hosts.example.yaml` shows the format"),
+    Documented("config/promotion_daemon.yaml", f"unchanged: the settings for {PROMOTE} `--daemon`"),
+    Documented("/etc/ringrift/node.conf", "unchanged: this machine's settings"),
     Documented("HYBRID", "sync strategy; not needed: SHARD_SYNC copies every shard to other nodes"),
     Documented("EPHEMERAL", "sync strategy; `ringrift-p2p --spot`: other nodes copy its games at once"),
     Documented("BROADCAST", "sync strategy; not needed: MODEL_SYNC brings every champion to all nodes"),

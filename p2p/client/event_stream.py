@@ -84,7 +84,7 @@ def messages(lines: Iterable[bytes]) -> Iterator[Message]:
             data.append(value)
             size += len(value)
             if size > DATA_CHARS_MAX:
-                raise RingriftError(f"an event of more than {DATA_CHARS_MAX} characters")
+                raise RingriftError(f"an event exceeds {DATA_CHARS_MAX} characters")
         elif field == "id" and "\0" not in value:
             cursor = value
         elif field == "event":
@@ -96,7 +96,7 @@ def event_of(row: EventRow) -> Event | None:
     try:
         event = make_event(row.type, row.payload, row.source, row.timestamp)
     except RulesError as error:
-        logger.warning("skipped an event that this version does not know: %s", error)
+        logger.warning("skipped an event that this version does not recognize: %s", error)
         return None
     stem, _, index = row.event_id.partition(".")
     if row.seq is None or stem != str(row.seq) or not index.isdecimal():

@@ -63,7 +63,7 @@ class RemoteRouter(BaseRouter):
             self._http.post(STREAM, NodeAnswer, body)
             return Published(event)
         if not self._sending.acquire(blocking=False):
-            raise BusyError(f"{SENDING_MAX} events are on their way to {self._http.url}; await them")
+            raise BusyError(f"{SENDING_MAX} events are still being sent to {self._http.url}; await them")
         arrived = self._sender.submit(self._http.post, STREAM, NodeAnswer, body)
         arrived.add_done_callback(self._sent)
         return Published(event, arrived)

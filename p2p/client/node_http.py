@@ -54,7 +54,7 @@ class NodeHttp:
         """ConfigError for a token that cannot be sent in a header."""
         text = self.token
         if text is not None and (not text.isascii() or not text.isprintable() or " " in text):
-            raise ConfigError(f"{TOKEN} is not a token; set it to the one line of the node's token")
+            raise ConfigError(f"{TOKEN} is not a valid token; set it to the node's token, on a single line")
 
     @property
     def token_warning(self) -> str:
@@ -153,7 +153,7 @@ class NodeHttp:
         if status == 401:
             words += f"; {f'set {TOKEN} to' if self.token is None else f'{TOKEN} is not'} the node's token"
         elif status == 403:
-            words += f"; {TOKEN} must be a token that allows this"
+            words += f"; {TOKEN} must be a token with permission for this action"
         return NodeRefusal(words, status, fault.code)
 
     def _not_a_node(self, status: int) -> NodeUnreachable:

@@ -166,4 +166,4 @@ def _read(answer: object, form: type[Form]) -> Form:
     try:
         return form.model_validate(answer, extra="ignore")
     except ValidationError as error:
-        raise RingriftError("the running loop uses another version of RingRift; restart it") from error
+        raise RingriftError("the running loop uses a different version of RingRift; restart it") from error

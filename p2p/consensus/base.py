@@ -46,7 +46,7 @@ def base_of(values: object) -> Base:
         raise ValueError("the base has an unknown format")
     first, second = entry(before), entry(last)
     if second[1] != first[1] + 1 or second[2] < first[2]:
-        raise ValueError("the entries of the base are not consecutive")
+        raise ValueError("the base's entries are not consecutive")
     return Base(integer(version), octets(dump, DUMP_BYTES_MAX), first, second, node_ids(voters))
 
 

@@ -205,7 +205,7 @@ class Channel:
         try:
             shared = self._private.exchange(X25519PublicKey.from_public_bytes(theirs.ephemeral))
         except ValueError:
-            raise ChannelError(f"{theirs.node}: its key cannot be used") from None
+            raise ChannelError(f"{theirs.node}: its key is unusable") from None
         keys = HKDF(SHA256(), 2 * KEY_BYTES, self._transcript, KEYS_DOMAIN).derive(shared)
         sealers = Sealer(keys[:KEY_BYTES]), Sealer(keys[KEY_BYTES:])  # the dialler's, then the acceptor's
         self._out, self._in = sealers if self._side is Side.DIALLER else sealers[::-1]
@@ -217,16 +217,16 @@ class Channel:
         mine = self._hello
         name = ascii(theirs.node)
         if theirs.side == mine.side or theirs.node == mine.node or theirs.ephemeral == mine.ephemeral:
-            raise ChannelError(f"{name}: echoes what this node sent, or has the same name")
+            raise ChannelError(f"{name}: echoed this node's handshake, or has the same name as this node")
         if theirs.cluster_id != mine.cluster_id:
             raise ChannelError(f"{name} belongs to the cluster {theirs.cluster_id!a}, this node to {mine.cluster_id}")
         if self._dialled not in {None, theirs.node}:
-            raise ChannelError(f"{name} responded at the address of {self._dialled}")
+            raise ChannelError(f"expected {self._dialled} at this address, but {name} responded")
         if max(theirs.oldest, mine.oldest) > min(theirs.newest, mine.newest):
             spoken = f"{theirs.oldest} to {theirs.newest}, this node {mine.oldest} to {mine.newest}"
-            raise ChannelError(f"{name} supports the protocol versions {spoken}; update both to the same release")
+            raise ChannelError(f"{name} supports protocol versions {spoken}; update both to the same release")
         if self._keys(theirs.node) is None:
-            raise ChannelError(f"{name} is not a voter that this node knows")
+            raise ChannelError(f"{name} is not a known voter")
 
     def _proof(self) -> bytes:
         return self._sealed(self._me.key.sign(_signed(self._side, self._transcript)))
@@ -236,7 +236,7 @@ class Channel:
         other = Side.DIALLER if self._side is Side.ACCEPTOR else Side.ACCEPTOR
         public = self._keys(self._claimed)
         if public is None or not verify(public, _signed(other, self._transcript), part):
-            raise ChannelError(f"{self._claimed}: does not have the key that its member record names")
+            raise ChannelError(f"{self._claimed}: its key does not match its member record")
         self.peer = self._claimed
         return self._proof() if self._side is Side.DIALLER else b""
 

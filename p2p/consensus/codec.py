@@ -99,7 +99,7 @@ def entries(values: object, after: int, term_before: int) -> tuple[LogEntry, ...
 def listed(value: object, length: int | None = None) -> list[object]:
     """Check for a list, of a certain length if one is given."""
     if not isinstance(value, list) or (length is not None and len(value) != length):
-        raise ValueError("expected a list of the right length")
+        raise ValueError("expected a list of the correct length")
     return value
 
 
@@ -127,7 +127,7 @@ def octets(value: object, size_max: int) -> bytes:
 def node_id(value: object) -> str:
     """Check for the name of a node."""
     if not isinstance(value, str) or not NODE.fullmatch(value):
-        raise ValueError("expected the name of a node")
+        raise ValueError("expected a node name")
     return value
 
 

@@ -23,7 +23,7 @@ S_co = TypeVar("S_co", covariant=True)
 R_co = TypeVar("R_co", covariant=True)
 STEP_S = 1.0  # longest wait before `changed` checks for a new engine
 PASSING_S = 10.0  # only a change that takes longer is reported as trouble
-CHANGING = "this node is switching to another kind of consensus; try again"
+CHANGING = "this node is switching consensus modes; try again"
 
 
 class ConsensusEngine(LedConsensus[S_co, R_co], AbstractAsyncContextManager[object], Protocol[S_co, R_co]):

@@ -211,7 +211,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
                 missed.append(
                     str(error) if isinstance(error, CallError) else f"{voter}: its response is not a valid result"
                 )
-        text = f"no voter has confirmed it: {'; '.join(missed[:NAMED_MAX])}"
+        text = f"no voter confirmed the command: {'; '.join(missed[:NAMED_MAX])}"
         raise BusyError(text) if busy == len(missed) else StorageError(text)
 
     async def _propose_to(self, voter: str, body: bytes, left_s: float) -> Proposed:
@@ -346,7 +346,9 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
     async def _take(self, news: Records) -> None:
         """Apply records; other tasks get their turn in between. ValueError unless they continue the state here."""
         if news.first != self._version + 1:
-            raise ValueError(f"records from version {news.first} on after {self._version}")
+            raise ValueError(
+                f"received records starting at version {news.first}, but this node is at version {self._version}"
+            )
         for number, body in enumerate(news.bodies, 1):
             self._apply(body)
             if number % APPLY_AT_ONCE == 0:
@@ -383,7 +385,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         renews, self._renews = self._renews, False
         if version < self._version and not renews:
             logger.error(
-                "went back from version %d to %d: no voter with a newer state has responded for a long time",
+                "rolled back from version %d to %d: no voter with a newer state has responded for a long time",
                 self._version,
                 version,
             )

@@ -136,7 +136,7 @@ class Link(asyncio.Protocol):
         if self._transport is None or self._transport.is_closing():
             return False
         if self._transport.get_write_buffer_size() > WRITE_BYTES_MAX:
-            self.drop("is not reading what it is sent")
+            self.drop("is not reading incoming messages")
             return False
         self.sent_s = self._links.now()
         self._transport.write(self._channel.seal(frame))
@@ -202,7 +202,7 @@ class Links:
         before, self._peers = self._peers, {it.node: it for it in peers if it.node != self.node}
         for node, link in list(self._live.items()):
             if self.key_of(node) != before[node].public_key:
-                link.drop("it is no longer a voter, or has another key")
+                link.drop("it is no longer a voter, or its key has changed")
         for node in before.keys() - self._peers.keys():
             self._dials.pop(node).cancel()
         for node in self._peers.keys() - before.keys():
@@ -236,7 +236,7 @@ class Links:
     def may_greet(self, link: Link) -> bool:
         """Register a link for its handshake; False when too many incoming ones are in progress."""
         if link.dialled is None and sum(it.dialled is None for it in self._greeting) >= HANDSHAKES_MAX:
-            self.warn(f"{HANDSHAKES_MAX} connections are already in the handshake; the next one was closed")
+            self.warn(f"{HANDSHAKES_MAX} handshakes are already in progress; closed a new connection")
             return False
         self._greeting.add(link)
         return True

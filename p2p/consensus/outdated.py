@@ -8,12 +8,12 @@ from p2p.consensus.effects import Outdated
 NAMED_S = 60.0
 REASONS = {
     Outdated.FORGOT: (
-        "its data folder was restored from an old copy, or has lost its log; the other voters are sending it "
-        "what is missing"
+        "its data folder was restored from an old backup, or has lost its log; the other voters are sending it "
+        "the missing data"
     ),
     Outdated.OVERRULED: (
-        "its state differed from that of the other voters and was replaced by theirs; a voter was restored from an old "
-        "copy of its data folder, or the memory of this machine is faulty"
+        "its state diverged from the other voters' and was replaced with theirs; either a voter's data folder "
+        "was restored from an old backup, or this machine has faulty memory"
     ),
 }
 

@@ -233,7 +233,7 @@ class SnapshotJoiner:
             self._version = part.version
         self._size += len(part.part)
         if part.version != self._version or self._size > DUMP_BYTES_MAX:
-            raise PipeError("the parts of a snapshot do not belong together")
+            raise PipeError("the snapshot parts do not match")
         self._parts.append(part.part)
         if not part.last:
             return None
@@ -257,10 +257,10 @@ def decode(content: bytes, table: Sequence[type[M]]) -> M:
     try:
         found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
         if not isinstance(found, tuple) or type(found[0]) is not int:
-            raise PipeError("the pipe sent an invalid record")
+            raise PipeError("received an invalid record on the pipe")
         return _record(table[_natural(found[0])], found[1:])
     except (ValueError, TypeError, IndexError, RecursionError, msgpack.UnpackException) as error:
-        raise PipeError(f"the pipe sent an invalid record: {error}"[:200]) from None
+        raise PipeError(f"received an invalid record on the pipe: {error}"[:200]) from None
 
 
 def parts(make: Callable[[int, bytes, bool], P], version: int, dump: bytes) -> Iterator[P]:
@@ -305,7 +305,7 @@ def _value(hint: object, value: object) -> object:
     if type(value) is not hint:
         raise ValueError(f"{type(value).__name__} in the place of {hint}")
     if isinstance(value, str) and len(value) > TEXT_CHARS_MAX:
-        raise ValueError("a text in the message is too long")
+        raise ValueError("a string in the message is too long")
     return _natural(value) if type(value) is int else value
 
 

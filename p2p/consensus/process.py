@@ -177,7 +177,7 @@ class VoterRunner:
             case RenewState():
                 self._raft.renew()
             case Begin() | BasePart() | StopRaft():
-                raise PipeError(f"received {type(message).__name__} at the wrong time")
+                raise PipeError(f"received an unexpected {type(message).__name__}")
             case _:
                 assert_never(message)
         self._due.set()
@@ -263,7 +263,7 @@ class VoterRunner:
     def _resend_all(self) -> None:
         """Send the whole state again once the control process reads again; it skips what it has already applied."""
         self._behind = False
-        logger.warning("the control process had stopped reading; the whole state is sent again")
+        logger.warning("the control process had stopped reading; resending the full state")
         for effect in self._raft.replay():
             if isinstance(effect, Send):
                 self.links.send(effect.peer, effect.frame)
@@ -355,7 +355,7 @@ def _key(begin: Begin) -> NodeKey:
     try:
         return decode_key(read_private(Path(begin.key_path), FILE_BYTES_MAX))
     except ValueError:
-        raise StorageError(f"{begin.key_path}: is damaged; restore it from a copy") from None
+        raise StorageError(f"{begin.key_path}: is damaged; restore it from a backup") from None
 
 
 def _take_connection(dialled: socket.socket, links: Links) -> None:

@@ -15,8 +15,8 @@ OVERHEAD_BYTES = 8  # allowance per body for its encoding
 ENTRY_ROOM_BYTES = ENTRY_BYTES_MAX - 64
 REASONS: dict[int, tuple[str, bool]] = {
     FAIL_REASON.QUEUE_FULL: ("too many commands are waiting at the leader; try again", False),
-    FAIL_REASON.DISCARDED: ("the leader was replaced before this was agreed on; try again", False),
-    FAIL_REASON.NOT_LEADER: ("the leader was replaced; try again", False),
+    FAIL_REASON.DISCARDED: ("the leader changed before the command was committed; try again", False),
+    FAIL_REASON.NOT_LEADER: ("the leader changed; try again", False),
     FAIL_REASON.LEADER_CHANGED: ("the leader stopped responding; the change may or may not have been saved", True),
     FAIL_REASON.UNKNOWN_OUTCOME: ("the answer came too late; the change may or may not have been saved", True),
 }

@@ -60,7 +60,7 @@ JOURNAL_BYTES_MAX = TAIL_BYTES_MAX - (24 << 20)
 # Without a leader for this long, a voter that should not lead is elected anyway: perhaps only it has all entries.
 LAST_RESORT_S = 10.0
 EVERYTHING = 1  # next index of a follower whose log does not count: a leader's log begins later, so its base is sent
-FULL = "the log is full because no snapshot of the state has arrived; see the log of the control process"
+FULL = "the log is full because no state snapshot has arrived; check the control process log"
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,12 +185,12 @@ class Raft:
         A voter that should not lead ignores it.
         """
         if self._core.role is not RaftRole.LEADER:
-            raise RulesError("only the leader can ask another voter to lead")
+            raise RulesError("only the leader can transfer leadership")
         others = [it for it in self._core.voters if it != self._node]
         first = self._offers % max(1, len(others))
         asked = [*others[first:], *others[:first]] if node is None else [node]
         if not any(self._core.transfer_to(it) for it in asked):
-            raise RulesError("no voter that could lead is connected and has all entries; try again")
+            raise RulesError("no eligible voter is connected and up to date; try again")
         self._offers += 1
 
     def renew(self) -> None:
@@ -430,7 +430,7 @@ class Raft:
         if self._core.role is not RaftRole.LEADER:
             raise RulesError("only the leader can change the voters")
         if self._changing or not self._core.settled or self._store.change_after(self._core.applied_index):
-            raise RulesError("an earlier change of the voters has not been committed yet; try again")
+            raise RulesError("an earlier voter change has not been committed yet; try again")
 
     def _change(self, kind: str, node: str) -> None:
         self._changing = True
@@ -523,7 +523,7 @@ class Raft:
         core = self._core
         missing, voters = core.missing, core.voters
         if self._store.blank:
-            return "this node has not received the state of its group yet"
+            return "this node has not received its group's state yet"
         if len(voters) - len(missing) <= len(voters) / 2:
             return (
                 f"no leader: the voters are {', '.join(voters)}, and this node has no connection to "

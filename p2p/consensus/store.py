@@ -146,7 +146,7 @@ class RaftStore:
         if not self.blank:
             raise RulesError(f"{self._where}: already belongs to a group")
         if len(self._entries) > 1:
-            raise RulesError(f"{self._where}: has entries of a group")
+            raise RulesError(f"{self._where}: already contains log entries from a group")
         base = Base.founding(version, dump, tuple(sorted(voters)))
         self.clear()
         self.add(*base.before)

@@ -54,7 +54,7 @@ def decode(content: bytes) -> Records | DumpPiece:
         case [2, version, total, offset, piece]:
             found = DumpPiece(_number(version), _number(total), _number(offset), _octets(piece, ANSWER_BYTES_MAX))
             if found.total > DUMP_BYTES_MAX or found.offset + len(found.content) > found.total:
-                raise ValueError("the snapshot is too long, or a part lies outside it")
+                raise ValueError("the snapshot is too long, or a part is out of bounds")
             return found
         case _:
             raise ValueError("the response has neither records nor a snapshot")

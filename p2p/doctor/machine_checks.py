@@ -31,13 +31,13 @@ def check_clock(facts: ClockFacts) -> CheckResult:
     """Compare the machine's clock with that of the running node; check whether a time server keeps it."""
     ahead = facts.ahead_of_node_s
     if ahead is not None and abs(ahead) >= CLOCK_WARN_S:
-        text = f"this machine's clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} that of the node"
-        advice = "it was changed manually: synchronize it with a time server (chrony, systemd-timesyncd)"
+        text = f"this machine's clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the node's"
+        advice = "the clock was changed manually: synchronize it with a time server (chrony, systemd-timesyncd)"
         return (fail if abs(ahead) >= CLOCK_FAIL_S else warn)("clock", text, advice)
     if facts.synchronised is None:
-        return ok("clock", "whether it is synchronized cannot be checked here")
+        return ok("clock", "cannot check clock synchronization on this machine")
     if not facts.synchronised:
-        advice = "start chrony or systemd-timesyncd; nodes refuse each other if their clocks differ by more than 60 s"
+        advice = "start chrony or systemd-timesyncd; nodes reject each other if their clocks differ by more than 60 s"
         return warn("clock", "the clock is not synchronized (NTP is off)", advice)
     return ok("clock", "synchronized with a time server")
 
@@ -83,10 +83,10 @@ def check_memory(facts: MemoryFacts) -> CheckResult:
     if facts.limited:
         text = f"{text} in this container"
     if facts.refusal:
-        return fail("memory", facts.refusal, "choose the profile local, or another machine")
+        return fail("memory", facts.refusal, "use the local profile, or another machine")
     share = facts.free_bytes / facts.total_bytes if facts.total_bytes else 0.0
     if share < MEMORY_FAIL:
-        return fail("memory", text, "close other programs: no jobs start with so little memory")
+        return fail("memory", text, "close other programs: there is not enough free memory to start jobs")
     if share < MEMORY_WARN:
         return warn("memory", text, "close other programs, or use fewer cores (node.cores)")
     return ok("memory", text)
@@ -95,7 +95,7 @@ def check_memory(facts: MemoryFacts) -> CheckResult:
 def check_files(facts: FileLimitFacts) -> CheckResult:
     """Whether a node may have enough files and connections open."""
     text = f"a process may open only {facts.soft} files"
-    advice = "raise it: ulimit -n 4096, or LimitNOFILE=4096 in the unit"
+    advice = "raise the limit: ulimit -n 4096, or LimitNOFILE=4096 in the systemd unit"
     if facts.soft < FILES_FAIL:
         return fail("open files", text, advice)
     if facts.soft < FILES_WARN:
@@ -130,8 +130,8 @@ def check_kernels(facts: LearnerFacts) -> CheckResult:
         text = f"numba cannot be loaded: {facts.numba_trouble or 'it is not installed'}"
         return fail("kernels", text, "reinstall RingRift: games cannot be played without numba")
     if not facts.kernels_kept:
-        text = f"compiled kernels cannot be kept in {facts.kernels_folder}"
-        return warn("kernels", text, "choose another RINGRIFT_CACHE_DIR; otherwise every job compiles for minutes")
+        text = f"cannot cache compiled kernels in {facts.kernels_folder}"
+        return warn("kernels", text, "choose another RINGRIFT_CACHE_DIR; otherwise every job spends minutes compiling")
     if not facts.kernels_compiled:
         text = f"numba {facts.numba}; the rules are not compiled for this machine and version"
         return warn("kernels", text, "the first job compiles them (1 to 4 minutes); run `ringrift warmup` to do it now")
@@ -152,9 +152,7 @@ def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> CheckResult:
         return warn("gpu", "the NVIDIA driver reports no GPU", "check nvidia-smi and CUDA_VISIBLE_DEVICES")
     text = ", ".join(gpus.devices)
     if learner.torch is not None and not learner.cuda:
-        return warn(
-            "gpu", f"{text}; torch cannot use it", "install a PyTorch that is built for CUDA and for this driver"
-        )
+        return warn("gpu", f"{text}; torch cannot use it", "install a CUDA build of PyTorch that supports this driver")
     return ok("gpu", text)
 
 

@@ -48,7 +48,7 @@ def disk_found(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_
     elif not standing.is_dir():
         trouble = f"{standing}: is not a folder"
     elif not os.access(standing, os.W_OK | os.X_OK):
-        trouble = f"{folder}: cannot be created, because {standing} is not writable for this user"
+        trouble = f"{folder}: cannot be created, because {standing} is not writable by this user"
     return DiskFacts(
         folder=str(folder),
         exists=standing == folder,
@@ -157,4 +157,4 @@ def _child(blank: F, arguments: list[str]) -> F:
         return type(blank).model_validate_json(done.stdout)
     except ValidationError:
         last = done.stderr.decode("utf-8", "replace").strip().splitlines()[-1:] or ["no output"]
-        return blank.model_copy(update={"trouble": f"ended with exit code {done.returncode}: {last[0][:TAIL_CHARS]}"})
+        return blank.model_copy(update={"trouble": f"exited with code {done.returncode}: {last[0][:TAIL_CHARS]}"})

@@ -65,11 +65,11 @@ def check_token(facts: TokenFacts, listening: ListeningFacts) -> CheckResult:
         )
     if facts.chars < TOKEN_CHARS_MIN:
         text = f"{facts.source}: {facts.chars} characters"
-        return fail(name, text, f"a token needs at least {TOKEN_CHARS_MIN}; create one with: {MAKE_TOKEN}")
+        return fail(name, text, f"a token needs at least {TOKEN_CHARS_MIN} characters; create one with: {MAKE_TOKEN}")
     if facts.readable_by_others:
         return fail(
             name,
-            f"{facts.source}: others can read it",
+            f"{facts.source}: readable by other users",
             "create a new one, or run chmod 600 on it if nobody has read it",
         )
     if open_wide and not listening.tls:
@@ -92,7 +92,7 @@ def _no_token(kind: str, listening: ListeningFacts) -> CheckResult:
 def check_tls(facts: ListeningFacts) -> CheckResult:
     """Whether the TLS certificate and its key can be used."""
     if facts.tls_trouble:
-        return fail("tls", facts.tls_trouble, "use a PEM certificate and the key that belongs to it")
+        return fail("tls", facts.tls_trouble, "use a PEM certificate and its matching key")
     return ok("tls", "certificate and key match" if facts.tls else "none: plain HTTP")
 
 
@@ -125,7 +125,7 @@ def check_running(facts: RunningFacts | None) -> CheckResult:
 def check_log(facts: FolderFacts) -> CheckResult:
     """Whether the replicated state can be read back."""
     if facts.trouble:
-        return fail("log", f"the folder cannot be read: {facts.trouble}", "make it readable for this user")
+        return fail("log", f"the folder cannot be read: {facts.trouble}", "make it readable by this user")
     if facts.log_trouble:
         return fail("log", facts.log_trouble, "restore raft/ from a backup; otherwise saved changes will be lost")
     if facts.damaged:
@@ -143,7 +143,7 @@ def check_log(facts: FolderFacts) -> CheckResult:
 def check_models(facts: FolderFacts) -> CheckResult:
     """Whether the files of the nets match their digests, and the champions are installed."""
     if facts.trouble:
-        return fail("models", f"the folder cannot be read: {facts.trouble}", "make it readable for this user")
+        return fail("models", f"the folder cannot be read: {facts.trouble}", "make it readable by this user")
     if facts.faults:
         worst = next((it for it in facts.faults if it.level is Level.FAIL), facts.faults[0])
         more = f", and {len(facts.faults) - 1} more like it" if len(facts.faults) > 1 else ""
@@ -165,7 +165,7 @@ def check_peer(facts: PeerFacts) -> CheckResult:
     if facts.trouble:
         return fail(
             name,
-            f"did not respond like a RingRift node: {facts.trouble}",
+            f"did not return a valid RingRift response: {facts.trouble}",
             "correct the address, or check what is listening there",
         )
     ahead = facts.ahead_s
@@ -188,7 +188,7 @@ def check_peers(facts: Sequence[PeerFacts], own: str = "") -> list[CheckResult]:
     if len(clusters) > 1:
         text = "; ".join(f"{', '.join(addresses)} in {cluster}" for cluster, addresses in clusters.items())
         advice = (
-            "two clusters are never merged: remove the nodes of one from the peers; on a node that has only "
+            "clusters are never merged: remove one cluster's nodes from the peers; on a node that has only "
             "adopted an id, run: ringrift-p2p voters forget-id"
         )
         found.append(fail("clusters", text, advice))

@@ -88,7 +88,7 @@ async def peer_found(http: HttpClient, address: str, now_s: Callable[[], float])
     trouble = (
         ""
         if health
-        else _message(content) or (f"/health responded with status {response.status}, but not like a RingRift node")
+        else _message(content) or (f"/health returned status {response.status}, but not a valid RingRift response")
     )
     ahead = _ahead_s(date, middle)
     return facts.model_copy(update={"connects": True, "health": health, "ahead_s": ahead, "trouble": trouble})

@@ -171,7 +171,7 @@ def digest_in(request: web.Request) -> str:
     """Return the digest in the path of a request; RequestError if it is none."""
     sha256 = request.match_info["sha256"]
     if len(sha256) != 64 or not set(sha256) <= set("0123456789abcdef"):
-        raise RequestError("a blob is named by its SHA-256: 64 digits, 0 to 9 and a to f")
+        raise RequestError("a blob is identified by its SHA-256: 64 lowercase hex digits")
     return sha256
 
 

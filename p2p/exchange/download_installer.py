@@ -149,7 +149,7 @@ def check_manifest(content: bytes, sha256: str, game: str) -> None:
     with _as_fetch_errors(sha256, "shard"):
         manifest = Manifest.parse(content)
         if manifest.blob.sha256 != sha256:
-            raise StorageError("its manifest names another shard")
+            raise StorageError("its manifest is for a different shard")
         if str(manifest.head.config_key) != game:
             raise StorageError(f"it belongs to {manifest.head.config_key}")
         if manifest.rules_digest != RULES_DIGEST:

@@ -179,7 +179,7 @@ class Fetcher:
         finally:
             for task in late:
                 task.cancel()
-                problems[tasks[task]] = f"{tasks[task]}: it did not send its list of chunks in time"
+                problems[tasks[task]] = f"{tasks[task]}: timed out waiting for its chunk list"
             await asyncio.gather(*late, return_exceptions=True)
         return {holder: found[holder] for holder in holders if holder in found}
 
@@ -197,11 +197,11 @@ class Fetcher:
         except CallError as error:
             problems[holder] = str(error)
         except ValidationError:
-            problems[holder] = f"{holder}: it sent no list of chunks"
+            problems[holder] = f"{holder}: sent no chunk list"
         else:
             if content.sound and content.size_bytes <= SIZE_MAX:
                 return content
-            problems[holder] = f"{holder}: its list of chunks does not match the size"
+            problems[holder] = f"{holder}: its chunk list does not match the file size"
         logger.warning("blob %s: no longer asking %s: %s", wanted.sha256[:16], holder, problems[holder])
         return None
 
@@ -209,7 +209,7 @@ class Fetcher:
         """Return the manifest of a shard; FetchError when no holder has it or it describes another shard."""
         sha256 = None if wanted.ref is None else wanted.ref.manifest
         if sha256 is None:
-            raise FetchError(f"{wanted}: no node lists the manifest of this shard")
+            raise FetchError(f"{wanted}: no node lists this shard's manifest")
         waiting, asked = list(holders), set[asyncio.Task[bytes]]()
         try:
             while waiting or asked:
@@ -225,7 +225,7 @@ class Fetcher:
             for task in asked:
                 task.cancel()
             await asyncio.gather(*asked, return_exceptions=True)
-        raise FetchError(f"{wanted}: none of {', '.join(holders)} has the manifest of this shard")
+        raise FetchError(f"{wanted}: none of {', '.join(holders)} has this shard's manifest")
 
     async def _small(self, holder: str, sha256: str) -> bytes:
         """Return a small file; empty when the holder does not send it."""

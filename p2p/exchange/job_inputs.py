@@ -138,7 +138,7 @@ class ExchangeInputs:
         choice = ShardChoice.of(task)
         chosen = await asyncio.to_thread(lambda: choice.choose(choice.in_order(known.values())))  # of 100,000 or more
         for lack in await self._fetch_shards(task.game, [it.sha256 for it in chosen if it.sha256 not in mine]):
-            logger.warning("training continues without a shard: %s", lack)
+            logger.warning("skipping a shard and continuing training: %s", lack)
 
     async def _refresh(self) -> None:
         """Ask the other nodes what they hold; a slow one does not delay a training: its last manifest is used."""

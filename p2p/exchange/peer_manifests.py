@@ -211,10 +211,10 @@ class PeerManifests:
                 async with asyncio.timeout(_bounds(node).list_s):
                     found = await self._changed(node, known) or await self._reread(node, known)
             except CallError as error:
-                logger.info("the manifest of %s cannot be fetched: %s", node, error)
+                logger.info("cannot fetch the manifest of %s: %s", node, error)
             except TimeoutError:
                 self._resting[node] = RESTING_PASSES
-                logger.warning("%s takes too long to list its files, so it is skipped for a while", node)
+                logger.warning("%s is too slow to list its files; skipping it temporarily", node)
             except ValidationError:
                 logger.warning("the manifest of %s is invalid", node)
             else:

@@ -136,7 +136,7 @@ def page_of(refs: Sequence[Ref], cursor: str | None, limit: int = PAGE_MAX) -> t
     if cursor is not None:
         found = CURSOR.fullmatch(cursor)
         if found is None:
-            raise ValueError("not a cursor of this list")
+            raise ValueError("invalid cursor for this list")
         first = bisect_right(refs, (-int(found[1]), found[2]), key=lambda ref: ref.order)
     page = tuple(refs[first : first + limit])
     more = first + limit < len(refs)

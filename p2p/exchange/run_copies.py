@@ -108,11 +108,11 @@ class RunCopies:
         """
         job = self._trainings().get(name)
         if job is None or self._assignees.get(name) != node:
-            raise StorageError(f"{name} is not a training of {node}")
+            raise StorageError(f"{name} is not a training job assigned to {node}")
         path = await self._fetcher.fetch(ref.sha256, "run", job.game, [node], throttle=self._throttle)
         if (await asyncio.to_thread(read_run_copy, path)).job != name:
             await asyncio.to_thread(self.store.delete, ref.sha256)
-            raise StorageError(f"the copy does not belong to {name}")
+            raise StorageError(f"the run copy does not belong to job {name}")
         await asyncio.to_thread(self.store.keep_only, name, ref.sha256)
 
     async def _run(self, beat: Beat) -> None:

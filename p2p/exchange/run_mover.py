@@ -122,5 +122,5 @@ class RunMover:
         if process.returncode == REFUSED:
             await asyncio.to_thread(self._copies.store.delete, copy.stem)
         if process.returncode:
-            lines = errors.decode(errors="replace").strip().splitlines() or ["the process that reads it failed"]
+            lines = errors.decode(errors="replace").strip().splitlines() or ["the reader process failed"]
             raise StorageError(lines[-1].removeprefix("error: ")[:TEXT_CHARS_MAX])

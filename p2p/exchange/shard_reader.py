@@ -50,7 +50,7 @@ class ShardReader:
                     return await self._answer(question)
             except (OSError, TimeoutError, ValidationError, ValueError) as error:
                 await self._end()
-                raise StorageError(f"games cannot be read now: {str(error)[:200] or 'no answer'}") from error
+                raise StorageError(f"cannot read games right now: {str(error)[:200] or 'no answer'}") from error
             except asyncio.CancelledError:  # its answer would be taken for that to the next question
                 await self._end()
                 raise

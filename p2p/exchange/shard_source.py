@@ -147,7 +147,7 @@ class ShardSource:
             share = self._compared[guest].next_share
             answer = await self._reader.ask(Question(shard=path, replay=True, player=player, share=share, parts=parts))
             if not answer.problem and len(answer.found) < len(parts):
-                answer = Answer(problem="it lacks games of the shards that it names")
+                answer = Answer(problem="it is missing games from the shards that it lists")
         if answer.is_false:
             await self._accuse(guest, ref, answer.problem)
         if answer.problem:
@@ -170,7 +170,7 @@ class ShardSource:
     async def _accuse(self, guest: str, ref: Ref, wrong: str) -> NoReturn:
         self._compared.pop(guest, None)
         await asyncio.to_thread(self.withdrawn.add, guest, wrong)
-        raise FetchError(f"shard {ref.stem} of {guest} was discarded, and so are all its other shards: {wrong}")
+        raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {wrong}")
 
     async def _player_of(self, game: str, manifest: Manifest) -> str:
         """Who has searched the games of a shard, as the reader names players; FetchError for a net that nobody has."""
@@ -178,7 +178,7 @@ class ShardSource:
         if sha256 in WITHOUT_NETS:
             return WITHOUT_NETS[sha256]
         if sha256 not in self._state().learner(game).nets:
-            raise FetchError(f"shard {manifest.stem} was played by a net that {game} does not have")
+            raise FetchError(f"shard {manifest.stem} was played by an unknown {game} net")
         await self._fetch_net(game, sha256)
         return str(self._folder.net(sha256))
 
@@ -188,7 +188,7 @@ class ShardSource:
         parts = tuple(it.stem for it in manifest.parts)
         there = (manifest.blob.size_bytes, made_at, counts.samples, counts.games, parts)
         if there != (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts):
-            return "it does not match its node's list of files"
+            return "it does not match its node's file list"
         return "its date is in the future" if made_at > self._clock() + AHEAD_S else ""
 
     def _leave_alone(self, guest: str, for_s: float) -> None:

@@ -82,5 +82,7 @@ class WithdrawnGuests:
         try:
             return FORM.validate_json(read_bounded(self._path, BYTES_MAX)) if self._path.exists() else {}
         except (StorageError, ValidationError) as error:
-            logger.warning("%s cannot be read; other nodes know which games are withdrawn: %s", self._path, error)
+            logger.warning(
+                "cannot read %s; relying on other nodes for the list of withdrawn games: %s", self._path, error
+            )
             return {}

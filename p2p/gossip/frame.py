@@ -174,7 +174,7 @@ def decode(frame: bytes) -> Message:
             )
         case (6, low, high, tuple(versions)):
             return VersionRange(natural(low, PLACE_MAX), natural(high, PLACE_MAX), tuple(map(_version, versions)))
-    raise FrameError("the message is of an unknown kind")
+    raise FrameError("unknown message kind")
 
 
 def _rumour(found: object) -> Rumour:

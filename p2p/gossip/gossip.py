@@ -222,7 +222,7 @@ class Gossip:
         """The record that a rumour brings; FrameError unless the member has signed it."""
         record = read_record(rumour.record)
         if (record.node, record.identity) != (rumour.node, rumour.identity):
-            raise FrameError(f"a rumour about {rumour.node} carries a different record")
+            raise FrameError(f"a rumour about {rumour.node} contains a mismatched member record")
         if not verified(record, self._keys.verify):
             raise FrameError(f"{record.node} has not signed this record, or its key is not known yet")
         if record.node not in self._view.members and len(self._view.members) >= MEMBERS_MAX:

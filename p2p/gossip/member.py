@@ -162,14 +162,14 @@ def unpack(content: bytes) -> tuple[object, ...]:
 def natural(value: object, most: int = NUMBER_MAX) -> int:
     """Return a number from 0 on."""
     if type(value) is not int or not 0 <= value <= most:
-        raise FrameError("expected a number of at least 0")
+        raise FrameError("expected a non-negative number")
     return value
 
 
 def text(value: object, bytes_max: int, *, least: int = 1) -> str:
     """Return a text that can be printed."""
     if type(value) is not str or not least <= len(value.encode()) <= bytes_max or not value.isprintable():
-        raise FrameError(f"expected a text of {least} to {bytes_max} bytes")
+        raise FrameError(f"expected a string of {least} to {bytes_max} bytes")
     return value
 
 

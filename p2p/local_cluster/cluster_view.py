@@ -71,7 +71,7 @@ def missing_champions(view: LocalClusterView) -> Iterator[str]:
             continue
         late = [node.plan.name for node in view.nodes if installed(node, game) != champion.sha256]
         if late:
-            yield f"the champion {short(champion.sha256)} of {game} is not installed on {', '.join(late)}"
+            yield f"the {game} champion {short(champion.sha256)} is not installed on {', '.join(late)}"
 
 
 def installed(node: NodeView, game: str) -> str | None:

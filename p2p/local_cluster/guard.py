@@ -48,7 +48,7 @@ async def guard(
                 return code
             failures = 1 if monotonic() - began >= SETTLED_S else failures + 1
             pause_s = min(PAUSE_MAX_S, 2.0 ** (failures - 1))
-            screen.show_message(f"the node ended with {exit_text(code)}; restarting it in {pause_s:g} s")
+            screen.show_message(f"the node exited with {exit_text(code)}; restarting it in {pause_s:g} s")
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await stop.requested.wait()

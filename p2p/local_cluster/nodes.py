@@ -203,7 +203,7 @@ class LocalCluster:
 
     def _why_it_ends(self, view: LocalClusterView) -> str:
         if self._hopeless.is_set():
-            return "all nodes have failed too often; stopping"
+            return "all nodes have failed too many times; stopping"
         if self._reached.is_set():
             return "every node has installed the champions; stopping"
         missing = "; ".join(missing_champions(view)) if self._order.until_champion else ""

@@ -51,7 +51,7 @@ class StatusPoller:
             self.status, self.no_answer_reason = None, f"is not responding ({why_unreached(error)})"
         except ValueError as error:  # a ValidationError is one
             kind = "of another version" if isinstance(error, ValidationError) else str(error)
-            self.status, self.no_answer_reason = None, f"its response cannot be used ({kind})"
+            self.status, self.no_answer_reason = None, f"its response is unusable ({kind})"
         else:
             stranger = status.node_id != self._name
             self.status = None if stranger else status

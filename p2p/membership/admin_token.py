@@ -77,4 +77,4 @@ class AdminToken:
                 answer = await self._write(body)
             except StorageError:
                 return  # the next check tries again
-            logger.info("the admin token of the cluster: %s %s", body.kind, answer.reason or "done")
+            logger.info("cluster admin token: %s %s", body.kind, answer.reason or "done")

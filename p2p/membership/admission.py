@@ -160,7 +160,7 @@ class Admission:
     def _checked(self, form: JoinForm, address: str) -> Refusal | None:
         host = self._host
         if not self._budget.take(address, host.monotonic()):
-            return Refusal("too_many_wishes", 503, "too many requests to join; try again later")
+            return Refusal("too_many_wishes", 503, "too many join requests; try again later")
         if not host.admits():
             return Refusal("not_voter", 409, f"{host.node} is not a voter: ask one of the contacts that it lists")
         try:
@@ -168,7 +168,7 @@ class Admission:
             signature, key = decode_base64url(form.signature), decode_base64url(record.public_key)
             nonce = decode_base64url(form.nonce)
         except (ValidationError, ValueError):
-            return Refusal("bad_record", 400, "the request contains no member record, or no signature")
+            return Refusal("bad_record", 400, "the request is missing a member record or a signature")
         if not key or len(nonce) != NONCE_BYTES or not verify(key, _signed(form), signature):
             return Refusal("bad_signature", 401, f"the record of {record.node} is not signed with its key")
         if form.audience != host.node:
@@ -182,12 +182,12 @@ class Admission:
         while self._nonces and next(iter(self._nonces.values())) < now - SKEW_S:
             self._nonces.popitem(last=False)
         if abs(at - now) > SKEW_S:
-            text = f"the clocks differ by {at - now:+.0f} s; correct the wrong one"
+            text = f"the clocks differ by {at - now:+.0f} s; synchronize both with a time server"
             return Refusal("clock_off", 401, text, {"server_time": now})
         if form.nonce in self._nonces:
             return Refusal("replayed", 401, "this request was already received")
         if len(self._nonces) >= NONCES_MAX:
-            return Refusal("too_many_wishes", 503, "too many requests to join; try again later")
+            return Refusal("too_many_wishes", 503, "too many join requests; try again later")
         self._nonces[form.nonce] = at + SKEW_S  # by the sender's clock it is valid for this long
         return None
 
@@ -201,7 +201,7 @@ class Admission:
             return None
         if known.public_key not in {"", record.public_key}:
             text = (
-                f"another node is already called {record.node}: choose another name (--node-id), or restore its "
+                f"the name {record.node} is already in use: choose another (--node-id), or restore that node's "
                 "identity/node.key"
             )
             return Refusal("other_key", 409, text)

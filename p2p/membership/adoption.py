@@ -34,13 +34,13 @@ async def adopt(
         log = f"belongs to the cluster {found}" if found else "belongs to no cluster"
         raise StorageError(
             f"{folder.root}: {folder.log.name}/ {log}, but {folder.node_state.name} belongs to the cluster "
-            f"{str(known)[:64]}; restore the wrong one from a copy, or move {folder.node_state} away to continue "
-            "with the log"
+            f"{str(known)[:64]}; restore whichever is incorrect from a backup, or move {folder.node_state} away "
+            "to continue with the log"
         )
     if not found:
         answer = await founder.propose(Found(cluster_id=new_id))
         if not answer.accepted:
-            raise RingriftError(f"the cluster cannot be founded: {answer.reason}")
+            raise RingriftError(f"cannot create the cluster: {answer.reason}")
         found = consensus.state.cluster_id
         logger.info("founded the cluster %s", found)
     if known is None:

@@ -29,7 +29,8 @@ from managers.state.record import Address, ClusterId, StateRecord
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]
 CONTACTS_MAX = 64
 NOBODY_REACHED = (
-    "start the other nodes; if they are running, open the port of one of them, or start it with --advertise HOST:PORT"
+    "start the other nodes; if they are running, open the port on one of them, or start that node with "
+    "--advertise HOST:PORT"
 )
 
 
@@ -306,8 +307,8 @@ class Bootstrap:
             return self._questions(now, None) if theirs is None else self._keep(theirs)
         if self.adopted is not None:
             self.waits_for = (
-                f"for {self.adopted.proposer} to found the cluster {self.adopted.cluster_id}, which this node has "
-                "adopted; if that node is gone for good, run: ringrift-p2p voters forget-id"
+                f"for {self.adopted.proposer} to create the cluster {self.adopted.cluster_id}, which this node "
+                "has adopted; if that node is permanently gone, run: ringrift-p2p voters forget-id"
             )
         elif self._may_propose(cards, now):
             return self._propose(cards) or self._questions(now, None)

@@ -94,10 +94,11 @@ class EventSpread:
         elif shared.signature and not self._seal.is_signed(shared):
             raise RulesError(f"{shared.node} has not published the event {shared.plain_id[:100]}")
         if shared.source == SOURCE or (shared.source != shared.node and shared.source in self._members()):
-            raise RulesError(f"{shared.node} publishes an event in the name of {shared.source}")
+            raise RulesError(f"{shared.node} published an event that claims to be from {shared.source}")
         if abs(shared.at - self._wall()) > NEAR_S:
             raise RulesError(
-                f"the event {shared.plain_id} of {shared.node} is too old or in the future; check that node's clock"
+                f"the event {shared.plain_id} from {shared.node} is too old or dated in the future; check that "
+                "node's clock"
             )
         event = make_event(shared.type, shared.payload, shared.source, shared.at)
         if not self._budget.take(shared.node, time.monotonic()):
@@ -131,13 +132,13 @@ class EventSpread:
                 return shared.model_copy(
                     update={"payload": dict(row.payload), "source": row.source, "at": row.timestamp}
                 )
-        raise RulesError(f"{shared.node[:100]} does not know the event {shared.event_id}")
+        raise RulesError(f"{shared.node[:100]} has no record of the event {shared.event_id}")
 
     def _put(self, shared: SharedEvent, sender: str) -> None:
         try:
             self._waiting.put_nowait((shared, sender))
         except asyncio.QueueFull:
-            logger.warning("%d events are waiting to be forwarded: %s stays on this node", WAITING_MAX, shared.plain_id)
+            logger.warning("%d events are waiting to be forwarded; not forwarding %s", WAITING_MAX, shared.plain_id)
 
     async def _send(self, peer: str, content: bytes) -> None:
         for pause_s in (AGAIN_S, None):

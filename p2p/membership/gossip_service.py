@@ -226,7 +226,7 @@ class GossipService:
         try:
             found = await self._open(peer)
         except (CallError, SocketError) as error:
-            logger.debug("no gossip with %s: %s", peer, error)
+            logger.debug("cannot gossip with %s: %s", peer, error)
             if wanted:
                 self._step(DialFailed(peer))
             return

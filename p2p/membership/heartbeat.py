@@ -38,7 +38,7 @@ BAD_BODY = 400  # status with which a leader refuses a report that it cannot rea
 GAUGES = "gauges"  # in the query
 PATH = f"/cluster/heartbeat?{GAUGES}=1"
 NO_GAUGES: Mapping[str, Any] = {"jobs": {"__all__": {"word": {"gauge"}}}}  # to exclude from a report
-UNHEARD = "heartbeats of this node are not reaching the leader"
+UNHEARD = "this node's heartbeats are not reaching the leader"
 
 logger = logging.getLogger(__name__)
 

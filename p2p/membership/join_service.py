@@ -178,7 +178,7 @@ class JoinService:
         `address` is that by which lists of peers name the other node; "" if it does not know.
         """
         if len(self._tickets) >= TICKETS_MAX or self._events.full():
-            raise BusyError("too many proposals are waiting here; try again")
+            raise BusyError("too many pending proposals on this node; try again")
         self._ticket += 1
         ticket = self._ticket
         answer: asyncio.Future[Card] = asyncio.get_running_loop().create_future()

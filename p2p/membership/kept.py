@@ -42,7 +42,7 @@ def adoption_of(facts: Mapping[str, Json]) -> Adoption | None:
         return None if found is None else Adoption.model_validate(found)
     except ValidationError:
         raise StorageError(
-            f"the stored value {ADOPTED} is not a valid cluster id: restore the node's file from a copy"
+            f"the stored value {ADOPTED} is not a valid cluster id: restore the node's file from a backup"
         ) from None
 
 

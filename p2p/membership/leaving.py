@@ -43,8 +43,8 @@ class Leavable:
         lines = [f"node {self.node} of the cluster {self.cluster_id or 'that it has not joined yet'}"]
         if held:
             lines.append(
-                f"it holds {held}; that will be set aside, and any part of this cluster's state that no other "
-                "node has will be lost"
+                f"it holds {held}; this data will be set aside, and any cluster state that exists only on this "
+                "node will be lost"
             )
         lines.append(
             "it will forget its cluster; if you then start it with --peers, it joins their cluster as a non-voter"
@@ -59,7 +59,7 @@ def leavable(root: Path) -> Iterator[Leavable]:
         facts = facts_of(folder)
         logs = []
         if folder.group.exists():
-            logs.append("the log of a voter")
+            logs.append("a voter's log")
         if folder.log.exists() and any(path.is_file() and path.name != "lock" for path in folder.log.iterdir()):
             logs.append("the log of a single-node cluster")
         if folder.state_copy.exists():

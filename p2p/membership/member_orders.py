@@ -100,7 +100,7 @@ class MemberOrders:
         if member.draining:
             await self._do(Drain(node=node, draining=False))
         if (why := self._tools.silent().get(node)) is not None:
-            text = f"{node} is {why}; it gets jobs again when it is back, unless it is paused"
+            text = f"{node} is {why}; it will get jobs again when it is back, unless it is paused"
             return MemberAnswer(node=node, done=True, text=text)
         return await self._order(node, MachineOrder(paused=False))
 
@@ -164,8 +164,8 @@ class MemberOrders:
         if 2 * len(heard) <= len(others) and not self._substitutes(self._tools.state()):
             missing = ", ".join(it for it in others if it in silent)
             raise RequestError(
-                f"without {node} the cluster would have no majority, because {missing} is not responding: restart "
-                "or remove the silent node first",
+                f"removing {node} would leave the cluster without a majority, because {missing} is not "
+                "responding: restart or remove the unresponsive node first",
                 409,
                 code="no_majority",
             )
@@ -208,12 +208,14 @@ class MemberOrders:
 
     async def _files(self, node: str) -> list[str]:
         if (why := self._tools.silent().get(node)) is not None:
-            return [f"{node} is {why}: the files that only it has cannot be copied"]
+            return [f"{node} is {why}: cannot copy the files that exist only on that node"]
         files = await self._tools.only_at(node)
         if files is None:
-            return [f"the list of files on {node} cannot be fetched yet"]
+            return [f"cannot fetch the file list from {node} yet"]
         size_mb = sum(it.size_bytes for it in files) / MB
-        return [f"other nodes are copying {len(files)} files that only it has ({size_mb:.1f} MB)"] if files else []
+        return (
+            [f"other nodes are copying {len(files)} files that exist nowhere else ({size_mb:.1f} MB)"] if files else []
+        )
 
     async def _order(self, node: str, order: MachineOrder) -> MemberAnswer:
         body = order.model_dump_json().encode()

@@ -105,12 +105,12 @@ class PeerCalls:
         """The error for a refusal: the peer's message, or advice if the token or the peer's version is wrong."""
         fault = fault_in(content)
         if fault is None:
-            return PeerError(f"{address} responded with status {status}, but not like a RingRift node")
+            return PeerError(f"{address} returned status {status}, but not a valid RingRift response")
         code, message = fault.code, one_line(fault.message)
         if code == "no_credential":
             message = f"it requires the cluster token: set {CLUSTER_VARIABLE} on all nodes"
         if code == "wrong_token":
-            message = f"it has another cluster token, or none: set the same {CLUSTER_VARIABLE} on all nodes"
+            message = f"its cluster token is different or not set: set the same {CLUSTER_VARIABLE} on all nodes"
         if code == "not_found":
             message = "it runs a version that does not let nodes join: update it"
         return PeerError(f"{address}: {message}", code, fault.details)

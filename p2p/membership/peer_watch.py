@@ -87,5 +87,5 @@ class PeerWatch:
             return ""
         return (
             f"waiting for your decision: the peer {address} ({card.node}) is in the cluster {theirs}, but this "
-            f"node is in {own}; two clusters are never merged: remove it from the peers (ringrift-p2p doctor)"
+            f"node is in {own}; clusters are never merged: remove that node from the peers (ringrift-p2p doctor)"
         )

@@ -72,24 +72,24 @@ class Recoverable:
             f"members: {', '.join(members[:NAMED_MAX])}{more}",
         ]
         if self.interrupted:
-            return [*lines, "a recovery that was started here earlier will now be finished"]
+            return [*lines, "an unfinished recovery on this node will now be completed"]
         if self.uncertain:
             lines.append(
                 f"the last {self.uncertain} commands may not have been committed; they will now count as committed"
             )
         if self.mute:
             lines.append(
-                "this voter started with an empty disk and has not received the whole log: recover another node "
-                "if you can"
+                "this voter started with an empty disk and has not received the whole log: run the recovery on "
+                "another node if you can"
             )
         if self.copied:
             lines.append(
-                "this node was not a voter: it has a copy of the state from that time, and later changes are "
-                "lost; if a voter is left, recover that instead"
+                "this node was not a voter: it has only a copy of the state as of that time, so later changes "
+                "will be lost; if a voter is left, run the recovery there instead"
             )
         lines += [
-            "changes that the other nodes agreed on without this node will be lost; if several nodes are left, "
-            "recover the one with the highest version",
+            "changes committed without this node will be lost; if several nodes are left, run the recovery on "
+            "the one with the highest version",
             "this node will continue alone as a new cluster; its current data is kept",
         ]
         return lines
@@ -127,8 +127,8 @@ def recoverable(root: Path) -> Iterator[Recoverable]:
             )
         else:
             raise RingriftError(
-                f"{root}: its node has no state to continue with: recover another node, preferably a voter "
-                "(ringrift-p2p voters list shows them), or make this node leave: ringrift-p2p voters leave"
+                f"{root}: this node has no state to recover from: run the recovery on another node, preferably a "
+                "voter (see ringrift-p2p voters list), or leave the cluster: ringrift-p2p voters leave"
             )
 
 

@@ -28,7 +28,7 @@ def resting(root: Path) -> Iterator[NodeFolder]:
     """
     folder = NodeFolder(root)
     if not folder.node_state.exists():
-        raise RingriftError(f"{root}: no node has run in this folder; name the node's folder with --data-dir")
+        raise RingriftError(f"{root}: no node has run in this folder; specify the node's folder with --data-dir")
     with ExitStack() as stack:
         for place in (folder.lock_folder, folder.group):  # a raft process may outlive its node for a moment
             if place.exists():

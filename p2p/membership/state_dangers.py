@@ -26,7 +26,7 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
         advice = "start a node on another machine, or update the others; each of them then keeps a copy"
         if len(members) == 1:
             advice = f"start the node at {peers[0]} too, and let it join"
-        yield Finding("copies", f"only {node} has the state of the cluster", advice=advice)
+        yield Finding("copies", f"the cluster state is stored only on {node}", advice=advice)
     spot = [it.node for it in voters if it.spot]
     if 2 * len(spot) >= len(voters):
         text = f"the cluster will stop when its spot instances are reclaimed ({', '.join(spot)})"
@@ -34,7 +34,7 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
         yield Finding("spot", text, advice=advice)
     if not leader.addresses and len(members) > 1:
         text = f"{node} is the leader, but no other node can reach it directly"
-        advice = "open its port for them, or start a node that they can reach; it takes over after a minute"
+        advice = "open its port to the other nodes, or start a reachable node, which will take over after a minute"
         yield Finding("hidden", text, advice=advice)
     yield from near_limits(state)
     for it, why in untrue_records(state).items():
@@ -53,5 +53,5 @@ def near_limits(state: ClusterState) -> Iterator[Finding]:
             text = (
                 f"{count:,} machines have played {game}, but only the games of {COUNTED_MAX:,} machines can be counted"
             )
-            advice = "restart machines with their existing data folders instead of joining them as new nodes"
+            advice = "restart machines with their existing data folders instead of adding them as new nodes"
             yield Finding("counted", text, game, advice=advice)

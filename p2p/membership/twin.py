@@ -15,7 +15,7 @@ from ringrift_core.errors import RingriftError
 
 ADDRESSES_FACT = "addresses"  # at which others reached the node in its last run
 TWIN = "twin"  # code of the leader's refusal
-INSTEAD = "to add another node, start it with an empty --data-dir; to move the node here, stop it there first"
+INSTEAD = "to add another node, start it with an empty --data-dir; to move the node here, stop the original first"
 
 
 def last_addresses(facts: Mapping[str, Json]) -> list[str]:

@@ -134,10 +134,10 @@ class Whereabouts:
 def unreached(node: NodeSettings, tried: Sequence[str], *, is_relayed: bool = True) -> str:
     """The warning for the user if no other node reaches this one, except perhaps through a relay."""
     places = f" at {', '.join(tried)}, nor" if tried else ""
-    named = "" if node.tls_cert is None else "; the certificate of this node must name that address"
-    follows = "they reach it through relays, so it works, but cannot vote" if is_relayed else "its games do not count"
+    named = "" if node.tls_cert is None else "; this node's certificate must be valid for that address"
+    follows = "it still works through relays, but cannot vote" if is_relayed else "its games do not count"
     return (
-        f"no other node can reach this one{places} at the address that it connects from, on port {node.port}: "
-        f"{follows}. To change that, open port {node.port} of this machine for them, or tell them where to reach "
-        f"it: --advertise HOST:PORT{named}"
+        f"no other node can reach this one{places} at its outbound address, on port {node.port}: {follows}. To "
+        f"fix this, open port {node.port} on this machine to the other nodes, or advertise a reachable address: "
+        f"--advertise HOST:PORT{named}"
     )

@@ -89,7 +89,7 @@ def refusal_of(command: Command, node: str, state: ClusterState, *, clock: float
     if known is not None and command.sequence <= known.sequence:
         return None  # a repeated command changes nothing; the node only lacks the answer
     if command.epoch is not None:
-        return _not_allowed(f"{kind} in an epoch: only the leader may decide")
+        return _not_allowed(f"{kind} carries an epoch: only the leader may send such commands")
     right = RIGHTS.get(type(command.body))
     if right is None:
         return _not_allowed(f"{node} is not allowed to send the command {kind}")
@@ -99,7 +99,7 @@ def refusal_of(command: Command, node: str, state: ClusterState, *, clock: float
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
     apart_s = command.at - clock
     if abs(apart_s) > APART_MAX_S:
-        text = f"the clock of {node} is off by {apart_s:+.0f} s; correct it, or the clocks of the voters"
+        text = f"the clock on {node} is off by {apart_s:+.0f} s; correct that clock or the voters' clocks"
         return Refusal("clock_off", 409, text, {"server_time": wall})
     return None
 

@@ -43,7 +43,7 @@ class Token:
             raise ConfigError(f"{source}: a token needs at least {CHARS_MIN} characters; {ADVICE}")
         if not is_token(text):
             raise ConfigError(
-                f"{source}: a token is one line of at most {CHARS_MAX} letters, digits and -._~+/=; {ADVICE}"
+                f"{source}: a token must be a single line of at most {CHARS_MAX} letters, digits and -._~+/=; {ADVICE}"
             )
         self._text = text
         self._digest = _digest(text)
@@ -135,7 +135,7 @@ def _load(variable: str, setting: str, path: Path | None, environment: Mapping[s
     except (StorageError, ValueError) as error:
         raise ConfigError(f"{setting}: {error}; {ADVICE}") from error
     if variable in text:  # VARIABLE=TOKEN would pass as a token
-        raise ConfigError(f"{setting}: {path}: {variable} is part of the text; the file must contain only the token")
+        raise ConfigError(f"{setting}: {path}: contains the name {variable}; the file must contain only the token")
     return text, f"{setting}: {path}"
 
 

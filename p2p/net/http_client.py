@@ -29,7 +29,7 @@ PART_BYTES = 1 << 16
 RELAYED_PORT = 0  # stands in the address of a node that is reached through others
 LINE_BYTES_MAX = 8190  # of an answer's headers
 CLOSE_S = 1.0  # for the farewell of a WebSocket's other end
-OUTSIDE = "requests are sent within the block of HttpClient"
+OUTSIDE = "requests must be sent inside an HttpClient context"
 HEADERS = {"Accept-Encoding": "identity", "User-Agent": "ringrift-node"}
 
 

@@ -144,7 +144,7 @@ async def greeted(socket: Socket, parties: Parties, own: Secrets, public: bytes)
     hello = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
     theirs, greeting = hello[:KEY_BYTES], _greeting(parties, own.public, hello[:KEY_BYTES])
     if len(theirs) != KEY_BYTES or not verify(public, greeting, hello[KEY_BYTES:]):
-        raise SocketError(f"{parties.called}: another node has this address now")
+        raise SocketError(f"{parties.called}: this address now belongs to another node")
     try:
         return MemberSocket(socket, FrameTags(own.shared(theirs), greeting, is_caller=True))
     except ValueError:

@@ -191,7 +191,7 @@ class NodeCalls:
         headers = {"Range": f"bytes={first}-{stop - 1}"} | ({"Prefer": f"wait={wait_s}"} if wait_s else {})
         async with self.open(NodeRequest(node, "GET", path, b"", headers, timeout_s, silence_s)) as answer:
             if answer.status != 206:
-                raise CallRefused(node, answer.status, "no_range", "its response lacks the requested range", {})
+                raise CallRefused(node, answer.status, "no_range", "its response is missing the requested range", {})
             yield _bounded(node, answer, stop - first)
 
     async def connect(
@@ -226,7 +226,7 @@ class NodeCalls:
         node, limit = call.node, asyncio.timeout(call.timeout_s)
         if not self._breaker.can_execute(node):
             why = self._breaker.reason(node).removeprefix(f"{node}: ")
-            text = f"it failed to respond several times and is skipped for a while ({why})"
+            text = f"it failed to respond several times and is temporarily skipped ({why})"
             raise Unreachable(node, text, self._met.get(node, frozenset()))
         try:
             async with limit, _released(await self._dated(call)) as answer:
@@ -276,7 +276,7 @@ class NodeCalls:
                 node,
                 refused.status,
                 refused.code,
-                f"its clock and ours differ by {offset_s:.0f} s; correct the wrong one",
+                f"its clock differs from this node's by {offset_s:.0f} s; synchronize both with a time server",
                 refused.details,
             ) from None
         if abs(offset_s - self._offsets.get(node, 0.0)) < OFFSET_LEAST_S:
@@ -415,7 +415,7 @@ async def _bounded(node: str, answer: aiohttp.ClientResponse, bytes_max: int) ->
     except TooLargeError as error:
         raise AnswerTooLarge(node, f"an answer of {error}") from None
     except TimeoutError:
-        raise CallTimedOut(node, "it stopped in the middle of its response") from None
+        raise CallTimedOut(node, "its response was cut off") from None
     except (aiohttp.ClientError, OSError) as error:
         raise Unreachable(node, f"the connection was lost ({one_line(str(error))})") from error
 
@@ -425,6 +425,6 @@ def _refusal(node: str, status: int, content: bytes) -> CallRefused:
     fault = fault_in(content)
     if fault is None:
         return CallRefused(
-            node, status, "error", "it refused, with a response that this version does not understand", {}
+            node, status, "error", "it refused the request with a response that this version does not understand", {}
         )
     return CallRefused(node, status, fault.code[:100], one_line(fault.message), fault.details)

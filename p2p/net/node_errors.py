@@ -57,7 +57,7 @@ def why_no_connection(error: BaseException) -> str:
         advice = (
             "use a host name that the certificate is valid for"
             if error.verify_code in OTHER_NAME
-            else "set SSL_CERT_FILE to the certificate of its issuer"
+            else "set SSL_CERT_FILE to the issuer's certificate"
         )
         return f"its certificate is not trusted: {error.verify_message.rstrip('.')}; {advice}"
     if isinstance(error, ssl.SSLError):  # its errno is not one of the operating system

@@ -71,8 +71,8 @@ def node_key(data_dir: Path) -> NodeKey:
         return decode_key(read_private(path, FILE_BYTES_MAX))
     except ValueError:
         raise StorageError(
-            f"{path}: is damaged; restore it from a copy, or move it away: the node then gets a new key, "
-            "and has to join its cluster again"
+            f"{path}: is damaged; restore it from a backup, or move it away: the node will then get a new key and "
+            "must rejoin its cluster"
         ) from None
 
 
@@ -88,7 +88,7 @@ def decode_key(content: bytes) -> NodeKey:
         raise ValueError("it is not a key file")
     key = NodeKey(decode_base64url(private))
     if key.text != public:
-        raise ValueError("the two keys do not belong together")
+        raise ValueError("the two keys do not match")
     return key
 
 

@@ -52,7 +52,7 @@ def make_socket_path(data_dir: Path) -> Path:
             refusals.append(str(error))
         else:
             return folder / name
-    raise StorageError(f"no folder can hold the socket of the node ({'; '.join(refusals)}); set XDG_RUNTIME_DIR")
+    raise StorageError(f"no usable folder for the node's socket ({'; '.join(refusals)}); set XDG_RUNTIME_DIR")
 
 
 def socket_name(data_dir: Path) -> str:

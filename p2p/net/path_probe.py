@@ -41,7 +41,7 @@ class PacketLoss:
         way = (
             f"from {start} to {end}" if self.inward != self.outward else f"in both directions between {start} and {end}"
         )
-        return f"the network loses packets larger than {self.mtu_bytes} bytes {way}"
+        return f"the network drops packets larger than {self.mtu_bytes} bytes {way}"
 
     @property
     def advice(self) -> str:

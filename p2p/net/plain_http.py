@@ -7,7 +7,8 @@ from aiohttp import web
 
 CODE = "plain_http"
 MESSAGE = (
-    "this port expects https: use https:// in the URL; give all nodes of a cluster --tls-cert and --tls-key, or none"
+    "this port expects https: use https:// in the URL; set --tls-cert and --tls-key on all nodes in the cluster, "
+    "or on none"
 )
 ALLOWED = "/cluster/relay"  # signed, without secrets; what follows is encrypted from end to end (relays.py)
 

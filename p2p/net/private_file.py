@@ -34,7 +34,7 @@ def read_private(path: Path, size_max: int) -> bytes:
             raise StorageError(f"{path}: belongs to another user; create your own")
         if stat.S_IMODE(found.st_mode) & OTHERS:
             raise StorageError(
-                f"{path}: others can read it: create a new one, or run chmod 600 on it if nobody has read it"
+                f"{path}: readable by other users: create a new one, or run chmod 600 on it if nobody has read it"
             )
         with os.fdopen(handle, "rb", closefd=False) as file:
             content = file.read(size_max + 1)
@@ -43,7 +43,7 @@ def read_private(path: Path, size_max: int) -> bytes:
     finally:
         os.close(handle)
     if len(content) > size_max:
-        raise StorageError(f"{path}: larger than the maximum of {size_max} bytes for such a file")
+        raise StorageError(f"{path}: exceeds the {size_max}-byte limit for this type of file")
     return content
 
 
@@ -106,6 +106,6 @@ def why_no_secrets(folder: Path) -> str:
     if found.st_uid == os.getuid() and not stat.S_IMODE(found.st_mode) & OTHERS:
         return ""
     return (
-        f"{folder}: this disk has no file permissions (like exFAT or FAT), so it cannot hold a node; choose another "
-        "--data-dir"
+        f"{folder}: this file system does not support permissions (e.g. exFAT or FAT), so it cannot store node "
+        "data; choose another --data-dir"
     )

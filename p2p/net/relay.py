@@ -96,7 +96,7 @@ class Relay:
     def check_room(self) -> None:
         """BusyError if no more connections can be parked."""
         if self._streams is None or sum(len(it.parked) for it in self._nodes.values()) >= PARKED_MAX:
-            raise BusyError("too many connections are parked here")
+            raise BusyError("too many parked connections on this node")
 
     def park(self, name: str, connection: socket.socket) -> None:
         """Keep a connection that a node has opened, until it is used or closed."""
@@ -120,7 +120,7 @@ class Relay:
         if node is None or self._streams is None:
             raise _not_parked(name)
         if node.streams >= STREAMS_PER_NODE_MAX or sum(it.streams for it in self._nodes.values()) >= STREAMS_MAX:
-            raise BusyError("too many connections are relayed here")
+            raise BusyError("too many relayed connections on this node")
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout_at(node.used_s + PARK_AGAIN_S):

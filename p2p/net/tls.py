@@ -27,7 +27,7 @@ def server_context(cert: Path, key: Path) -> ssl.SSLContext:
             raise ConfigError(f"{name}: {path} cannot be read ({error.strerror})") from error
         if path == key and stat.S_IMODE(mode) & EVERYBODY_READS:
             raise ConfigError(
-                f"{name}: everyone can read {path}; create a new key, or run chmod 600 on it if nobody has read it"
+                f"{name}: {path} is world-readable; create a new key, or run chmod 600 on it if nobody has read it"
             )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -35,9 +35,10 @@ def server_context(cert: Path, key: Path) -> ssl.SSLContext:
         context.load_cert_chain(cert, key, password=_no_password)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise ConfigError(f"node.tls_key: {key} is not the key of {cert}") from error
+            raise ConfigError(f"node.tls_key: {key} does not match the certificate {cert}") from error
         raise ConfigError(
-            f"node.tls_cert, node.tls_key: {cert} and {key} are not a PEM certificate and its key ({error.reason})"
+            f"node.tls_cert, node.tls_key: {cert} and {key} are not a valid PEM certificate and key pair "
+            f"({error.reason})"
         ) from error
     except ValueError as error:
         raise ConfigError(f"node.tls_key: {key} is encrypted; save it without a password") from error

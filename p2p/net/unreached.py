@@ -10,7 +10,7 @@ from p2p.net.plain_http import CODE as TLS_THERE
 NO_TLS = "no_tls"  # the other node speaks plain HTTP, this one TLS
 NO_TRUST = "no_trust"  # the certificate of the other node is not trusted
 TLS_FAULTS = frozenset({TLS_THERE, NO_TLS, NO_TRUST})  # error codes; these last until a person changes the settings
-ADVICE = "give all nodes of a cluster --tls-cert and --tls-key, or none"
+ADVICE = "set --tls-cert and --tls-key on all nodes in the cluster, or on none"
 
 
 def what_happened(error: Exception, timeout_s: float) -> str:

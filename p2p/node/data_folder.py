@@ -27,7 +27,8 @@ from ringrift_core.storage import prepare_folder
 
 FOLDER_CHECK_S = 10.0
 NOT_ALONE = (
-    "belongs to a node of a larger cluster, which must be running for this: start it (ringrift-p2p), then try again"
+    "belongs to a node in a multi-node cluster; this action needs a running node: start it (ringrift-p2p), then "
+    "try again"
 )
 
 
@@ -100,8 +101,8 @@ def kind_of(folder: NodeFolder, known: Mapping[str, object]) -> ConsensusMode:
     """
     if (folder.log / RECOVERED).exists() and not folder.group.exists():
         raise StorageError(
-            f"{folder.root}: a recovery was started here and not finished; finish it: ringrift-p2p voters recover "
-            f"--data-dir {folder.root}"
+            f"{folder.root}: has an unfinished recovery; complete it with: ringrift-p2p voters recover --data-dir "
+            f"{folder.root}"
         )
     if has_group(folder):
         return ConsensusMode.VOTER
@@ -145,7 +146,7 @@ def named_as_before(settings: Settings, known: object) -> Settings:
         return settings
     if "node_id" in settings.node.model_fields_set:
         raise ConfigError(
-            f"{settings.node.data_dir.absolute()} is the folder of the node {known}, not {settings.node.node_id}; "
-            "remove node.node_id (RINGRIFT_NODE_ID), or choose another folder"
+            f"{settings.node.data_dir.absolute()} belongs to node {known}, not {settings.node.node_id}; remove "
+            "node.node_id (RINGRIFT_NODE_ID), or choose another folder"
         )
     return settings.model_copy(update={"node": settings.node.model_copy(update={"node_id": known})})

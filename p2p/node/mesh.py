@@ -234,7 +234,9 @@ class Mesh:
     @property
     def remarks(self) -> tuple[str, ...]:
         """What a person should do so that the others reach this node and know it."""
-        cut_off = "this node has lost contact with many members at once: it, or part of the network, may be cut off"
+        cut_off = (
+            "this node has lost contact with many members at once: either it or part of the network may be cut off"
+        )
         is_cut_off = self._gossip.is_cut_off and len(nodes_in(self._consensus.state.members)) > PAIR
         own = (self._gossip.remark, cut_off if is_cut_off else "")
         return (*self.whereabouts.remarks, *(remark for remark in own if remark))
@@ -275,7 +277,7 @@ class Mesh:
         unreachable = ", ".join(it.node for it in members if not it.addresses)
         if not (waits and unreachable and len(members) > 1):
             return waits
-        return f"{waits}; these cannot vote, because no other node can connect to them: {unreachable}"
+        return f"{waits}; these nodes cannot vote, because no other node can connect to them: {unreachable}"
 
     def _addresses_of_key(self, public_key: str) -> tuple[str, ...]:
         """Addresses that may be tried for a key: the configured peers, and those in the member record with that key."""

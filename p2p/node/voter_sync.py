@@ -122,7 +122,7 @@ class VoterSync:
                 await self._leave_out(engine, node)
             if after == present and (better := self._chooser.better_leader()) in heard & present:
                 await engine.transfer(better)
-                logger.info("voters: handing over the leadership to %s, because this node is a spot instance", better)
+                logger.info("voters: transferring leadership to %s, because this node is a spot instance", better)
             self._last_problem = ""
         except (RulesError, StorageError) as error:  # one change at a time, none before a new leader's first entry
             if str(error) != self._last_problem:

@@ -17,7 +17,9 @@ from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer
 from p2p.rental.renting import Renting
 
-NO_KEY = "this node has no API key for a provider: start a node with VAST_API_KEY or RUNPOD_API_KEY, and ask that node"
+NO_KEY = (
+    "this node has no provider API key: start a node with VAST_API_KEY or RUNPOD_API_KEY, and send the request there"
+)
 
 
 def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:

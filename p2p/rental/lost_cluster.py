@@ -80,7 +80,7 @@ class LostCluster:
         )
         await self._hand_over(asyncio.Event())
         if fault := await asyncio.to_thread(self._end_machine, self._environment):
-            logger.warning("this machine cannot be shut down, and still costs money: %s", fault)
+            logger.warning("cannot shut down this machine; it is still being billed: %s", fault)
 
 
 def lost_cluster_services(

@@ -72,7 +72,7 @@ def machine_order(
     RulesError if an option has blanks, which would make two of it.
     """
     if any(len(option.split()) != 1 for option in options):
-        raise RulesError(f"options of a rented node cannot contain spaces: {' '.join(options)!r}")
+        raise RulesError(f"options for a rented node cannot contain spaces: {' '.join(options)!r}")
     source, _, sha256 = source.partition("#sha256=")
     environment: Mapping[str, str] = {
         "RENTAL_TOKEN": token,

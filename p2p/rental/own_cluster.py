@@ -29,7 +29,7 @@ WAITED_S = 60.0  # after which a job in the queue needs another machine
 CONTACTS_MAX = 3  # that a token names
 FIRST_ELO = 1200.0  # of what plays before there is a champion
 NO_TLS = "rented machines cannot join a cluster that uses TLS, because they have no certificate"
-ADVERTISE = "start a node with --host 0.0.0.0 and --advertise with its public address"
+ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its public address"
 NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
 
 
@@ -137,7 +137,7 @@ class OwnCluster:
         for game in self._tools.settings.games:
             least, since = self._training.games_wanted(state.learner(game))
             if since < least:
-                return f"the next training run of {game} is waiting for {least - since} more games"
+                return f"the next {game} training run is waiting for {least - since} more games"
         return ""
 
 

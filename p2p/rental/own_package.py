@@ -34,7 +34,7 @@ def own_package() -> Package:
     try:
         archive = archive_of(dict(_files()))
     except (OSError, metadata.PackageNotFoundError) as error:
-        raise StorageError(f"this installation of RingRift cannot be packed: {error}") from error
+        raise StorageError(f"cannot package this RingRift installation: {error}") from error
     return Package(archive, hashlib.sha256(archive).hexdigest())
 
 

@@ -70,7 +70,7 @@ class Reply:
                 raise ProviderError(f"its response (status {self.status}) is not valid JSON: {self.text}") from None
             first = error.errors(include_url=False, include_input=False)[0]
             where = ".".join(map(str, first["loc"])) or "the whole"
-            raise ProviderError(f"its response has an unexpected form: {where}: {first['msg']}") from None
+            raise ProviderError(f"its response has an unexpected format: {where}: {first['msg']}") from None
 
     @property
     def text(self) -> str:
@@ -141,11 +141,11 @@ class ProviderCalls:
             async with asyncio.timeout(TURN_S_MAX):
                 await turns.lock.acquire()
         except TimeoutError:
-            raise OrderRefusedError(f"{self.provider}: too many calls are waiting for their turn") from None
+            raise OrderRefusedError(f"{self.provider}: too many calls are queued") from None
         try:
             wait_s = turns.free_at - self._monotonic()
             if wait_s > (BREAK_S_MAX if endpoint.is_question else ORDER_BREAK_S_MAX):
-                raise OrderRefusedError(f"{self.provider} is rate-limiting such calls for {wait_s:.0f} s")
+                raise OrderRefusedError(f"{self.provider} is rate-limiting these calls for {wait_s:.0f} s")
             if wait_s > 0:
                 await self._sleep(wait_s)
             outcome = await self._send(endpoint, target, content)
@@ -176,7 +176,7 @@ class ProviderCalls:
                 logger.debug("%s: status %d", what, answer.status)
                 return Reply(answer.status, found, _break_s(answer.headers))
         except TimeoutError:
-            return ProviderError(f"{what}: no answer in {endpoint.limit_s:g} s")
+            return ProviderError(f"{what}: no response within {endpoint.limit_s:g} s")
         except (aiohttp.ClientError, OSError, ValueError) as error:
             cause = error.os_error if isinstance(error, aiohttp.ClientConnectorError) else error
             return ProviderError(f"{what}: {one_line(why_no_connection(cause)).replace(secret, '(key)')}")

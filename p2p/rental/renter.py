@@ -87,7 +87,7 @@ class Renter:
         self._scaling = AutoScaling(settings)
         named = {*(it.provider for it in ledger.rentals.values()), *(it.provider for it in ledger.plan.machines)}
         for name in named - providers.keys():
-            ledger = unlisted(ledger, name, "this node has no API key for it")
+            ledger = unlisted(ledger, name, "this node has no API key for this provider")
         self.ledger = ledger
         self.waits = ""  # why no more machines are rented
         self.would_rent: tuple[Choice, ...] = ()  # if there were a budget
@@ -130,7 +130,7 @@ class Renter:
             try:
                 found += [Choice(request, offer) for offer in await provider.offers(asked)]
             except ProviderError as error:
-                logger.warning("cannot list the offers of %s: %s", request.provider, error)
+                logger.warning("cannot list offers from %s: %s", request.provider, error)
         return found
 
     async def _rent_some(self, count: int, choices: list[Choice]) -> None:
@@ -261,7 +261,7 @@ class Renter:
         try:
             await self._providers[rental.provider].keep_until(rental.machine_id, until)
         except ProviderError as error:
-            logger.warning("the shutdown of %s could not be postponed: %s", rental.name, error)
+            logger.warning("could not postpone the shutdown of %s: %s", rental.name, error)
         else:
             self.ledger = kept(self.ledger, rental, until)
 

@@ -133,7 +133,7 @@ class Renting:
     async def _rent(self) -> None:
         before = self._role.lease
         if why := await self._role.take():
-            logger.warning("this node may not rent now: %s", why)
+            logger.warning("this node is not allowed to rent machines right now: %s", why)
             return
         role = self._tools.state().roles[RENTER]
         if self.renter is None or self.renter.ledger.grant != role.seq:  # a renewal keeps it
@@ -180,7 +180,7 @@ class Renting:
         try:
             return await self._file.read() or self._kept
         except StorageError as error:
-            logger.error("%s; all rented machines are shut down until a new budget is set", error)  # noqa: TRY400
+            logger.error("%s; shutting down all rented machines until a new budget is set", error)  # noqa: TRY400
             return self._kept.model_copy(
                 update={"settings_plan": self._settings.plan, "end_all_at": self._tools.clock()}
             )

@@ -197,7 +197,7 @@ def _refuse_more(page: _Page) -> None:
     odd = [name for name, value in fields.items() if value and PAGING.search(name)]
     if odd or page.pagination.has_next_page:
         raise ProviderError(
-            f"{NAME} lists machines in pages, without saying how to get the next page ({', '.join(odd)})"
+            f"{NAME} returned a paginated machine list with no way to get the next page ({', '.join(odd)})"
         )
 
 

@@ -176,8 +176,8 @@ class Vast:
         try:
             await self.destroy(str(result.new_contract))
         except ProviderError as error:
-            raise ProviderError(f"{refusal}; it left machine {result.new_contract}: {error}") from None
-        raise OfferGoneError(f"{refusal}; the machine that it left behind was destroyed")
+            raise ProviderError(f"{refusal}; machine {result.new_contract} was left behind: {error}") from None
+        raise OfferGoneError(f"{refusal}; the leftover machine was destroyed")
 
     async def destroy(self, machine_id: str) -> None:
         """End a machine and all its costs."""

@@ -67,7 +67,9 @@ async def end_all(
             for name, key in keys.items()
         }
         if missing := {it.provider for it in ledger.rentals.values()} - providers.keys():
-            raise RingriftError(f"machines are rented at {', '.join(sorted(missing))}, but no API key is set for it")
+            raise RingriftError(
+                f"machines are rented from {', '.join(sorted(missing))}, but no matching API key is set"
+            )
         grant = RoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
         ledger = taken_over(ledger, grant, settings.plan, clock(), settings.lag_seconds)
         ledger = ledger.model_copy(update={"end_all_at": clock()})

@@ -43,7 +43,7 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
 
     `address_of` gives the address at which other nodes reach a machine, by its name.
     """
-    show(f"installing on {len(machines)} machines, next to the running release")
+    show(f"installing on {len(machines)} machines, alongside the running release")
     is_new, faults = await _on_each(machines, lambda machine: machine.install())
     if faults:
         show("\n".join([*faults, "nothing was changed; fix these machines, or change their status in the hosts file"]))

@@ -64,7 +64,9 @@ class CallerLimits:
     def admitted(self, caller: str, now: float) -> Iterator[None]:
         """Count a request as open during the block; RequestError with status 429 if the caller is over a limit."""
         if self._open[caller] >= self._open_max:
-            raise _too_many(f"you have {self._open_max} open requests, the maximum; wait for their answers")
+            raise _too_many(
+                f"you have reached the limit of {self._open_max} concurrent requests; wait for them to finish"
+            )
         if self._per_s is not None and not self._bucket(caller, self._per_s, now).take(now):
             raise _too_many(f"you may send {self._per_s:g} requests per second; slow down")
         self._open[caller] += 1

@@ -32,7 +32,7 @@ ADVICE = {
     401: f"set {CLUSTER_VARIABLE} to the token of the cluster",
     403: f"set {CLUSTER_VARIABLE} to the token of the cluster",
     404: "it may be a node of an earlier version, or its champion has just changed",
-    503: "the net of its champion has not reached it yet",
+    503: "it has not received its champion's net yet",
 }
 
 logger = logging.getLogger(__name__)
@@ -113,7 +113,7 @@ class Follower:
 
 def _store(path: Path, content: bytes, sha256: str) -> None:
     if hashlib.sha256(content).hexdigest() != sha256:
-        raise StorageError(f"the file that it sent is not {sha256[:12]}")
+        raise StorageError(f"the file it sent does not match the digest {sha256[:12]}")
     make_folder(path.parent)
     write_whole(path, content)
 

@@ -26,7 +26,7 @@ class ServeMetrics(Collector):
         )
         self._seconds = Histogram(
             "ringrift_serve_request_seconds",
-            "Time to a successful answer.",
+            "Latency of successful responses.",
             ("route",),
             buckets=BUCKETS_S,
             registry=self._registry,

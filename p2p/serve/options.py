@@ -34,7 +34,7 @@ class ServeOptions:
         if self.tokens is None and not self.public and not is_loopback(self.host):
             raise ConfigError(
                 f"other machines can reach {self.host}, and no tokens are set; use --tokens FILE, or --public to "
-                "let everybody call"
+                "allow anyone"
             )
         if re.fullmatch(r"cpu|cuda(:[0-9]+)?", self.device) is None:
             raise ConfigError(f"unknown device {for_message(self.device)}; use cpu, cuda or cuda:0")

@@ -70,7 +70,7 @@ class ServeHealth(BaseModel):
 
 ROUTES = (
     *MOVE_ROUTES,
-    get("/health", "whether the server answers requests; 503 when not", ServeHealth, EVERYBODY),
+    get("/health", "whether the server is accepting requests; 503 if not", ServeHealth, EVERYBODY),
     get("/metrics", "for Prometheus, as text", None),
     get("/openapi.json", "these routes, as OpenAPI 3.1", OpenApiAnswer, EVERYBODY),
 )
@@ -222,7 +222,7 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
             await stop.wait()
             alive.cancel()
             systemd.report("STOPPING=1")
-            logger.info("finishing the open requests, then stopping")
+            logger.info("finishing in-flight requests, then stopping")
 
 
 def _cluster_token(environment: Mapping[str, str]) -> str | None:

@@ -55,7 +55,7 @@ def gauntlet(arguments: GauntletArguments, *, as_json: bool) -> int:
                 candidate, opponents, datetime.now(UTC), lambda row: line.show(progress_line(arguments.candidate, row))
             )
         except KeyboardInterrupt:
-            line.remark("stopped without a result; the matches that were finished are kept")
+            line.remark("stopped without a result; finished matches are saved")
             return SIGNALLED + signal.SIGINT
     path = runner.save_result(result)
     print(result.model_dump_json() if as_json else f"{table(result)}\n{path}")

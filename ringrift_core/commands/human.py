@@ -79,7 +79,7 @@ class Human:
             self._console.print()
             return None
         except UnicodeDecodeError:
-            raise StorageError("the input is not UTF-8; save a file of plies as UTF-8") from None
+            raise StorageError("the input is not UTF-8; save the ply file as UTF-8") from None
         return None if keyword(line) in {"quit", "exit", "q"} else line
 
     def _meant(self, line: str, plies: Sequence[str]) -> list[str]:
@@ -110,7 +110,7 @@ class Human:
                 case "svg" | "save":
                     return write_file(Path(rest or f"game.{'svg' if word == 'svg' else 'json'}"), word, game)
             if word.lstrip("-")[:1].isdigit():
-                return f"No legal move fits {line!r}. Type ? to see the rule and the legal moves."
+                return f"No legal move matches {line!r}. Type ? to see the rule and the legal moves."
             game.play(line)
         except (RulesError, StorageError) as error:
             return str(error)

@@ -16,5 +16,5 @@ def files_below(paths: list[Path], suffixes: tuple[str, ...]) -> list[Path]:
         else:
             raise StorageError(f"{path}: this file or folder does not exist")
     if not found:
-        raise StorageError(f"no files ending in {' or '.join(suffixes)} below {', '.join(map(str, paths))}")
+        raise StorageError(f"no files ending in {' or '.join(suffixes)} under {', '.join(map(str, paths))}")
     return found

@@ -84,7 +84,7 @@ class TerminalTable:
             self.game.play(choice)
             say(self.console, f"Seat {seat} {told(self.game.board, choice, before, self.game.row)}.")
             if choice == "SW":
-                say(self.console, "The players have changed seats, with their rings. Seat 2 moves next.")
+                say(self.console, "The players have swapped seats, along with their rings. Seat 2 moves next.")
         self._finish()
 
     def _note_forced(self) -> None:
@@ -129,7 +129,7 @@ def make_agents(
 ) -> list[MoveChooser]:
     """Make the named agents: people and players of the roster; random players fill the remaining seats."""
     if len(names) > key.players:
-        raise RulesError(f"{len(names)} agents are too many for a game with {key.players} seats")
+        raise RulesError(f"too many agents ({len(names)}) for a game with {key.players} seats")
     chosen = names + ["random"] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(key.players))
     return [

@@ -20,7 +20,7 @@ def check_results(paths: list[Path], echo: Callable[[str], None], *, as_json: bo
     """Check the given files and, below folders, all files named by a digest; return the exit code (1: one is wrong)."""
     files = [path for path in files_below(paths, (".json",)) if path in paths or STEM.fullmatch(path.stem)]
     if not files:
-        raise StorageError(f"no matches or gauntlets below {', '.join(map(str, paths))}")
+        raise StorageError(f"no matches or gauntlets under {', '.join(map(str, paths))}")
     reports: list[dict[str, object]] = []
     for path in files:
         fault = None

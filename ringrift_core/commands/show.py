@@ -48,7 +48,7 @@ def split_target(target: str) -> tuple[Path, str | None, int | None]:
 
 def _number(text: str) -> int:
     if not text.isdecimal():
-        raise RulesError(f"{text!r} is not the number of a ply; 0 is the start")
+        raise RulesError(f"{text!r} is not a ply number; 0 is the start")
     return int(text)
 
 
@@ -87,5 +87,5 @@ def match_record(path: Path, game: str) -> GameRecord:
         for decision in match.games[int(game)].decisions:
             played.decide(decision)
     except RulesError as error:
-        raise StorageError(f"{path}: game {game} cannot be played: {error}") from None
+        raise StorageError(f"{path}: cannot replay game {game}: {error}") from None
     return played.to_json(game)

@@ -163,11 +163,11 @@ def _same(what: str, recorded: object, computed: object) -> None:
 
 def _list_difference(listed: object, legal: set[str]) -> str:
     if not isinstance(listed, list) or not all(isinstance(ply, str) for ply in listed):
-        return f"not a list of texts: {listed!r}"
+        return f"not a list of strings: {listed!r}"
     missing, extra = sorted(legal - set(listed)), sorted(set(listed) - legal)
     if missing or extra:
         return f"legal but not recorded: {missing}; recorded but not legal: {extra}"
-    return "not sorted by code point, or with duplicates"
+    return "not sorted by code point, or contains duplicates"
 
 
 def _state_difference(recorded: object, computed: dict[str, Any]) -> str:

@@ -123,7 +123,7 @@ def _endings(batch: GameBatch, games: tuple[StoredGame, ...]) -> dict[int, Endin
 
 def _compare(row: int, game: StoredGame, ending: Ending | None) -> dict[int, str]:
     if ending is None:
-        return {row: "it continues after the last decision"}
+        return {row: "it is not over after the last recorded decision"}
     for name in ("winner", "ranks", "reason", "plies"):
         says, reached = getattr(game, name), getattr(ending, name)
         if says != reached:

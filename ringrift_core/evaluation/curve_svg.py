@@ -83,7 +83,7 @@ def _legend(curve: Curve) -> list[str]:
         parts.append(f"<g class='{CLASSES[number]}'>{mark}</g>" + _text(x + 18, 90, label, "ink"))
         x += 40 + LETTER_PX * len(label)
     if not parts:
-        return [_text(LEFT_PX, 90, "no net has played against only random or heuristic-v1", "faint")]
+        return [_text(LEFT_PX, 90, "no net has played a match against just random or just heuristic-v1", "faint")]
     parts.append(f"<line class='line' x1='{x:.1f}' y1='86' x2='{x + 24:.1f}' y2='86' stroke-dasharray='5 4'/>")
     return [*parts, _text(x + 30, 90, "needed to pass the gate", "ink")]
 
@@ -216,9 +216,9 @@ def _ticks_across(curve: Curve, across: Scale) -> list[str]:
 def _remarks(curve: Curve) -> list[str]:
     notes = []
     if any(not point.placed for point in curve.points):
-        notes.append("hollow: the amount of selfplay behind this net was not recorded, so it is placed by its version")
+        notes.append("hollow: this net's amount of selfplay was not recorded, so it is plotted by version")
     elif curve.axis is Axis.VERSION:
-        notes.append("the amount of selfplay behind these nets was not recorded, so they are placed by version")
+        notes.append("the amount of selfplay for these nets was not recorded, so they are plotted by version")
     if any(point.link is not Connection.MEASURED for point in curve.points):
         notes.append(
             "pale: its group won or lost all games against the others, or played none; this Elo is little more "

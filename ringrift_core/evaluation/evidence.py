@@ -61,7 +61,7 @@ def check_evidence(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[Sto
     result = read_gauntlet(folder / FOLDER / f"{stem}.json")
     says = (result.config_key, result.candidate.sha256, result.seed, result.candidate_number, result.games_min)
     if says != (str(wanted.key), wanted.candidate, settings.seed, settings.candidate_number, settings.games_min):
-        raise StorageError("it is the result of another gauntlet: its game, candidate, seed or test differ")
+        raise StorageError("the result belongs to another gauntlet: its game, candidate, seed or test differs")
     if result.verdict is not wanted.verdict:
         raise StorageError(f"its verdict is {result.verdict}, but {wanted.verdict} was reported")
     due = wanted.opponents if result.verdict is SprtOutcome.PASSED else wanted.opponents[: len(result.rows)]
@@ -114,8 +114,8 @@ def check_players(
         found = look_again(book, chosen, examiners(match), rng, ROW_S)
         if found.odd > ODD_FEW + ODD_SHARE * found.decisions:
             raise StorageError(
-                f"{found.odd} of {found.decisions} decisions against {match.agents[1].name} are not those of the named "
-                "players"
+                f"{found.odd} of {found.decisions} decisions against {match.agents[1].name} differ from what the "
+                "named players would choose"
             )
         examined += found.decisions
     return examined

@@ -89,8 +89,8 @@ class GauntletSettings:
             least = min(least, most)
         if not 0 < least <= most:
             raise RulesError(
-                f"games come in blocks of {players}, one per rotation of the seats: no whole number of blocks "
-                f"gives {self.games or 1} to {self.games_max} games"
+                f"games come in blocks of {players}, one per seat rotation: no whole number of blocks gives "
+                f"{self.games or 1} to {self.games_max} games"
             )
         return least, most
 

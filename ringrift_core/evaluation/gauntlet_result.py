@@ -95,7 +95,7 @@ class GauntletResult(ResultFile):
     @model_validator(mode="after")
     def _fits(self) -> Self:
         if any(len(row.blocks) != ConfigKey.parse(self.config_key).players + 1 for row in self.rows):
-            raise ValueError(f"the blocks of a result do not fit {self.config_key}")
+            raise ValueError(f"the block counts of a result do not match {self.config_key}")
         if len({row.match for row in self.rows}) < len(self.rows):
             raise ValueError("a match can count for only one opponent")
         if any(not row.passes for row in self.rows[:-1]):

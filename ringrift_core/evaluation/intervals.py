@@ -18,9 +18,9 @@ Z = 1.959964  # two-sided quantile of the normal distribution for CONFIDENCE
 def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tuple[float, float]:
     """Exact two-sided interval of a share, `won` of `games` independent games; RulesError without any game."""
     if not 0 <= won <= games or games < 1:
-        raise RulesError(f"no win rate can be computed from {won} of {games} games")
+        raise RulesError(f"cannot compute a win rate from {won} of {games} games")
     if not 0 < confidence < 1:
-        raise RulesError(f"a confidence must be between 0 and 1, not {confidence}")
+        raise RulesError(f"the confidence level must be between 0 and 1, not {confidence}")
     tail = (1 - confidence) / 2
     low = float(beta.ppf(tail, won, games - won + 1)) if won else 0.0
     high = float(beta.ppf(1 - tail, won + 1, games - won)) if won < games else 1.0
@@ -39,7 +39,7 @@ def block_interval(counts: Sequence[int]) -> tuple[float, float]:
     blocks = np.array(counts, np.float64)
     games, number = len(blocks) - 1, float(blocks.sum())
     if games < 1 or number < 1 or blocks.min() < 0:
-        raise RulesError(f"no win rate can be computed from the block counts {list(counts)}")
+        raise RulesError(f"cannot compute a win rate from the block counts {list(counts)}")
     shares = np.arange(games + 1) / games
     mean = float(blocks @ shares) / number
     effect = float(games)

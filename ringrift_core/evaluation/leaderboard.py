@@ -116,7 +116,7 @@ def json_form(board: Leaderboard) -> dict[str, object]:
 def text_table(board: Leaderboard) -> str:
     """The leaderboard as text, with notes on uncertain ratings, the advantage of seats and the quality of the fit."""
     tally = board.tally
-    anchor = "heuristic-v1 has" if board.ratings.anchored else "heuristic-v1 did not play: the mean of the agents is"
+    anchor = "heuristic-v1 has" if board.ratings.anchored else "heuristic-v1 did not play: the mean rating is"
     names = [printable(row.agent.name)[:NAME_COLUMNS_MAX] for row in board.rows]
     width = max(map(len, [*names, "agent"]))
     lines = [

@@ -136,7 +136,7 @@ def _read(key: str) -> Book:
         raise StorageError(f"the opening book {name} is missing ({error.strerror}): reinstall RingRift") from None
     digest = hashlib.sha256(content).hexdigest()
     if digest != DIGESTS[key]:
-        raise StorageError(f"the opening book {name} is damaged or of another version: reinstall RingRift")
+        raise StorageError(f"the opening book {name} is damaged or from another version: reinstall RingRift")
     lines = content.decode("ascii").splitlines()[1:]
     openings = tuple(Opening(number, tuple(map(int, line.split()))) for number, line in enumerate(lines))
     return Book(ConfigKey.parse(key), stored_match.Book(name=f"{key} v{VERSION}", sha256=digest), openings)

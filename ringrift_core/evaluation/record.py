@@ -75,8 +75,8 @@ def read_record(path: Path, kind: type[Played], what: str, size_max: int) -> Pla
         raise StorageError(str(error)) from None
     if not untouched and path.stem != (stem := _stem(_content(record))):
         raise StorageError(
-            f"{path}: damaged or renamed: its name does not match its content, {stem}.json; copy the original "
-            "again, under its own name"
+            f"{path}: damaged or renamed: its content requires the name {stem}.json; copy the original again "
+            "without renaming it"
         )
     if record.rules_digest != RULES_DIGEST:
         raise StorageError(

@@ -103,9 +103,9 @@ def _checked(counts: Sequence[int]) -> Sequence[int]:
     try:
         blocks = [operator.index(count) for count in counts]
     except TypeError:
-        raise RulesError(f"counts of blocks must be whole numbers, not {counts}") from None
+        raise RulesError(f"block counts must be integers, not {counts}") from None
     if min(blocks) < 0:
-        raise RulesError(f"counts of blocks must not be negative: {blocks}")
+        raise RulesError(f"block counts must not be negative: {blocks}")
     return blocks
 
 

@@ -81,7 +81,7 @@ def gate_rows(players: int, thresholds: Thresholds = DOCUMENTED) -> dict[Opponen
 def alpha_of(candidate: int, alpha: float = ALPHA) -> float:
     """Error rate for the k-th candidate (from 1) against the same champion; over all k the rates sum to `alpha`."""
     if candidate < 1:
-        raise RulesError(f"candidates are counted from 1, not {candidate}")
+        raise RulesError(f"candidate numbers start at 1, not {candidate}")
     return alpha * 6 / (pi * candidate) ** 2
 
 
@@ -90,5 +90,5 @@ def _row(row: GateRow, h0: float, players: int) -> GateRow:
     odds = h0 / (1 - h0) * (row.h1 / (1 - row.h1)) / (row.h0 / (1 - row.h0))
     high = share_at(odds / (1 + odds), players)
     if not low < high < 1:
-        raise RulesError(f"{row.opponent}: no win rate can be distinguished from a threshold of {h0}")
+        raise RulesError(f"{row.opponent}: the threshold {h0} leaves no higher win rate to test against")
     return GateRow(row.opponent, low, high, row.cap, row.needs)

@@ -384,5 +384,5 @@ def _row_numbers(games: int, rows: Rows) -> IntArray:
         return np.arange(games)
     which = _integers("rows", rows)
     if which.ndim != 1 or (len(which) and (which.min() < 0 or which.max() >= games)):
-        raise RulesError(f"rows must be numbers of games, 0..{games - 1}")
+        raise RulesError(f"rows must be game indices, 0..{games - 1}")
     return which

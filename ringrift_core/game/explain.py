@@ -31,7 +31,7 @@ MEANINGS = {
     "P": "place rings: P cell count",
     "SP": "skip the placement",
     "NP": "no placement is possible",
-    "SW": "swap sides (once, seat 2's first turn)",
+    "SW": "swap sides (once, on seat 2's first turn)",
     "M": "move a stack: M from>to",
     "C": "capture: C from*over>to",
     "SC": "skip the capture",
@@ -45,11 +45,11 @@ MEANINGS = {
     "L": "process a line of exact length: L cells",
     "O1": "collapse a whole long line for one ring: O1 cells",
     "O2": "collapse part of a long line, free: O2 cells",
-    "EL": "pay for the line, the top ring of a stack: EL cell",
+    "EL": "pay for the line with a stack's top ring: EL cell",
     "NL": "no line to process",
     "T": "claim a region: T cells",
-    "ET": "pay for the region, the cap of a stack: ET cell",
-    "ER": "pay for the region, a buried ring: ER cell",
+    "ET": "pay for the region with a stack's cap: ET cell",
+    "ER": "pay for the region with a buried ring: ER cell",
     "ST": "skip the territory",
     "NT": "no region to claim",
     "F": "forced elimination of the cap of a stack: F cell",
@@ -72,10 +72,10 @@ def _reason(position: Position, legal: Collection[str], text: str) -> str:
     if not legal:
         return "the game is over"
     if letter not in FORMS:
-        return f"no move begins with {letter!r}; now possible: {', '.join(ply_letters(legal))}"
+        return f"no move begins with {letter!r}; available now: {', '.join(ply_letters(legal))}"
     form = re.fullmatch(FORMS[letter], rest)
     if form is None:
-        return f"the notation is wrong; to {MEANINGS[letter]}"
+        return f"invalid notation; to {MEANINGS[letter]}"
     try:
         cells = [position.board.parse_cell(word) for word in re.findall(CELL, rest)]
     except RulesError as error:
@@ -95,7 +95,7 @@ def _not_now(position: Position, legal: Collection[str], letter: str) -> str:
     elif position.read[at.PENDING]:
         due = ": you must first complete the recovery slide (R112)"
     possible = ", ".join(ply_letters(legal))
-    return f"{letter} ({MEANINGS[letter]}) is not possible in {phase}{due}; now possible: {possible}"
+    return f"{letter} ({MEANINGS[letter]}) is not allowed in {phase}{due}; available now: {possible}"
 
 
 def _placement(position: Position, cells: list[int], rest: str) -> str:

@@ -62,8 +62,8 @@ def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, Gam
     """Yield (line number, record) for `content`, which begins at line `first`; games of a list get the list's line."""
     if len(content) > WHOLE_BYTES_MAX:
         raise StorageError(
-            f"{path}:{first}: a file without one game per line, or not in UTF-8, may have at most "
-            f"{WHOLE_BYTES_MAX >> 20} MiB; put each game on one line"
+            f"{path}:{first}: a file over {WHOLE_BYTES_MAX >> 20} MiB must be UTF-8 with one game per line; put "
+            "each game on its own line"
         )
     try:
         text = read_text(content, str(path) if first == 1 else f"{path} from line {first} on")
@@ -157,5 +157,5 @@ def _text_of(number: int, ply: object) -> str:
             raise RulesError(f"ply {number}: i is {index}, but the list has only {len(legal)} plies")
         ply = legal[index]
     if not isinstance(ply, str):
-        raise RulesError(f"ply {number}: neither a ply text nor an object with l and i")
+        raise RulesError(f"ply {number}: must be a ply string or an object with l and i")
     return ply

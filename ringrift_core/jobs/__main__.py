@@ -70,7 +70,7 @@ def arguments() -> argparse.Namespace:
     """The arguments of this process."""
     parser = argparse.ArgumentParser(prog="python -m ringrift_core.jobs")
     parser.add_argument("spec", type=Path, help="the job as a JSON file")
-    parser.add_argument("--processes", type=int, default=0, help="of a training (default: one for each GPU)")
+    parser.add_argument("--processes", type=int, default=0, help="number of training processes (default: one per GPU)")
     return parser.parse_args()
 
 

@@ -147,7 +147,7 @@ class TrainingSpec(Spec):
     @model_validator(mode="after")
     def _has_a_beginning(self) -> Self:
         if self.parent is None and self.size is None:
-            raise ValueError("choose a parent to continue from, or the size of a new net")
+            raise ValueError("choose either a parent to continue from or a size for a new net")
         return self
 
 

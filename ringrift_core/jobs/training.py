@@ -117,7 +117,7 @@ class Run:
         self._trainer = Trainer(self._net, TrainerSettings(self._steps), self._device)
         self._resume()
         if self._trainer.step_number > self._steps or not self._trainer.is_finite():
-            raise StorageError(f"{self._spec.out / STATE}: not a state from which a run can continue")
+            raise StorageError(f"{self._spec.out / STATE}: not a resumable training state")
 
     def _tuned(self) -> RunSettings:
         """The fastest precision and number of threads here; the first rank measures them while the others wait."""
@@ -249,8 +249,8 @@ class Run:
         if all(map(isfinite, losses.values())) and self._trainer.is_finite():
             return
         raise TrainingError(
-            f"the loss became NaN or infinite at step {self._trainer.step_number}; the last good state is "
-            "kept: start again with a lower learning rate, and check the training data (`ringrift shards check`)"
+            f"the loss became NaN or infinite at step {self._trainer.step_number}; the last good state is saved: "
+            "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
         )
 
     # ---- files ----
@@ -341,7 +341,7 @@ class Run:
             self._trainer.resume(state.trainer)
         except (LookupError, RuntimeError, ValueError, TypeError, AttributeError) as error:
             reason = str(error).splitlines()[0] if str(error) else type(error).__name__
-            raise StorageError(f"{path}: does not fit the net: {reason}") from error
+            raise StorageError(f"{path}: does not match the net: {reason}") from error
         self._stream.cursor = state.cursor
         self._report("resumed")
 

@@ -38,7 +38,7 @@ def adapted(net: Net, key: ConfigKey) -> Net:
     RulesError if the boards differ in shape: a hexagonal one has other directions than a square one.
     """
     if Board.of(key.board_type).shape.hexagonal != net.grid.hexagonal:
-        raise RulesError(f"a net for {net.key} cannot be adapted to {key}: the board has another shape")
+        raise RulesError(f"a net for {net.key} cannot be adapted to {key}: the board has a different shape")
     new, known = Net(key, net.arch.name), net.key.players
     weights = net.state_dict()
     seats = [min(seat, known - 1) for seat in range(key.players)]

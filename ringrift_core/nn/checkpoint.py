@@ -115,7 +115,9 @@ def parse_container(path: Path, content: bytes, name: str) -> dict[str, Any]:
     try:
         form = torch.load(io.BytesIO(content), map_location="cpu", weights_only=True)
     except UnpicklingError:
-        raise StorageError(f"{path}: holds Python objects besides tensors and plain values; it is not loaded") from None
+        raise StorageError(
+            f"{path}: not loaded: it contains Python objects other than tensors and plain values"
+        ) from None
     except DAMAGE as error:
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({reason})") from None
@@ -127,10 +129,10 @@ def parse_container(path: Path, content: bytes, name: str) -> dict[str, Any]:
 def _refuse_other_comment(path: Path, form: dict[str, Any], content: bytes) -> None:
     """Once a node has read the file whole, others believe its comment."""
     if raw_comment(content) is None:
-        raise StorageError(f"{path}: damaged: the end of its container is missing")
+        raise StorageError(f"{path}: damaged: the end of the ZIP archive is missing")
     comment = comment_of(content)
     if comment is not None and comment != json.loads(json.dumps({name: form[name] for name in FIELDS})):
-        raise StorageError(f"{path}: damaged: the comment of its container describes another net")
+        raise StorageError(f"{path}: damaged: its ZIP comment describes a different net")
 
 
 def _refuse_weights(path: Path, form: dict[str, Any]) -> None:

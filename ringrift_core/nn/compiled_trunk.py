@@ -43,7 +43,7 @@ class CompiledTrunk:
         except torch.OutOfMemoryError:
             raise
         except FAULTS as error:
-            logger.warning("the net runs without torch.compile, which failed: %s", reason_of(error))
+            logger.warning("torch.compile failed, so the net runs uncompiled: %s", reason_of(error))
             self._fused = None
         return self._plain(x)
 

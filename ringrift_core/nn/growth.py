@@ -24,7 +24,7 @@ def grown(net: Net, arch: str) -> Net:
     larger = Net(net.key, arch)
     if not fits(old, larger.arch):
         choices = ", ".join(name for name, it in ARCHS.items() if fits(old, it))
-        raise RulesError(f"a {old.name} net cannot become a {arch} net, which is smaller; choose {choices}")
+        raise RulesError(f"cannot grow a {old.name} net into a {arch} net, which is smaller; choose {choices}")
     _make_active(larger, old)
     known = net.state_dict()
     for name, weight in larger.state_dict().items():

@@ -107,7 +107,7 @@ class NetEvaluator:
             # after the `except` block, because the exception keeps the tensors of the batch in memory
             cards.release_memory()
             self.batch //= 2
-            logger.warning("the GPU is short of memory: evaluating %d positions at a time from now on", self.batch)
+            logger.warning("the GPU is low on memory: evaluating %d positions at a time from now on", self.batch)
 
     def _judge(self, positions: Positions) -> Evaluation:
         arrays = self.encode(positions)

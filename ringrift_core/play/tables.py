@@ -166,7 +166,7 @@ class Tables:
         with self._lock:
             table = self._table(table_id)
             if not table.may_take_back:
-                raise ConflictError("no turn can be taken back")
+                raise ConflictError("there is no turn to take back")
             plies = table.tape.plies
             number = next(it for it in table.chosen if plies[it].turn == plies[table.chosen[-1]].turn)
             del table.chosen[table.chosen.index(number) :]
@@ -255,7 +255,7 @@ class Tables:
             return
         oldest = min(self._tables.values(), key=lambda it: it.at)
         if self._wall() - oldest.at < LEFT_S:
-            raise BusyError(f"this node already runs {TABLES_MAX} games, the maximum; use another node")
+            raise BusyError(f"this node has reached its limit of {TABLES_MAX} games; use another node")
         del self._tables[oldest.id]
 
     def _changed(self, table: Table, first: int) -> PlayState:

@@ -197,7 +197,5 @@ def _parse(text: str) -> tuple[str, int | float | None]:
             raise RulesError(f"{text!r}: a search must last more than 0 and at most {SECONDS_MAX:g} seconds")
         return name, seconds
     if part or int(whole) > SIMS_MAX:
-        raise RulesError(
-            f"{text!r}: a search has at most {SIMS_MAX} simulations; for a time in seconds, add an s at the end"
-        )
+        raise RulesError(f"{text!r}: a search is limited to {SIMS_MAX} simulations; for a time in seconds, append s")
     return name, int(whole)

@@ -71,7 +71,9 @@ class Observations:
                 raise RulesError(f"no baseline is known for the opponent {block.opponent[:80]!r}")
         for baseline in self.baselines:
             if len(baseline.blocks) != self.key.players + 1 or min(baseline.blocks) < 0 or not any(baseline.blocks):
-                raise RulesError(f"the baseline for {baseline.opponent[:80]!r} counts no blocks of {self.key}")
+                raise RulesError(
+                    f"the baseline for {baseline.opponent[:80]!r} has no valid block counts for {self.key}"
+                )
         if any(not 0 <= job.failed <= job.games or not job.games for job in self.jobs):
             raise RulesError("a job must have at least one game, and no more failed games than games")
 

@@ -34,8 +34,8 @@ CREATE TABLE installs (
 CREATE TABLE blocked (sha256 TEXT PRIMARY KEY, at TEXT NOT NULL, reason TEXT NOT NULL);
 """
 DAMAGED = (
-    "move it away (with its -wal and -shm files) and call ModelRegistry.repair(), "
-    "which makes a new index from the files of the versions"
+    "move it elsewhere (with its -wal and -shm files) and call ModelRegistry.repair() to rebuild the index from "
+    "the version files"
 )
 FORM = DatabaseFormat("index of a registry", APPLICATION_ID, SCHEMA_VERSION, TABLES, DAMAGED)
 

@@ -143,9 +143,7 @@ def write_verified(path: Path, content: bytes, before: Callable[[], None] = lamb
         with suppress(OSError):
             staged.unlink(missing_ok=True)
     if not is_right:
-        raise StorageError(
-            f"{path}: reading it back gave different data than was written; check the disk and the memory"
-        )
+        raise StorageError(f"{path}: the data read back differs from the data written; check the disk and the memory")
     sync_folder(path.parent)
 
 

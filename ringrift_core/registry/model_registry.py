@@ -75,7 +75,7 @@ class ModelRegistry:
         measured = None if metrics is None else plain_json(metrics)
         content, sha256, known = self._look_up(path)
         if known is not None and key not in {None, known.key}:
-            raise StorageError(f"{path}: holds a net of {known.key}, not of {key}")
+            raise StorageError(f"{path}: contains a net for {known.key}, not {key}")
         described = _load(path, sha256, key) if known is None else None
         utc_text(now)
         make_folder(self._files.root)
@@ -101,7 +101,7 @@ class ModelRegistry:
         content, sha256, known = self._look_up(path)
         if known is not None:
             if known.key != key:
-                raise RulesError(f"{path} holds a net of {known.key}, not of {key}")
+                raise RulesError(f"{path} contains a net for {known.key}, not {key}")
             self._store(sha256, content, path, moves=moves)
             return known
         form = comment_of(content) if is_read(sha256) else None
@@ -266,7 +266,7 @@ class ModelRegistry:
             raise RulesError(f"{key} has no backup ({path})")
         version = self.register(path, now)
         if version.key != key:
-            raise RulesError(f"{path} holds a net of {version.key}, not of {key}")
+            raise RulesError(f"{path} contains a net for {version.key}, not {key}")
         return self._install(version, now, reason, force=force, restores=True)
 
     def repair(self, now: datetime) -> tuple[str, ...]:
@@ -402,7 +402,7 @@ def _load(path: Path, sha256: str, key: ConfigKey | None) -> NetDescription:
 
     checkpoint = load_checkpoint(path, key)
     if checkpoint.sha256 != sha256:
-        raise StorageError(f"{path}: changed while it was read: register it once it is complete")
+        raise StorageError(f"{path}: changed while being read: register it once it is fully written")
     return NetDescription(checkpoint.net.key, checkpoint.net.arch.name, checkpoint.head)
 
 

@@ -89,8 +89,8 @@ class Fault(Enum):
 
     UNEXPECTED_CANONICAL = "the canonical file is not the production version"
     MISSING_CANONICAL = "a version is in production, but the canonical file is missing"
-    MISSING_BLOB = "the file of a version is missing"
-    DAMAGED_BLOB = "the file of a version does not match the digest in its name"
+    MISSING_BLOB = "a version's file is missing"
+    DAMAGED_BLOB = "a version's file does not match the digest in its name"
     UNKNOWN_BLOB = "the versions folder has a file that is not in the index"
     DANGLING_LINK = "the link to the best net is broken or points to another file"
     UNFINISHED_INSTALL = "an install was interrupted"

@@ -120,15 +120,15 @@ def _row_refusals(row: GauntletRow, rule: GateRow, alpha: float) -> Iterator[str
     if not row.games or not any(row.blocks):
         yield f"no games {who}"
     if row.needs is not rule.needs:
-        yield f"{who} the gate needs {rule.needs}, not {row.needs}"
+        yield f"{who} the gate requires {rule.needs}, not {row.needs}"
     if row.outcome is SprtOutcome.FAILED:
         yield f"failed {who}: {score}"
     if not row.passes:
         yield f"undecided {who}: {score}"
     if _laxer(row, rule, alpha):
         yield (
-            f"tested {who} with H0 {row.h0:.4f}, H1 {row.h1:.4f}, alpha {row.alpha:.6f}, beta {row.beta:.6f}; "
-            f"the gate has {rule.h0:.4f}, {rule.h1:.4f}, {alpha:.6f}, {BETA:.6f}"
+            f"tested {who} with H0 {row.h0:.4f}, H1 {row.h1:.4f}, alpha {row.alpha:.6f}, beta {row.beta:.6f}; the "
+            f"gate requires {rule.h0:.4f}, {rule.h1:.4f}, {alpha:.6f}, {BETA:.6f}"
         )
     found = _outcome(row)
     if row.outcome is not found:
@@ -174,10 +174,10 @@ def _missing_rows(result: GauntletResult, present: PresentState) -> Iterator[str
 
 def _refuse_state(key: ConfigKey, candidate: str, rules_digest: str, present: PresentState) -> str | None:
     checks: tuple[tuple[bool, Callable[[], str]], ...] = (
-        (key != present.key, lambda: f"a net of {key} cannot be champion of {present.key}"),
+        (key != present.key, lambda: f"a net for {key} cannot be champion of {present.key}"),
         (
             rules_digest != present.rules_digest,
-            lambda: f"made for the rules {_short(rules_digest)}, but this version has {_short(present.rules_digest)}",
+            lambda: f"made for rules {_short(rules_digest)}, but this version uses {_short(present.rules_digest)}",
         ),
         (candidate == present.champion, lambda: f"{_short(candidate)} is already champion"),
     )

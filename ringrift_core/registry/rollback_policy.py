@@ -205,7 +205,7 @@ class RollbackPolicy:
     def _why_kept(self, found: RollbackStatistics) -> str:
         least = self.thresholds.min_games_for_evaluation
         if found.games < least and found.error_games < least:
-            return f"{found.games} canary games and {found.error_games} games of jobs so far; {least} are needed"
+            return f"{found.games} canary games and {found.error_games} games from jobs so far; {least} are needed"
         return "no threshold is significantly exceeded"
 
 

@@ -48,7 +48,7 @@ class SearchSettings:
         if self.considered < 1 or self.cache_entries < 1:
             raise RulesError("a search must consider at least one decision, and its cache needs at least one entry")
         if not (0 <= self.visit_weight < math.inf and 0 <= self.value_weight < math.inf):
-            raise RulesError("the weights of visits and values must be finite and not negative")
+            raise RulesError("the visit and value weights must be finite and non-negative")
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +169,7 @@ class GumbelSearch:
         expected = (len(legal.ids),), (len(asked), self.players)
         found = evaluation.logits.shape, evaluation.values.shape
         if found != expected:
-            raise RulesError(f"the evaluation has the shapes {found}, but {expected} are expected")
+            raise RulesError(f"the evaluation has shapes {found}; expected {expected}")
         if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
             raise RulesError("an evaluation is NaN or infinite; the net that produced it is broken")
         values = np.zeros((len(asked), tree.AGENTS_MAX), np.float32)

@@ -50,7 +50,7 @@ def check_shard(path: Path | str, known: Mapping[str, str] | None = None) -> Ver
     if len(holders) == len(ids):
         fault, reason = ShardFault.DUPLICATE, f"{arrays}: duplicate of {', '.join(sorted(set(holders)))}"
     elif arrays.stem != manifest.stem:
-        fault, reason = ShardFault.NAME, f"{arrays}: its content is that of {manifest.stem}"
+        fault, reason = ShardFault.NAME, f"{arrays}: its name does not match its content; expected {manifest.stem}"
     return Verdict(arrays, fault, reason, manifest, ids, len(holders))
 
 

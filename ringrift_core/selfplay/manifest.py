@@ -234,7 +234,7 @@ class _ManifestReader:
     def text(self, *path: str) -> str:
         value = self.value(*path)
         if not isinstance(value, str) or len(value) > 1000 or not value.isprintable():
-            raise StorageError(f"manifest: {'.'.join(path)}: must be printable text")
+            raise StorageError(f"manifest: {'.'.join(path)}: must be a printable string")
         return value
 
     def digest(self, *path: str) -> str:

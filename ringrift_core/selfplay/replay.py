@@ -105,5 +105,5 @@ class Replayer:
                 if name == "reason":
                     says, is_in_truth = REASONS[says], REASONS[is_in_truth]
                 raise StorageError(
-                    f"game {first + i} does not replay: {name} {says} was recorded, but {is_in_truth} was reached"
+                    f"game {first + i} does not replay: {name} {says} was recorded, but the replay gives {is_in_truth}"
                 )

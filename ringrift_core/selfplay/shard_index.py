@@ -46,8 +46,7 @@ CREATE TABLE refused (
     PRIMARY KEY (folder, stem)) WITHOUT ROWID;
 """
 DAMAGED = (
-    "move it away (with its -wal and -shm files): the next scan rebuilds it, without the shards that were "
-    "deleted before"
+    "move it elsewhere (with its -wal and -shm files): the next scan rebuilds it, omitting previously deleted shards"
 )
 FORM = DatabaseFormat("index of shards", APPLICATION_ID, 1, TABLES, DAMAGED)
 SUMS = """
@@ -231,7 +230,7 @@ def _manifest(path: Path) -> Manifest:
     """Read the manifest of a shard; StorageError when the shard does not count, with the reason."""
     manifest = Manifest.parse(read_bounded(path, MANIFEST_BYTES_MAX))
     if manifest.stem != path.stem:
-        raise StorageError(f"{path}: its name does not match its content, which is {manifest.stem}")
+        raise StorageError(f"{path}: its name does not match its content; expected {manifest.stem}")
     if manifest.rules_digest != RULES_DIGEST:
         raise StorageError(
             f"{path}: played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"

@@ -54,7 +54,7 @@ class Suspicion:
         for counts, wrong in (
             (found.choices, "its moves do not match those of its net"),
             (found.targets, "its policy targets do not match those of its net"),
-            (found.values, "its winning chances do not match those of its net"),
+            (found.values, "its win probabilities do not match those of its net"),
         ):
             if self._test.outcome(counts) is SprtOutcome.PASSED:
                 return wrong

@@ -114,7 +114,7 @@ class Worker:
             self._refuse(number, 503, str(error))
         except Exception:
             logger.exception("a request failed")
-            self._refuse(number, 500, "internal error; the log of the server has the details")
+            self._refuse(number, 500, "internal error; see the server log for details")
         else:
             if answer is not None:
                 self.send(number, 200, answer.model_dump_json(by_alias=True).encode())

@@ -31,7 +31,7 @@ class Judges:
         key, name = order.form.key, order.evaluator
         judge = self._loaded.get((key, name))
         if name == CHAMPION and (judge is None or judge.sha256 != order.player.sha256):
-            raise StorageError(f"the champion of {key} cannot be loaded; the log of the server says why")
+            raise StorageError(f"cannot load the champion of {key}; see the server log for details")
         if judge is None:
             judge = self._loaded[key, name] = judge_of(name, key, device=str(self._device), deterministic=True)
         return judge

@@ -38,9 +38,11 @@ class PositionForm(BaseModel):
         Field(max_length=PLIES_MAX, fail_fast=True, description="all plies so far in text notation, forced ones too"),
     ] = []
     position: Annotated[
-        dict[str, Any] | None, Field(description="a state at the start of a turn, from which the plies were played")
+        dict[str, Any] | None, Field(description="the starting state for the plies; must be at the start of a turn")
     ] = None
-    swap: Annotated[bool | None, Field(description="whether seat 2 may swap sides; on for two players")] = None
+    swap: Annotated[bool | None, Field(description="whether seat 2 may swap sides; on by default for two players")] = (
+        None
+    )
     record: Annotated[GameRecord | None, Field(description="a game record, instead of the four fields above")] = None
     rules: Annotated[
         str | None, Field(max_length=64, description="digest of the rules that the caller expects, as in /players")
@@ -49,7 +51,7 @@ class PositionForm(BaseModel):
     @model_validator(mode="after")
     def _has_one_game(self) -> Self:
         if self.record is None and self.game is None:
-            raise ValueError('name a game, such as "game": "hex8_2p", or send a record')
+            raise ValueError('specify a game, such as "game": "hex8_2p", or send a record')
         others = self.game is not None or self.plies or self.position is not None or self.swap is not None
         if self.record is not None and others:
             raise ValueError("a record contains the whole game; omit game, plies, position and swap")
@@ -67,8 +69,10 @@ class MoveForm(PositionForm):
     level: LevelName | None = None
     player: Literal["champion", "expert", "heuristic"] | None = None
     sims: Annotated[int | None, Field(ge=0, le=SIMS_MAX, description="simulations of the search")] = None
-    ms: Annotated[int | None, Field(ge=1, le=MS_MAX, description="milliseconds after which the search ends")] = None
-    seed: Annotated[int | None, Field(ge=0, lt=1 << 53, description="makes the choice of a level repeatable")] = None
+    ms: Annotated[int | None, Field(ge=1, le=MS_MAX, description="search time limit in milliseconds")] = None
+    seed: Annotated[int | None, Field(ge=0, lt=1 << 53, description="makes a level's choice of move reproducible")] = (
+        None
+    )
 
     @model_validator(mode="after")
     def _has_one_player(self) -> Self:

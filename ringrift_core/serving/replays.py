@@ -38,7 +38,7 @@ class Replays:
         record = _record_of(form) if form.record is None else form.record
         start, plies = Game.from_json(record, plies=0), plies_of(record)
         if len(plies) > PLIES_MAX:
-            raise RulesError(f"the record has {len(plies)} plies; at most {PLIES_MAX} are read")
+            raise RulesError(f"the record has {len(plies)} plies; the limit is {PLIES_MAX}")
         continued = self._continued(start, plies) if record.get("end") is None else None
         game = continued or Game.from_json(record)
         self._rows[_digest(start, plies)] = game.row

@@ -28,8 +28,8 @@ def steps_of_run(*, rows_total: int, window: int, samples_before: int, batch: in
     allowed = int((passes * rows_total - samples_before) // batch)
     if allowed < max(1, wanted):
         raise RulesError(
-            f"{rows_total} rows allow {max(0, allowed)} steps of {batch} after the {samples_before} samples that "
-            f"this net and its ancestors have seen ({passes:g} passes per row): play new games first, or raise "
-            "--passes"
+            f"{rows_total} rows allow only {max(0, allowed)} more steps at batch size {batch}: this net and its "
+            f"ancestors have already seen {samples_before} samples (limit: {passes:g} passes per row); play new "
+            "games first, or raise --passes"
         )
     return wanted or min(allowed, max(1, int(PASSES_OF_A_RUN * window // batch)))

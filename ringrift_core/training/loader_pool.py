@@ -127,7 +127,7 @@ class LoaderProcess:
         waiting.register(self._slots, select.POLLIN)
         if not waiting.poll(1000 * SILENT_S):
             raise TrainingError(
-                f"the process that prepares batches has sent none for {SILENT_S:.0f} s; check the disk of the shards"
+                f"the batch loader has sent no batches for {SILENT_S:.0f} s; check the disk that holds the shards"
             )
         try:
             return receive(self._slots.fileno())
@@ -157,14 +157,12 @@ class LoaderProcess:
         try:
             code = self._process.wait(END_S)
         except subprocess.TimeoutExpired:
-            return TrainingError("the process that prepares batches has closed its pipe but is still running")
+            return TrainingError("the batch loader has closed its pipe but is still running")
         said = os.pread(self._errors, ERROR_BYTES_MAX, 0).decode(errors="replace").strip()
         if code == 2 and "error: " in said:
             return StorageError(said.rpartition("error: ")[2])
         if code < 0:
             name = signal.Signals(-code).name
             memory = "; the system does this when memory runs out" if -code == signal.SIGKILL else ""
-            return TrainingError(f"the process that prepares batches was killed by {name}{memory}")
-        return TrainingError(
-            f"the process that prepares batches ended with exit code {code}: {said.rpartition(chr(10))[2]}"
-        )
+            return TrainingError(f"the batch loader was killed by {name}{memory}")
+        return TrainingError(f"the batch loader exited with code {code}: {said.rpartition(chr(10))[2]}")

@@ -30,5 +30,5 @@ def quality_problem(shard: Shard) -> str:
         offsets = offsets_of(columns.policy_counts)
         soft = np.add.reduceat((columns.policy > 0).astype(np.int64), offsets[:-1]) > 1
         if soft.mean() < SOFT_SHARE_MIN:
-            return f"only {soft.mean():.1%} of its policy targets name more than one decision"
+            return f"only {soft.mean():.1%} of its policy targets cover more than one decision"
     return ""

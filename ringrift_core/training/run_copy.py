@@ -71,7 +71,7 @@ def _opened(path: Path) -> Iterator[ZipFile]:
         is_copy = sorted(it.filename for it in found) == sorted((HEAD, *FILES))
         is_plain = all(it.compress_type == ZIP_STORED and it.file_size <= size for it in found)
         if not is_copy or not is_plain or archive.getinfo(HEAD).file_size > HEAD_BYTES_MAX:
-            raise StorageError(f"{path}: not a copy of a training run")
+            raise StorageError(f"{path}: not a training run archive")
         yield archive
 
 
@@ -82,4 +82,4 @@ def _as_storage_errors(path: Path) -> Iterator[None]:
     except OSError as error:
         raise StorageError(f"{path}: {error.filename or path} cannot be copied ({error.strerror})") from error
     except (BadZipFile, zlib.error, EOFError, LookupError, NotImplementedError, RuntimeError, ValidationError) as error:
-        raise StorageError(f"{path}: not a copy of a training run, or damaged") from error
+        raise StorageError(f"{path}: damaged, or not a training run archive") from error

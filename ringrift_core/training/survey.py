@@ -128,7 +128,7 @@ class Survey:
         elif manifest.counts.samples == 0:
             self.refused[path] = "none of its rows has a policy target"
         elif path.stem != manifest.stem:
-            self.refused[path] = f"its name does not match its content, which is {manifest.stem}"
+            self.refused[path] = f"its name does not match its content; expected {manifest.stem}"
         else:
             return manifest
         return None

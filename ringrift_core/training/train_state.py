@@ -38,7 +38,7 @@ def read_state(path: Path) -> TrainState:
     try:
         state = TrainState(str(form["run"]), Cursor(**form["cursor"]), dict(form["trainer"]))
     except (KeyError, TypeError, ValueError):
-        raise StorageError(f"{path}: not the state of a training run") from None
+        raise StorageError(f"{path}: not a training state file") from None
     if any(type(number) is not int or number < 0 for number in astuple(state.cursor)):
-        raise StorageError(f"{path}: not the state of a training run: its cursor is invalid")
+        raise StorageError(f"{path}: not a training state file: its cursor is invalid")
     return state

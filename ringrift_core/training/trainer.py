@@ -127,7 +127,7 @@ class Trainer:
             # outside the `except` block, because the error keeps the tensors of the batch alive
             torch.cuda.empty_cache()
             self._parts *= 2
-            logger.warning("the GPU is short of memory: splitting each batch into %d parts from now on", self._parts)
+            logger.warning("the GPU is low on memory: splitting each batch into %d parts from now on", self._parts)
 
     def _add_gradients(self, forward: nn.Module, inputs: Inputs, targets: Targets, share: float) -> Losses:
         with self._precision:

@@ -83,7 +83,7 @@ class Window(WindowRecord):
     @model_validator(mode="after")
     def _shards_differ(self) -> Self:
         if len({shard.sha256 for shard in self.shards}) < len(self.shards):
-            raise ValueError("a shard is named twice")
+            raise ValueError("a shard is listed twice")
         return self
 
     @property
@@ -178,7 +178,7 @@ def commit_window(
     if age_max is not None and now - newest > age_max:
         hours = (now - newest).total_seconds() / 3600
         raise StorageError(
-            f"the newest shard of {key} is {hours:.0f} hours old, more than {age_max.total_seconds() / 3600:.0f}: "
+            f"the newest shard of {key} is {hours:.0f} hours old (limit: {age_max.total_seconds() / 3600:.0f}): "
             "play new games, or use --max-age-hours 0 to train on old ones"
         )
     known = [it for it in survey.found if it.sha256 not in inspector.refused]

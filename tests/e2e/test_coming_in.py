@@ -160,7 +160,7 @@ def test_without_the_cluster_token_a_node_says_what_to_set_and_waits(tmp_path: P
         port = free_port()
         async with AsyncExitStack() as stack:
             await member(stack, settings(tmp_path, "m", port), "c" * 32)
-            for token, words in (("another-token-of-a-test", "another cluster token, or none"),):
+            for token, words in (("another-token-of-a-test", "cluster token is different or not set"),):
                 said: list[str] = []
                 task = asyncio.ensure_future(entering(settings(tmp_path, "n", free_port(), port), said, token))
                 while not any(words in text for text in said):

@@ -31,7 +31,7 @@ def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path,
         assert accused == {LIAR: "its moves do not match those of its net"}
         assert world[HONEST].shards() <= world["n1"].shards() & world["n2"].shards()
         assert world[LIAR].shards().isdisjoint(world["n1"].shards() | world["n2"].shards()), "what it made is deleted"
-        assert [it for it in caplog.messages if LIAR in it and "its other shards" in it]
+        assert [it for it in caplog.messages if LIAR in it and "all other shards" in it]
 
         reliance = Reliance(30.0)
         assert reliance.stop(world.mesh.state, accused).bodies == (Drain(node=LIAR),)
@@ -47,7 +47,7 @@ def test_games_by_a_net_that_the_cluster_does_not_have_are_not_taken(tmp_path, c
         stem = shard(world[LIAR].folder.shards(GAME)).stem
         await world.look()
         assert stem not in world["n1"].shards() | world["n2"].shards()
-        assert [it for it in caplog.messages if stem in it and "by a net" in it]
+        assert [it for it in caplog.messages if stem in it and "by an unknown" in it]
 
     run(tmp_path, test, ("n1", "n2", LIAR))
 

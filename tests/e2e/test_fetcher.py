@@ -197,7 +197,7 @@ def test_a_manifest_of_another_shard_is_refused(tmp_path: Path):
 
     async def test(fetcher: Fetcher, holders: dict[str, Holder]) -> None:
         big, small = sorted(holders["a"].catalogue.read_contents().refs, key=lambda ref: -ref.size_bytes)
-        with pytest.raises(FetchError, match="names another shard"):
+        with pytest.raises(FetchError, match="is for a different shard"):
             await fetched(fetcher, holders, big.model_copy(update={"manifest": small.manifest}))
         with pytest.raises(FetchError, match="it belongs to hex8_2p"):
             await fetcher.fetch(small.sha256, "shard", "hex8_3p", ["a"], small)

@@ -82,7 +82,7 @@ def test_preparations_that_fail_are_one_error(machine: Machine, monkeypatch: pyt
     monkeypatch.setattr("p2p.doctor.gpu.trial.Plan", partial(Plan, job_command=failing, net_command=failing))
     done = CliRunner().invoke(app, ["doctor", "--gpu"])
     assert isinstance(done.exception, TrialError), done.exception
-    assert str(done.exception) == "the test cannot be prepared: no space is left"
+    assert str(done.exception) == "cannot set up the test: no space is left"
 
 
 def test_jobs_of_a_node_are_paused_first(machine: Machine, monkeypatch: pytest.MonkeyPatch):

@@ -44,7 +44,7 @@ def test_a_node_that_is_killed_or_hangs_is_started_again(tmp_path: Path):
         assert guard.wait(BACK_S) == 0
         log.seek(0)
         said = log.read()
-    assert "the node ended with signal SIGKILL; restarting it in 1 s" in said
+    assert "the node exited with signal SIGKILL; restarting it in 1 s" in said
     assert "the node has not reported for 6 s: it is hung and will be killed" in said
     assert not any(map(psutil.pid_exists, (first, second, third)))
 

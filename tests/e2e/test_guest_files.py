@@ -74,7 +74,7 @@ def test_shards_that_a_merged_one_names_without_having_their_games_stay(tmp_path
         await rounds(world)
         assert [world[name].shards() & set(stems) for name in ("n1", "n2")] == before
         told = [it.getMessage() for it in caplog.records if merged in it.getMessage() and liar in it.getMessage()]
-        assert any("lacks games" in it for it in told)
+        assert any("is missing games" in it for it in told)
 
     run(tmp_path, test, ("n1", "n2", liar))
 

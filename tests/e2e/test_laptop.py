@@ -41,7 +41,7 @@ def games(cluster: Servers) -> int:
 
 
 def test_a_laptop_behind_nat_plays_and_gets_champions(cluster: Servers):
-    cluster.until(lambda _found: "they reach it through relays" in str(cluster.ask("l").get("notes")))
+    cluster.until(lambda _found: "it still works through relays" in str(cluster.ask("l").get("notes")))
     rows = cluster.ask("a", path="/nodes")["nodes"]
     assert isinstance(rows, list)
     assert [it["addresses"] for it in rows if it["node_id"] == "l"] == [[]]

@@ -172,7 +172,7 @@ def test_a_wrong_key_is_refused_by_either_side_and_logged_without_end_of_lines(c
         async with ends(A, B, keys={B: "mallory"}) as (a, b):
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.peer()])
-            await until(lambda: "voter-b: does not have the key" in caplog.text)
+            await until(lambda: "voter-b: its key does not match" in caplog.text)
             await asyncio.sleep(0.5)
             assert a.told.heard == []
         assert len([it for it in caplog.records if it.name == module.__name__]) <= module.LINES_BURST + 1

@@ -50,4 +50,4 @@ def test_the_direction_and_the_mtu_are_named_and_requests_get_through():
                 server.kill()
     finally:
         hosts(net, "down")
-    assert done.stdout == f"200 the network loses packets larger than {MTU} bytes from b:8770 to a\n"
+    assert done.stdout == f"200 the network drops packets larger than {MTU} bytes from b:8770 to a\n"

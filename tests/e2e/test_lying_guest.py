@@ -182,7 +182,7 @@ async def the_story(cluster: Cluster, folder: Path) -> None:
             assert time.monotonic() < deadline, await liar.ask("/advice")
             await liar.beat()
             await asyncio.sleep(1)
-        assert "are not those of the named players" in named[0]["why"]
+        assert "differ from what the named players would choose" in named[0]["why"]
         while not (again := (await liar.ask("/jobs?kind=gauntlet&status=queued")).get("jobs")):
             assert time.monotonic() < deadline
             await liar.beat()

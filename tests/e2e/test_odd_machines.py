@@ -45,9 +45,9 @@ def test_a_disk_without_permissions_cannot_hold_a_node(tmp_path: Path, monkeypat
     mkdir, umask = os.mkdir, os.umask(0o022)
     monkeypatch.setattr(os, "mkdir", lambda path, _mode=0: mkdir(path, 0o755))
     try:
-        with pytest.raises(StorageError, match=r"cannot hold a node; choose another --data-dir"):
+        with pytest.raises(StorageError, match=r"cannot store node data; choose another --data-dir"):
             node_key(tmp_path)
-        assert "cannot hold a node" in disk_found(tmp_path, 0).write_trouble
+        assert "cannot store node data" in disk_found(tmp_path, 0).write_trouble
     finally:
         os.umask(umask)
 

@@ -111,7 +111,7 @@ def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_ge
     lost = cluster.processes.pop("d")
     assert lost.wait(60.0) != 0
     assert (
-        "another node is already called d: choose another name (--node-id), or restore its identity/node.key"
+        "the name d is already in use: choose another (--node-id), or restore that node's identity/node.key"
         in (cluster.folder / "d.log").read_text()
     )
     jobs = cluster.ask(leader)["jobs"]

@@ -9,8 +9,8 @@ import pytest
 from tests.mesh_cluster import Answer, Cluster, agreed
 
 NAMES = "abc"
-FORGOT = "its data folder was restored from an old copy"
-DIFFERS = "its state differed from that of the other voters"
+FORGOT = "its data folder was restored from an old backup"
+DIFFERS = "its state diverged from the other voters"
 
 
 @pytest.fixture

@@ -40,7 +40,7 @@ def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_la
 
     cluster.kill("b")
     cluster.start("b", "ac")
-    told = f"(c) is in the cluster {ids['c']}, but this node is in {ids['b']}; two clusters are never merged"
+    told = f"(c) is in the cluster {ids['c']}, but this node is in {ids['b']}; clusters are never merged"
     cluster.until(lambda _found: told in str(cluster.ask("b").get("notes")))
     cluster.start("e", "bd")
     cluster.until(

@@ -185,7 +185,7 @@ async def grown(group: Group, caplog: pytest.LogCaptureFixture) -> None:
         assert read_back[:1] == [b"x"]
         with group.other_key("b"):
             async with group.consensus("b", "ab") as impostor:
-                await until(lambda: "b: does not have the key" in caplog.text)
+                await until(lambda: "b: its key does not match" in caplog.text)
                 assert (first.connected, impostor.version) == ((), 0)
                 with pytest.raises(RulesError, match="is not connected"):
                     await first.add_voter("b")

@@ -73,7 +73,7 @@ def test_a_node_that_never_voted_goes_on_from_its_copy_when_the_only_voter_is_lo
     cluster.kill("a")
     cluster.stop("b")
     done = cluster.command("voters", "recover", "--data-dir", str(cluster.folder / "b"), "--yes")
-    assert (done.returncode, "recover that instead" in done.stdout) == (0, True), done.stderr
+    assert (done.returncode, "run the recovery there instead" in done.stdout) == (0, True), done.stderr
     cluster.start("b")
     (alone,) = cluster.until(lambda found: found[0]["role"] == "leader")
     assert alone["cluster_id"] not in {OLD, None}

@@ -143,7 +143,7 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
             await world[sender].exchange.calls.ask("n2", "POST", f"/cluster/runs/{job}", body, timeout_s=9, bytes_max=9)
 
         for sender, job in (("n3", name), ("n1", "training-99")):
-            with pytest.raises(CallRefused, match="is not a training of"):
+            with pytest.raises(CallRefused, match="is not a training job assigned to"):
                 await offered(sender, job, ref)
         other = tmp_path / "other"
         pack_run(begun, other, RunCopy(job="training-99", game=GAME, step=5))

@@ -278,7 +278,7 @@ def test_what_rank_0_refuses_ends_all_ranks_with_its_one_line(tmp_path: Path, da
     [
         ([], "Missing argument 'FOLDER...'"),
         (["nowhere", "--size", "nano"], "error: nowhere: cannot be listed: No such file or directory"),
-        (["data"], "error: choose a parent to continue from, or the size of a new net"),
+        (["data"], "error: choose either a parent to continue from or a size for a new net"),
         (["data", "--size", "nano", "--batch", "1"], "Invalid value for '--batch'"),
         (["data", "--size", "nano", "--learning-rate", "nan"], "error: learning_rate: Input should be"),
     ],

@@ -101,11 +101,11 @@ def refusal(error: str) -> str:
     """The text for an error of CUDA, with what to do."""
     said = f"PyTorch {torch.__version__} with CUDA {torch.version.cuda} cannot use it: {error.strip().splitlines()[0]}"
     if "no kernel image" in error:
-        return f"{said}; install a PyTorch that supports this GPU: new GPUs need a new one, old GPUs an older one"
+        return f"{said}; install a PyTorch version that supports this GPU: newer for new GPUs, older for old ones"
     if "driver" in error and "too old" in error:
-        return f"{said}; upgrade the NVIDIA driver, or install a PyTorch for an older CUDA"
+        return f"{said}; upgrade the NVIDIA driver, or install a PyTorch build for an older CUDA version"
     if "out of memory" in error:
-        return f"{said}; stop other programs that use its memory (nvidia-smi lists them)"
+        return f"{said}; stop other programs that use GPU memory (nvidia-smi lists them)"
     return f"{said}; see dmesg, and restart the machine"
 
 

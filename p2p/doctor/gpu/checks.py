@@ -46,7 +46,7 @@ def judged_gpu(gpu: MeasuredGpu, found: Measured) -> Iterator[CheckResult]:
     yield check_training(f"{name} training", gpu, found)
     if gpu.heat.slowed_share >= HOT_SHARE:
         degrees = "overheated" if gpu.heat.celsius is None else f"reached {gpu.heat.celsius} °C"
-        text = f"it {degrees}, and heat throttled it for {gpu.heat.slowed_share:.0%} of the time"
+        text = f"it {degrees} and was thermally throttled {gpu.heat.slowed_share:.0%} of the time"
         yield fail(f"{name} heat", text, "clean its fans, or improve the airflow")
 
 
@@ -65,8 +65,8 @@ def check_net(name: str, gpu: MeasuredGpu) -> CheckResult:
     wrong = [it for it, difference in gpu.net.differences.items() if not difference <= TOLERANCES[it]]  # nan is wrong
     if wrong:
         allowed = ", ".join(f"{TOLERANCES[it]:g} in {it}" for it in wrong)
-        text = f"{gpu.name}: wrong results: they differ from the CPU's by up to {most}, and {allowed} is allowed"
-        return fail(name, text, "do not use this GPU until another driver or another version of PyTorch fixes this")
+        text = f"{gpu.name}: incorrect results: they differ from the CPU's by up to {most} (tolerance: {allowed})"
+        return fail(name, text, "do not use this GPU until a different driver or PyTorch version fixes the problem")
     return ok(name, f"{gpu.name}: same results as the CPU (largest difference: {most})")
 
 
@@ -90,8 +90,8 @@ def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured
     wanted = possible if found.slots is None else min(found.slots, possible)
     if work.jobs < wanted:
         free = "unknown" if gpu.memory_free_bytes is None else f"{gpu.memory_free_bytes / GB:.1f} GB"
-        text = f"its free memory ({free}) is enough for {jobs(work.jobs)}, not for {wanted}"
-        return fail(name, text, "stop other programs that use its memory")
+        text = f"free GPU memory ({free}) is enough for {jobs(work.jobs)}, not for {wanted}"
+        return fail(name, text, "stop other programs that use GPU memory")
     if wanted < possible:
         limit = f"only {jobs(work.jobs)} may use it (jobs.gpu_slots_per_device is {found.slots})"
         text = f"{limit}, but {possible} cores are free"
@@ -106,9 +106,9 @@ def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured
         text = (
             f"cause unclear: {jobs(work.jobs)} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
         )
-        return fail(name, text, "repeat the test with --json, and report a bug with its output")
+        return fail(name, text, "rerun the test with --json, and include the output in a bug report")
     needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
-    text = f"{possible} cores are too few for this GPU: a {found.size} net needs about {needed}"
+    text = f"{possible} cores are not enough for this GPU: a {found.size} net needs about {needed}"
     return fail(name, text, "use more cores for each GPU, or a larger net: `ringrift net new` makes one from your net")
 
 
@@ -134,7 +134,7 @@ def check_precision(name: str, gpu: MeasuredGpu, found: Measured) -> Iterator[Ch
             "selfplay",
             gpu.net.precision,
             gpu.net.positions_per_s,
-            f"delete the folder {found.choices}, so that the choice is measured again",
+            f"delete the folder {found.choices} to rerun the precision benchmark",
         ),
         ("training", found.precision, gpu.net.samples_per_s, "set training.precision to auto"),
     ):
@@ -156,10 +156,10 @@ def check_programs(name: str, gpu: MeasuredGpu) -> Iterator[CheckResult]:
         return
     shown = [
         f"{it.name or 'a program'} (process {it.pid})"
-        + ("" if it.memory_bytes is None else f" has {it.memory_bytes / GB:.1f} GB of its memory")
+        + ("" if it.memory_bytes is None else f" is using {it.memory_bytes / GB:.1f} GB of GPU memory")
         for it in large[:3]
-    ] or [f"an unidentified program is using {used / GB:.1f} GB of its memory"]
-    text = f"{', '.join(shown)}; it was {load:.0%} busy before this test"
+    ] or [f"an unidentified program is using {used / GB:.1f} GB of GPU memory"]
+    text = f"{', '.join(shown)}; the GPU was {load:.0%} busy before this test"
     yield fail(name, text, "stop the program; to pause a RingRift node: ringrift-p2p nodes pause NODE --for 15m")
 
 

@@ -116,11 +116,11 @@ class Trial:
 
     async def _find(self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu]) -> "Found":
         plan, end = self._plan, time.monotonic() + self._plan.total_s
-        self._say(f"1 of 4: playing games to learn from, at most {plan.begin_s:.0f} s")
+        self._say(f"1 of 4: generating training games, at most {plan.begin_s:.0f} s")
         try:
             sha256 = await self._prepare(jobs, nets)
         except TrialError as error:
-            raise TrialError(f"the test cannot be prepared: {error}") from None
+            raise TrialError(f"cannot set up the test: {error}") from None
         net_s = end - time.monotonic() - 2 * plan.most_s
         self._say(f"2 of 4: measuring the net alone, at most {net_s:.0f} s")
         bare = await asyncio.gather(*(self._bare(nets, gpu, sha256, net_s) for gpu in gpus))
@@ -189,7 +189,7 @@ class Trial:
             child = await nets.start(self._net_order(f"net-{gpu.index}", gpu, sha256))
             report = await self._done(child, limit_s)
         except TrialError as error:
-            return BareNet(trouble=f"the net does not run on it: {error}; see dmesg, and restart the machine")
+            return BareNet(trouble=f"the net does not run on this GPU: {error}; see dmesg, and restart the machine")
         return BareNet.model_validate(report["net"])
 
     async def _done(self, child: Child, limit_s: float) -> Report:

@@ -67,5 +67,5 @@ def test_a_folder_keeps_the_name_of_its_node(tmp_path: Path):
     assert named_as_before(Settings(node=folder), NODE).node.node_id == NODE
     assert named_as_before(Settings(node=folder), None).node == folder
     said = Settings(node=NodeSettings(data_dir=tmp_path, node_id="another"))
-    with pytest.raises(ConfigError, match="is the folder of the node here, not another"):
+    with pytest.raises(ConfigError, match="belongs to node here, not another"):
         named_as_before(said, NODE)

@@ -97,7 +97,7 @@ def test_results_are_checked_with_the_matches_they_name(tmp_path: Path, capsys):
     report = json.loads(said[-1])
     assert report["wrong"] == 2
     assert [Path(one["path"]).parent.name for one in report["results"] if one["fault"]][-1] == "gauntlets"
-    with pytest.raises(StorageError, match="no matches or gauntlets below"):
+    with pytest.raises(StorageError, match="no matches or gauntlets under"):
         check_results([folder_of_others(tmp_path)], said.append, as_json=False)
 
 

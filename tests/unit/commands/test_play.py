@@ -150,7 +150,7 @@ def test_a_move_is_chosen_by_its_cells_or_by_its_number_in_a_list():
     game = Game.start("hex8_2p")
     shown = session(game, ["human", "human"], ["7", "0,0", "2", "1,0", "2,0 0,0", "0,0 2,0", "1,1 3"])
     assert "   2  places 2 rings on 0,0" in shown
-    assert [line for line in ("7", "1,0", "2,0 0,0") if f"No legal move fits '{line}'" not in shown] == []
+    assert [line for line in ("7", "1,0", "2,0 0,0") if f"No legal move matches '{line}'" not in shown] == []
     assert game.plies == ["P 0,0 2", "M 0,0>2,0", "NL", "NT", "P 1,1 3"]
     assert "Seat 1 moves a stack of 2 from 0,0 to 2,0." in shown
 

@@ -116,7 +116,7 @@ def test_a_new_run_draws_a_seed(tmp_path, workers, capsys):
     ("changes", "processes", "message"),
     [
         ({"learning_rate": 0.0}, 1, "learning_rate: Input should be greater than 0"),
-        ({"size": None}, 1, "choose a parent to continue from, or the size of a new net"),
+        ({"size": None}, 1, "choose either a parent to continue from or a size for a new net"),
         ({"batch": 33}, 2, "a batch of 33 cannot be divided among 2 processes"),
         ({"max_age_hours": float("inf")}, 1, "max_age_hours"),
         ({"max_age_hours": float("nan")}, 1, "max_age_hours"),

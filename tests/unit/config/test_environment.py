@@ -203,7 +203,7 @@ def test_variables_that_are_accepted_and_do_nothing():
     assert list(overridden({"RINGRIFT_EXTRACTED_LOOPS": "true", "USE_P2P_ORCHESTRATOR": "true"})) == []
     assert environment_remarks({"RINGRIFT_EXTRACTED_LOOPS": "true"}) == []
     assert environment_remarks({"USE_P2P_ORCHESTRATOR": "false"}) == [
-        "USE_P2P_ORCHESTRATOR is ignored: a node that has node.peers coordinates with them"
+        "USE_P2P_ORCHESTRATOR is ignored: a node coordinates with its peers whenever node.peers is set"
     ]
 
 

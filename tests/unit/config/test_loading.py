@@ -150,15 +150,15 @@ def test_numbers_and_folders_as_people_write_them(said):
         ("slurm: {options: [a b]}", "loop.yaml:1: slurm.options is ['a b']; use a list such as "
          "['--partition=gpu', '--gres=gpu:1', '--time=60']"),
         ("data_ingestion:", "loop.yaml:1: remove data_ingestion: nodes exchange games, nets and ratings "
-         "automatically; the section exchange has the limits"),
-        ("replay_buffer: {capacity: 5}", "loop.yaml:1: remove replay_buffer: the section training decides which games "
-         "a net learns from"),
+            "automatically; set the limits in the exchange section"),
+        ("replay_buffer: {capacity: 5}", "loop.yaml:1: remove replay_buffer: the training section controls which "
+            "games a net learns from"),
         ("execution_backend: p2p", "loop.yaml:1: execution_backend is 'p2p'; jobs always run in the node's own "
          "cluster; use auto"),
         ("execution_backend: moon", "loop.yaml:1: execution_backend is 'moon'; use auto, local or slurm"),
         ("profile: prod", "loop.yaml:1: profile is 'prod'; use local, demo or production"),
         ("profile: [demo]", "loop.yaml:1: profile is ('demo',); use local, demo or production"),
-        ("training: 3", "loop.yaml:1: training is a section; put its settings below it, each as NAME: VALUE"),
+        ("training: 3", "loop.yaml:1: training is a section; put its settings under it, each as NAME: VALUE"),
         ("training:\n  batch_size: many", "loop.yaml:2: training.batch_size is 'many'; use a whole number from 2 to "
          "65536 or auto"),
         ("training: {batch_size: 1}", "loop.yaml:1: training.batch_size is 1; use a whole number from 2 to 65536 or "
@@ -176,7 +176,7 @@ def test_numbers_and_folders_as_people_write_them(said):
         ("node: {data_dir: ''}", "loop.yaml:1: node.data_dir is ''; use a folder"),
         ("node: {data_dir: [3]}", "loop.yaml:1: node.data_dir is [3]; use a folder"),
         ("node: {data_dir: $HOME}", "loop.yaml:1: node.data_dir is '$HOME'; variables are not expanded in settings; "
-         "use ~ for the home folder, or a complete path"),
+            "use ~ for the home folder, or a full path"),
         ("node: {data_dir: \u201cx\u201d}", "loop.yaml:1: node.data_dir is '\u201cx\u201d'; typographic quotes would "
          "become part of the name; put a folder in straight quotes, or use none"),
         ("games: [hex8_2p, hex8_2p]", "loop.yaml:1: games is ['hex8_2p', 'hex8_2p']; list each game only once"),
@@ -308,7 +308,7 @@ def test_an_override_that_says_nothing_is_refused(text):
 
 @pytest.mark.parametrize(
     ("path", "message"),
-    [("training", "command line: training is a section; put its settings below it, each as NAME: VALUE"),
+    [("training", "command line: training is a section; put its settings under it, each as NAME: VALUE"),
      ("training.stepz", "command line: unknown setting 'training.stepz'; did you mean training.steps?"),
      ("pbt.size", "command line: remove pbt: RingRift does not need it; training.size chooses among nets of "
       "fixed sizes")],

@@ -125,7 +125,7 @@ def test_decisions_of_somebody_else_are_found_out(tmp_path: Path):
     """A random player passes under the name of the heuristic, because its opponents blunder."""
     stem = played(tmp_path, candidate=Agent(strong().identity, RandomPlayer))
     _, matches = read_all(tmp_path, stem)
-    with pytest.raises(StorageError, match="are not those of the named players"):
+    with pytest.raises(StorageError, match="differ from what the named players would choose"):
         looked_at(matches, ((0, 0, 1 << 30),))
 
 
@@ -135,5 +135,5 @@ def test_a_search_is_recognised_by_its_decisions(tmp_path: Path):
     examiners = {0: by_search(HeuristicEvaluator(), 16)}
     rng = np.random.default_rng(1)
     assert check_players(Book.of(KEY), matches[:1], ((0, 0, 4),), lambda _: examiners, rng) > 0
-    with pytest.raises(StorageError, match="are not those of the named players"):
+    with pytest.raises(StorageError, match="differ from what the named players would choose"):
         check_players(Book.of(KEY), matches[:1], ((0, 0, 4),), lambda _: {1: examiners[0]}, rng)

@@ -32,7 +32,7 @@ def middle() -> Game:
         ("P 0,0 1", r"P \(place rings: P cell count\) is not possible in movement \(R070\); now possible: M, C"),
         ("NL", r"NL \(no line to process\) is not possible in movement"),
         ("X 0,0", "no move begins with 'X'; now possible: M, C"),
-        ("M 0,0-2,0", "the notation is wrong; to move a stack: M from>to"),
+        ("M 0,0-2,0", "invalid notation; to move a stack: M from>to"),
     ],
 )
 def test_the_broken_rule_is_named(ply, reason):

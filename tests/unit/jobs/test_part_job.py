@@ -94,9 +94,7 @@ def test_a_part_is_a_match_of_its_chunk_whose_name_is_told(tmp_path: Path):
 
 @pytest.mark.parametrize(("row", "first", "last"), [(3, 2, 6), (0, 2, 5), (0, 3, 6), (0, 6, 2), (0, 12, 16)])
 def test_what_is_no_chunk_of_the_gauntlet_is_refused(tmp_path: Path, row: int, first: int, last: int):
-    with pytest.raises(
-        RulesError, match=f"the gauntlet's match {row} has no chunk with the blocks {first} to {last - 1}"
-    ):
+    with pytest.raises(RulesError, match=f"match {row} of the gauntlet has no chunk with blocks {first} to {last - 1}"):
         played(part(tmp_path, row, first, last))
 
 

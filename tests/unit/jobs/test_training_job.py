@@ -684,7 +684,7 @@ def test_a_shard_that_vanishes_under_a_run_is_said_by_name(tmp_path, data):
         ({"max_age_hours": "Infinity"}, "max_age_hours"),
         ({"passes": 0}, "passes"),
         ({"game": "go"}, "unknown game 'go'"),
-        ({"size": None}, "choose a parent to continue from, or the size of a new net"),
+        ({"size": None}, "choose either a parent to continue from or a size for a new net"),
         ({"precision": "fp8"}, "precision"),
         ({"nets": 1}, "nets"),
     ],

@@ -69,7 +69,7 @@ def test_where_nothing_can_be_compiled_it_says_so_once_and_goes_on(monkeypatch, 
     monkeypatch.setattr(compiled_trunk, "BACKEND", {"backend": missing})
     net = frozen("hex8_2p")
     assert_same(net, CompiledTrunk(net), 0.0)
-    assert said(caplog) == ["the net runs without torch.compile, which failed: Failed to find C compiler."]
+    assert said(caplog) == ["torch.compile failed, so the net runs uncompiled: Failed to find C compiler."]
 
 
 def test_too_little_memory_is_no_fault_of_the_compiler(monkeypatch, caplog):

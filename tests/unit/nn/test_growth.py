@@ -92,7 +92,9 @@ def test_every_new_channel_learns_from_the_first_steps_on(key):
 
 
 def test_a_net_does_not_shrink():
-    with pytest.raises(RulesError, match="a micro net cannot become a nano net, which is smaller; choose micro, small"):
+    with pytest.raises(
+        RulesError, match="cannot grow a micro net into a nano net, which is smaller; choose micro, small"
+    ):
         grown(noisy_net("hex8_2p", "micro"), "nano")
     with pytest.raises(RulesError, match="unknown net size 'giant'"):
         grown(noisy_net("hex8_2p"), "giant")

@@ -38,7 +38,7 @@ def test_turns_are_taken_back_one_by_one_to_the_start(tmp_path: Path):
     assert [it.text for it in tables.state(table, 0).plies] == ["P 0,0 1", "M 0,0>1,0", "NL", "NT"]
     assert not tables.takeback(table).may_take_back
     assert tables.state(table, 0).plies == ()
-    with pytest.raises(ConflictError, match="no turn can be taken back"):
+    with pytest.raises(ConflictError, match="there is no turn to take back"):
         tables.takeback(table)
 
 

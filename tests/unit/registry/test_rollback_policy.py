@@ -104,7 +104,7 @@ def test_games_of_another_net_before_the_install_or_still_to_come_do_not_count()
     decision = POLICY.should_rollback(replace(EMPTY, blocks=other + before + later), NOW + 13 * HOUR)
     assert decision.action is Action.KEEP
     assert decision.statistics.games == 0
-    assert decision.reason == "0 canary games and 0 games of jobs so far; 50 are needed"
+    assert decision.reason == "0 canary games and 0 games from jobs so far; 50 are needed"
 
 
 def test_a_win_rate_threshold_can_speak_before_the_elo_threshold():
@@ -264,7 +264,7 @@ def test_a_manual_rollback_needs_only_a_reason():
     [
         ({"blocks": blocks([3])}, "0 to 2 won games, not 3"),
         ({"blocks": blocks([1], "stranger")}, "no baseline is known for the opponent 'stranger'"),
-        ({"baselines": (Baseline(ANCHOR, (1, 2)),)}, "counts no blocks of hex8_2p"),
+        ({"baselines": (Baseline(ANCHOR, (1, 2)),)}, "has no valid block counts for hex8_2p"),
         ({"baselines": (Baseline(ANCHOR, (0, 0, 0)),)}, "counts no blocks"),
         ({"jobs": (JobReport(MODEL, NOW, 0, 0),)}, "at least one game"),
         ({"jobs": (JobReport(MODEL, NOW, 3, 4),)}, "at least one game"),

@@ -118,7 +118,7 @@ def test_an_empty_shard_and_a_head_that_cannot_be_read_back_are_refused(tmp_path
         write_shard(tmp_path, played_games(count=1), shard_head(created_at=naive))
     with pytest.raises(InvariantError, match="not a JSON object"):
         write_shard(tmp_path, played_games(count=1), shard_head(search={"x": float("nan")}))
-    with pytest.raises(InvariantError, match="host: must be printable text"):
+    with pytest.raises(InvariantError, match="host: must be a printable string"):
         write_shard(tmp_path, played_games(count=1), shard_head(host="a\nb"))
     assert list(tmp_path.iterdir()) == []
 

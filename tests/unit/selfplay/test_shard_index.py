@@ -118,7 +118,7 @@ def test_what_is_refused_is_said_and_not_counted(index, folder):
     reasons = {it.file: it.reason for it in found.refused}
     assert found.totals == {}
     assert len(reasons) == 3
-    assert reasons[f"{'c' * 16}.json"] == f"its name does not match its content, which is {manifest(1).stem}"
+    assert reasons[f"{'c' * 16}.json"] == f"its name does not match its content; expected {manifest(1).stem}"
     assert reasons[f"{manifest(2).stem}.json"].startswith("played under rules dddddddddddddddd, but this version has")
     assert reasons[f"{'e' * 16}.json"].startswith("manifest: not JSON")
     assert str(folder) not in "".join(reasons.values())

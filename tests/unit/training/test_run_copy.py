@@ -55,10 +55,10 @@ def test_what_is_no_copy_is_refused_before_anything_is_written(run: Path, tmp_pa
                 archive.writestr(FILES[0], "")
     if planted in {"cut", "empty"}:
         path.write_bytes(path.read_bytes()[: 100 if planted == "cut" else 0])
-    with pytest.raises(StorageError, match="not a copy of a training run"):
+    with pytest.raises(StorageError, match="not a training run archive"):
         read_run_copy(path)
     if planted != "head":
-        with pytest.raises(StorageError, match="not a copy of a training run"):
+        with pytest.raises(StorageError, match="not a training run archive"):
             unpack_run(path, tmp_path / "there")
         assert [*(tmp_path / "there").iterdir()] == []
 

@@ -146,7 +146,7 @@ def test_a_node_that_has_not_answered_three_times_is_left_alone_for_five_minutes
     for _ in range(3):
         assert asyncio.run(look())[0] == "unhealthy"
     clock.now += 100
-    assert asyncio.run(look()) == ("unknown", ("probe: not checked for another 200 s: failed 3 times, last: no way",))
+    assert asyncio.run(look()) == ("unknown", ("probe: next check in 200 s: failed 3 times, last error: no way",))
     assert len(probe.asked) == 3
     clock.now += 200
     probe.answers["b"] = OK
@@ -183,7 +183,5 @@ def test_a_silent_node_is_asked_directly_and_left_alone_after_a_while():
     }  # fmt: skip
     for _ in range(3):
         found = asyncio.run(checks.ask_silent(["b"]))
-    assert found["b"] == (
-        "not checked for another 300 s: failed 3 times, last: http://b/health cannot be reached: refused"
-    )
+    assert found["b"] == ("next check in 300 s: failed 3 times, last error: http://b/health cannot be reached: refused")
     assert probe.asked.count("b") == 3

@@ -256,7 +256,7 @@ def test_a_win_rate_of_the_environment_is_asked_of_the_next_gauntlet_and_of_ever
     assert getattr(gate_form(strict), opponent) == 0.93
     told = why(PromotionController(strict, world.read).decide(world.state, BEGAN))
     assert f"against {opponent}" in told
-    assert "the gate has 0.93" in told
+    assert "the gate requires 0.93" in told
     assert PromotionController(by(), world.read).decide(world.state, BEGAN).bodies
 
 

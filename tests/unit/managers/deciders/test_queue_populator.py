@@ -219,7 +219,9 @@ def test_a_job_whose_time_is_over_ends_for_another_configuration(cluster: Cluste
     cluster.later(599)
     assert ends(cluster, populator(GAME, OTHER)) == {}
     cluster.later(1)
-    assert ends(cluster, populator(GAME, OTHER)) == {name: "stopped after its time slot, to give another game a turn"}
+    assert ends(cluster, populator(GAME, OTHER)) == {
+        name: "stopped at the end of its time slice, to give another game a turn"
+    }
     assert [task.game for task in queues(cluster, populator(GAME, OTHER))] == [OTHER]
 
 

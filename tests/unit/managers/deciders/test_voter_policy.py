@@ -204,8 +204,8 @@ def test_a_voter_that_people_have_chosen_stays():
 @pytest.mark.parametrize(
     ("nodes", "deaf", "silent_s", "expected"),
     [
-        ("ab", "", {}, "for 3 nodes that can vote; in contact with: a, b"),
-        ("abc", "c", {}, "for 3 nodes that can vote; in contact with: a, b"),
+        ("ab", "", {}, "for 3 nodes that can vote; reachable: a, b"),
+        ("abc", "c", {}, "for 3 nodes that can vote; reachable: a, b"),
         ("abc", "", {}, ""),
         ("abc", "", {"c": 40.0}, "for c, silent for 40 s: no node can take its place"),
         ("abcd", "", {"c": 40.0}, f"for c, silent for 40 s: d takes its place after {PATIENCE_S:.0f} s"),

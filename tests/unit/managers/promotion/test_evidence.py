@@ -25,7 +25,7 @@ from tests.unit.managers.splitting import Splitting
 from tests.unit.managers.verdicts import STRONG, WEAK, played, told
 
 GUEST = "guest.12345678"
-FAULT = "9 of 100 decisions are not those of the named players"
+FAULT = "9 of 100 decisions differ from what the named players would choose"
 
 
 class Desk:

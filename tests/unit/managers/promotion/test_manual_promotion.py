@@ -213,7 +213,7 @@ def test_a_halted_node_plays_no_gauntlet_and_says_so():
         return await desk.evaluate(A)
 
     _, result = asked(ask, blocks=None)
-    assert result.failure_reason == "no gauntlet can start, because ada halted all jobs: resume them first"
+    assert result.failure_reason == "cannot start a gauntlet because ada halted all jobs: resume them first"
 
 
 def test_a_cancelled_gauntlet_is_the_failure_reason():

@@ -128,7 +128,7 @@ def test_a_version_that_two_former_champions_have_is_refused_with_their_digests(
     assert (result.success, result.to_sha256) == (True, one)
 
 
-@pytest.mark.parametrize(("count", "why"), [(0, "no champion"), (1, "no earlier champion that is not blocked")])
+@pytest.mark.parametrize(("count", "why"), [(0, "no champion"), (1, "no unblocked former champion")])
 def test_without_somebody_to_go_back_to_nothing_happens(tmp_path, nets, count, why):
     result = asked(tmp_path, nets[:count], lambda it: it.rollback_model(GAME, reason="weak"))
     assert (result.success, result.failure_reason) == (False, f"{GAME} has {why}")
@@ -155,7 +155,7 @@ def test_should_rollback_says_whether_and_why(tmp_path, nets):
         return rollback.should_rollback(GAME), rollback.should_rollback("hex8_3p")
 
     one, other = asked(tmp_path, nets[:2], ask)
-    assert one == (False, "0 canary games and 0 games of jobs so far; 50 are needed")
+    assert one == (False, "0 canary games and 0 games from jobs so far; 50 are needed")
     assert other == (False, "hex8_3p has no champion")
 
 

@@ -140,7 +140,7 @@ def test_the_net_of_another_game_is_refused_and_not_registered(folder):
         admit(folder.models, net.path, OTHER, NOW)
     assert ModelRegistry(folder.models).versions(KEY) == ()
     admit(folder.models, net.path, KEY, NOW)
-    with pytest.raises(RulesError, match="holds a net of hex8_2p, not of hex8_3p"):
+    with pytest.raises(RulesError, match="holds a net for hex8_2p, not of hex8_3p"):
         admitted(folder, net.path.name, OTHER, NEVER)
 
 

@@ -36,7 +36,7 @@ def test_machines_count_in_every_phase():
     for phase in Phase:
         rentals = {name: rental.model_copy(update={"phase": phase}) for name, rental in it.ledger.rentals.items()}
         count, why = decider.growth(it.ledger.model_copy(update={"rentals": rentals}), WORK, it.now)
-        assert (count, why) == (0, "the limit is reached: 4 machines are rented, and 4 are allowed")
+        assert (count, why) == (0, "limit reached: 4 machines are rented (maximum 4)")
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def test_machines_count_in_every_phase():
         ),
         (
             {"failed_starts": 4, "failed_at": 999_990.0},
-            "4 machines in a row did not start or cost too much; trying again in 110 s",
+            "4 machines in a row failed to start or were too expensive; trying again in 110 s",
         ),
         ({"plan": PLAN.model_copy(update={"machines": ()})}, "no machines are wanted"),
     ],

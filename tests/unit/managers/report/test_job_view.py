@@ -30,7 +30,7 @@ def test_a_job_that_waits_for_memory_says_how_much_each_node_has_left():
     player, other = cluster.queued(selfplay(model=A)), cluster.queued(training())
     machines = {"a": NodeCapacity(GB // 10, 0, frozenset(), frozenset())}
     around = Surroundings(cluster.state, cluster.now, machines=machines)
-    room = "has room; the job starts within a second"
+    room = "has capacity; the job will start within a second"
     small = f"a: has 0.10 GB of memory left for jobs; the job needs {NET_BYTES / GB:.2f}"
     assert why_of(cluster.state.jobs.active[player], around) == (
         f"waiting for a node ({small}; b: has 0.00 GB of memory left for jobs; the job needs "
@@ -44,7 +44,9 @@ def test_a_job_before_which_selfplay_gives_way_waits_for_the_dispatcher_alone():
     loop = Loop()
     loop.selfplay()
     loop.selfplay()
-    assert why(loop, loop.queue_training()) == f"waiting for a node ({NODE}: has room; the job starts within a second)"
+    assert why(loop, loop.queue_training()) == (
+        f"waiting for a node ({NODE}: has capacity; the job will start within a second)"
+    )
 
 
 @pytest.mark.parametrize(
@@ -118,7 +120,7 @@ def test_a_part_says_what_it_plays_and_its_gauntlet_who_has_played():
     gauntlet, part = cluster.gauntlet(), cluster.part()
     around = Surroundings(cluster.state, cluster.now)
     assert why_of(cluster.job(part), around) == (
-        "waiting for a node (a: is running that gauntlet itself; b: has room; the job starts within a second)"
+        "waiting for a node (a: is running that gauntlet itself; b: has capacity; the job will start within a second)"
     )
     fence = cluster.leased(part, "b")
     around = Surroundings(cluster.state, cluster.now)

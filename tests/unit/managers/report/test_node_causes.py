@@ -193,7 +193,7 @@ def test_a_machine_that_others_cannot_call_names_them():
     assert fleet.cause("a") == ("network", "b and c cannot reach it: no route to host")
     fleet.machines |= {"b": MachineReport(cores=64), "c": MachineReport(cores=64)}
     fleet.reports = {"a": {"round_trip_s": 2.5}}
-    assert fleet.cause("a") == ("network", "it takes 2.5 s to reach the leader")
+    assert fleet.cause("a") == ("network", "its round trip to the leader takes 2.5 s")
 
 
 def test_other_rules_are_a_matter_of_the_version():

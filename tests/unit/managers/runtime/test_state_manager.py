@@ -93,8 +93,8 @@ def test_the_cluster_epoch_never_falls(path: Path):
         ({"": 1}, "name must have 1 to 100 letters"),
         ({"x" * 101: 1}, "name must have 1 to 100 letters"),
         ({"a": "x" * VALUE_BYTES_MAX}, "at most 65536 are kept"),
-        ({"a": float("nan")}, "cannot be kept as JSON"),
-        ({"a": {1, 2}}, "cannot be kept as JSON"),
+        ({"a": float("nan")}, "cannot be stored as JSON"),
+        ({"a": {1, 2}}, "cannot be stored as JSON"),
         ({"cluster_epoch": -1}, "must be a whole number of at least 0"),
         ({"cluster_epoch": True}, "must be a whole number of at least 0"),
         ({"cluster_epoch": None}, "must be a whole number of at least 0"),
@@ -409,7 +409,7 @@ def test_closing_waits_for_a_hung_disk_only_so_long(path: Path, monkeypatch: pyt
             await asyncio.to_thread(hang.reached.wait, 30)
             second = asyncio.ensure_future(state.count_refusal("a"))
             await asyncio.sleep(0)
-        with pytest.raises(StorageError, match="was closed before this finished"):
+        with pytest.raises(StorageError, match="the store was closed before this call finished"):
             await second
         hang.go.set()
         await first  # it was being written; the disk has answered since

@@ -186,7 +186,7 @@ def test_versions_that_do_not_meet_are_refused_and_named(monkeypatch):
     new = acceptor()
     monkeypatch.setattr(module, "VERSIONS", (3, 4))
     with pytest.raises(
-        ChannelError, match="supports the protocol versions 3 to 4, this node 1 to 2; update both to the same release"
+        ChannelError, match="supports protocol versions 3 to 4, this node 1 to 2; update both to the same release"
     ):
         meet(dialler(), new)
 
@@ -234,7 +234,7 @@ def test_a_proof_of_one_side_is_none_of_the_other():
 
 def test_an_ephemeral_key_of_low_order_is_refused():
     content = encode_hello(Hello("dialler", 1, 1, CLUSTER, A, bytes(32), bytes(16)))
-    with pytest.raises(ChannelError, match="its key cannot be used"):
+    with pytest.raises(ChannelError, match="its key is unusable"):
         acceptor().receive(LENGTH.pack(len(content)) + content)
 
 

@@ -285,7 +285,9 @@ def test_what_was_under_way_when_the_raft_process_ended_may_have_been_written(ch
         wish = asyncio.create_task(served.add_voter("d"))
         await child.asked(GroupChangeRequest)
         child.tell(None)
-        with pytest.raises(StorageError, match="the raft process has ended; the change may or may not have been saved"):
+        with pytest.raises(
+            StorageError, match="the raft process has exited; the change may or may not have been saved"
+        ):
             await waiting
         with pytest.raises(StorageError, match="has ended"):
             await wish

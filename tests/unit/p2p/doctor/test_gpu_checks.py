@@ -65,11 +65,11 @@ def test_a_healthy_gpu_passes():
         ),
         (
             {"selfplay": {"jobs": 5, "busy_share": 0.5}, "": {"memory_free_bytes": 79 * GB}}, {}, "cause",
-            "its free memory (79.0 GB) is enough for 5 jobs, not for 16", "stop other programs that use its memory",
+            "free GPU memory (79.0 GB) is enough for 5 jobs, not for 16", "stop other programs that use GPU memory",
         ),
         (
             {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 15.0}}, {"size": "nano"}, "cause",
-            "16 cores are too few for this GPU: a nano net needs about 43", "use more cores for each GPU",
+            "16 cores are not enough for this GPU: a nano net needs about 43", "use more cores for each GPU",
         ),
         (
             {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0}}, {}, "cause",
@@ -96,7 +96,7 @@ def test_a_healthy_gpu_passes():
         ({"net": {"differences": {"fp32": float("nan")}}}, {}, "net", "H100: wrong results", "do not use this GPU"),
         (
             {"": {"heat": {"celsius": 91, "slowed_share": 0.43}}}, {}, "heat",
-            "it reached 91 °C, and heat throttled it for 43% of the time", "clean its fans",
+            "it reached 91 °C and was thermally throttled 43% of the time", "clean its fans",
         ),
         (
             {"selfplay": {"trouble": "a job ran on another device: it was granted GPU-a but is running on CPU cores"}},

@@ -149,7 +149,7 @@ def test_nets_are_what_they_are_called(facts: dict[str, object], level: Level, w
         ({"connects": True, "health": "ok", "ahead_s": -6.0}, WARN, "6 s behind"),
         ({"connects": True, "health": "ok", "ahead_s": 75.0}, FAIL, "75 s ahead"),
         ({"connects": True, "health": "failing"}, WARN, "failing"),
-        ({"connects": True, "trouble": "/health answers 404"}, FAIL, "did not respond like a RingRift node"),
+        ({"connects": True, "trouble": "/health answers 404"}, FAIL, "did not return a valid RingRift response"),
         ({"trouble": "Connection refused"}, FAIL, "Connection refused"),
     ],
 )

@@ -102,5 +102,5 @@ def test_a_folder_with_another_key_does_not_begin(tmp_path: Path):
 def test_a_damaged_key_ends_the_start_with_what_to_do(tmp_path: Path):
     life(tmp_path)
     (tmp_path / "identity" / "node.key").write_bytes(b"x")
-    with pytest.raises(StorageError, match="is damaged; restore it from a copy"):
+    with pytest.raises(StorageError, match="is damaged; restore it from a backup"):
         life(tmp_path)

@@ -47,7 +47,7 @@ def test_an_adopted_id_is_kept_unless_a_person_confirms_it(tmp_path: Path, monke
     with_id(tmp_path)
     done = typed(tmp_path, text=text)
     assert done.exit_code != 0
-    assert f"type the first digits of its id ({'d' * 8}) to continue" in done.output
+    assert f"type the first digits of the cluster id ({'d' * 8}) to continue" in done.output
     assert known(tmp_path) == ADOPTION
 
 

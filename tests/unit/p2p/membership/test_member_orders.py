@@ -87,9 +87,9 @@ def test_a_node_is_drained_once_its_jobs_have_ended_and_others_have_its_files():
     assert (first.done, first.waits) == (False, (f"{job} must finish",))
     assert leader.cluster.state.members["b"].draining
     leader.cluster.do(Complete(job=job, fence=fence, outcome=training_outcome("f" * 64)))
-    assert do(leader.orders.drain("b")).waits == ("the list of files on b cannot be fetched yet",)
+    assert do(leader.orders.drain("b")).waits == ("cannot fetch the file list from b yet",)
     leader.files["b"] = (FILE,)
-    assert do(leader.orders.drain("b")).waits == ("other nodes are copying 1 files that only it has (2.0 MB)",)
+    assert do(leader.orders.drain("b")).waits == ("other nodes are copying 1 files that exist nowhere else (2.0 MB)",)
     leader.files["b"] = ()
     last = do(leader.orders.drain("b"))
     assert (last.done, last.text) == (True, "b is drained: its machine can be switched off")
@@ -112,7 +112,9 @@ def test_a_drained_voter_gives_its_vote_to_another_node_or_keeps_it():
 def test_a_silent_node_keeps_what_only_it_has():
     leader = Leader("abc")
     leader.silent["b"] = "silent for 40 s"
-    assert do(leader.orders.drain("b")).waits == ("b is silent for 40 s: the files that only it has cannot be copied",)
+    assert do(leader.orders.drain("b")).waits == (
+        "b is silent for 40 s: cannot copy the files that exist only on that node",
+    )
 
 
 @pytest.mark.parametrize(("nodes", "left"), [("abcd", "acd"), ("abc", "ac")])

@@ -69,7 +69,7 @@ def test_frames_arrive_both_ways_until_one_is_repeated_changed_or_added():
 def test_another_node_at_the_address_cannot_greet():
     async def test() -> None:
         for parties in (PARTIES._replace(called="c"), PARTIES._replace(caller="c"), PARTIES._replace(cluster_id="x")):
-            with pytest.raises(SocketError, match="another node has this address now"):
+            with pytest.raises(SocketError, match="this address now belongs to another node"):
                 await connected(parties)
 
     asyncio.run(test())

@@ -113,7 +113,7 @@ def test_a_clock_that_is_off_is_learned_and_the_call_repeated(ahead_s: float):
 @pytest.mark.parametrize("ahead_s", [-OFFSET_MAX_S - 100, OFFSET_MAX_S + 100])
 def test_a_clock_that_is_too_far_off_is_not_followed(ahead_s: float):
     async def test(calls: NodeCalls) -> None:
-        with pytest.raises(CallRefused, match="s; correct the wrong one"):
+        with pytest.raises(CallRefused, match="s; synchronize both with a time server"):
             await ask(calls)
 
     run(mesh(b=ahead_s), test)

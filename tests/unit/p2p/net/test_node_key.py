@@ -88,7 +88,7 @@ def test_a_damaged_key_is_said_and_kept(tmp_path: Path):
 def test_a_key_that_others_can_read_is_refused(tmp_path: Path, mode: int):
     node_key(tmp_path)
     key_file(tmp_path).chmod(mode)
-    with pytest.raises(StorageError, match="others can read it: create a new one, or run chmod 600"):
+    with pytest.raises(StorageError, match="readable by other users: create a new one, or run chmod 600"):
         node_key(tmp_path)
 
 

@@ -16,7 +16,7 @@ from tests.certificates import write_certificate
 from tests.guarded_node import guarded_node
 
 URL_ADVICE = "use https:// in the URL"
-ALL_OR_NONE = "give all nodes of a cluster --tls-cert and --tls-key, or none"
+ALL_OR_NONE = "set --tls-cert and --tls-key on all nodes in the cluster, or on none"
 
 
 async def remark_on(address: str, tls: ssl.SSLContext | None) -> str:

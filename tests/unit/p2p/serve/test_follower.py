@@ -70,7 +70,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
 @pytest.mark.parametrize(
     ("rules", "sha256", "problem"),
     [
-        (RULES_DIGEST, "a" * 64, "the file that it sent is not"),
+        (RULES_DIGEST, "a" * 64, "the file it sent does not match the digest"),
         (RULES_DIGEST, "../x", "not respond like"),
         ("b" * 64, "a" * 64, "rules"),
     ],
