@@ -155,6 +155,7 @@ class NodeCalls:
         self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler)
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
         self._met: OrderedDict[str, frozenset[str]] = OrderedDict()  # codes of the error of the latest failed call
+        self._failed: OrderedDict[str, None] = OrderedDict()  # nodes, since `take_failed` was called
         self._unproven_at: OrderedDict[str, float] = OrderedDict()  # when such a failure counted last
         self._good: OrderedDict[str, tuple[str, float]] = OrderedDict()  # the address that answered last, until when
 
@@ -168,6 +169,11 @@ class NodeCalls:
     def reset_breaker(self, node: str) -> None:
         """Reset the circuit breaker of a node that has restarted, so that it is called at once."""
         self._breaker.forget(node)
+
+    def take_failed(self) -> frozenset[str]:
+        """The nodes to which a call has timed out or lost its connection since this was last asked."""
+        failed, self._failed = self._failed, OrderedDict()
+        return frozenset(failed)
 
     async def ask(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
@@ -234,17 +240,21 @@ class NodeCalls:
         except TimeoutError:
             if not limit.expired():
                 raise
-            self._breaker.record_failure(node, f"no complete response within {call.timeout_s:g} s")
+            self._record_failure(node, f"no complete response within {call.timeout_s:g} s")
             raise CallTimedOut(node, f"no complete response within {call.timeout_s:g} s") from None
         except (Unreachable, CallTimedOut) as error:
             if self._counts(error):
-                self._breaker.record_failure(node, str(error))
+                self._record_failure(node, str(error))
             _remember(self._met, node, error.codes)
             raise
         except CallError:
             self._breaker.record_success(node)
             raise
         self._breaker.record_success(node)
+
+    def _record_failure(self, node: str, why: str) -> None:
+        self._breaker.record_failure(node, why)
+        _remember(self._failed, node, None)
 
     def _counts(self, error: CallError) -> bool:
         """Whether a failure counts for the circuit breaker."""

@@ -1,13 +1,13 @@
 """PathWatch: finds the paths to other nodes that drop large packets, names them, and has requests use smaller ones.
 
-It runs from the start of the process, because a node behind such a path cannot even join. Each node probes for itself,
-one address every 30 s, so a large cluster takes longer to cover; the node behind the VPN notices at once.
+It runs from the start of the process, because a node behind such a path cannot even join. Each node probes for itself:
+its peers at the start, any node after a call to it has failed, and otherwise one address every two minutes.
 """
 
 import asyncio
 import logging
 import ssl
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from contextlib import asynccontextmanager
 
 from managers.runtime.every import every
@@ -18,7 +18,9 @@ from p2p.net.segments import LIMITS
 
 ROUND_S = 15.0
 ROUND_TIMEOUT_S = 3600.0  # each probe has its own limit
-FIRST_MAX = 4  # addresses that a round probes for the first time, and so as many as a small cluster has
+FIRST_MAX = 4  # addresses that a round probes, and rounds that count as the start
+ROUTINE_ROUNDS = 8  # between two probes without a cause; one costs as many bytes as ten seconds of an idle node
+LOSSY_ROUNDS = 2  # the same while a path is known to drop packets
 SHOWN_MAX = 3  # findings
 
 logger = logging.getLogger(__name__)
@@ -31,6 +33,7 @@ class PathWatch:
         """`peers` are the addresses that are known before the node is in a cluster."""
         self.peers = set(peers)
         self.members: Callable[[], Mapping[str, str]] = dict  # the names of other nodes, by address
+        self.failed: Callable[[], Collection[str]] = tuple  # the nodes to which calls have failed since it was asked
         self._tls = tls
         self._probed: dict[str, int] = {}  # the round in which each address was last probed
         self._round = 0
@@ -58,19 +61,18 @@ class PathWatch:
         )
 
     async def probe_some(self) -> None:
-        """Probe some new addresses at first and after a loss; else, in every second round, the one that is due."""
+        """Probe some addresses that are suspect, or new at the start or after a loss; else rarely the oldest one."""
         self._round += 1
-        self._probed = {it: self._probed.get(it, 0) for it in (*self.peers, *self.members())}
+        names, failed = self.members(), self.failed()
+        self._probed = {it: self._probed.get(it, 0) for it in (*self.peers, *names)}
         self._losses = {address: it for address, it in self._losses.items() if address in self._probed}
         # the hash differs between processes, so that the nodes of a cluster do not all probe the same one
         waiting = sorted(self._probed, key=lambda it: (self._probed[it], it not in self.peers, hash(it)))
-        new = (
-            [it for it in waiting[:FIRST_MAX] if not self._probed[it]]
-            if self._round <= FIRST_MAX or self._losses
-            else []
-        )
+        is_eager = self._round <= FIRST_MAX or bool(self._losses)
+        urgent = [it for it in waiting if names.get(it) in failed or (is_eager and not self._probed[it])]
+        is_due = self._round % (LOSSY_ROUNDS if self._losses else ROUTINE_ROUNDS) == 0
         async with asyncio.TaskGroup() as probes:
-            for address in new or waiting[: self._round % 2]:
+            for address in urgent[:FIRST_MAX] or waiting[:is_due]:
                 probes.create_task(self._probe(address))
 
     async def _probe(self, address: str) -> None:

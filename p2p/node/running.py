@@ -8,6 +8,7 @@ limit. After a first signal the jobs stop cleanly and return to the queue; a sec
 """
 
 import asyncio
+import gc
 import logging
 import os
 import secrets
@@ -219,7 +220,7 @@ class NodeServer:
         self._peers = peer_watch(pipeline)
         self._backups = external_syncs(pipeline)
         watch = paths or PathWatch((), None)
-        watch.members = lambda: other_members(pipeline)
+        watch.members, watch.failed = lambda: other_members(pipeline), node.link.calls.take_failed
         self.board = StatusBoard(
             pipeline,
             self._services,
@@ -248,6 +249,7 @@ class NodeServer:
     async def run(self, limits: NodeWish, stop: Stop) -> bool:
         """Serve the running pipeline until the node should stop; True if the node should only restart."""
         async with self.serving(self._pipeline.settings.node, must_listen=limits.must_listen):
+            gc.freeze()  # collections pause the node, so they skip the modules and the state of the start
             mesh = self._node.mesh
             goes_on = await _until(self._pipeline, limits, stop, mesh.whereabouts.moved, mesh.life.removed())
             if stop.taken_away(spot=self._pipeline.settings.node.spot):

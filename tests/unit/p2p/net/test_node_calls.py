@@ -91,6 +91,16 @@ def test_calls_that_wait_for_a_proof_do_not_open_the_circuit_at_once():
     run(mesh(), test, CircuitBreaker(failure_threshold=3))
 
 
+def test_nodes_that_did_not_answer_are_named_once():
+    async def test(calls: NodeCalls) -> None:
+        await ask(calls)
+        with pytest.raises(Unreachable):
+            await calls.ask("c", "GET", "/jobs", timeout_s=5.0, bytes_max=1000)
+        assert (calls.take_failed(), calls.take_failed()) == ({"c"}, set())
+
+    run(mesh(), test)
+
+
 def test_a_refusal_has_status_code_and_words():
     async def test(calls: NodeCalls) -> None:
         with pytest.raises(CallRefused) as caught:

@@ -1,0 +1,76 @@
+"""When PathWatch probes which address; tests/e2e/test_lossy_path.py has a real path."""
+
+import asyncio
+
+import pytest
+
+from p2p.net.path_probe import PacketLoss
+from p2p.node import path_watch
+from p2p.node.path_watch import FIRST_MAX, ROUTINE_ROUNDS, PathWatch
+
+MEMBERS = {"b:1": "b", "c:1": "c"}
+
+
+class Paths:
+    """Stands in for the network, and notes each probe."""
+
+    def __init__(self, watch):
+        self.watch, self.lossy, self.failed, self.probed = watch, set(), set(), []
+
+    async def of(self, address, _tls):
+        self.probed.append(address)
+        return Probe(address, address in self.lossy)
+
+    def take_failed(self):
+        failed, self.failed = self.failed, set()
+        return failed
+
+    def rounds(self, count):
+        self.probed = []
+        for _ in range(count):
+            asyncio.run(self.watch.probe_some())
+        return sorted(self.probed)
+
+
+class Probe:
+    def __init__(self, ip, drops):
+        self.ip, self.drops = ip, drops
+
+    async def drops_large_packets(self):
+        return self.drops
+
+    async def measure(self):
+        return PacketLoss(self.ip, 1260, 1300, outward=True, inward=True)
+
+
+@pytest.fixture
+def paths(monkeypatch):
+    made = Paths(PathWatch((), None))
+    made.watch.members, made.watch.failed = MEMBERS.copy, made.take_failed
+    monkeypatch.setattr(path_watch, "PathProbe", made)
+    assert made.rounds(FIRST_MAX) == [*MEMBERS]
+    return made
+
+
+def test_sound_paths_are_probed_rarely_and_in_turn(paths):
+    assert paths.rounds(2 * ROUTINE_ROUNDS) == [*MEMBERS]
+
+
+def test_a_failed_call_has_its_path_probed_in_the_next_round(paths):
+    paths.lossy, paths.failed = {"c:1"}, {"c"}
+    assert paths.rounds(1) == ["c:1"]
+    assert [it.node for it in paths.watch.findings("a")] == ["c"]
+
+
+def test_a_repaired_path_is_no_longer_reported_after_a_minute(paths):
+    paths.lossy, paths.failed = {"c:1"}, {"c"}
+    paths.rounds(1)
+    paths.lossy = set()
+    paths.rounds(4)
+    assert paths.watch.findings("a") == ()
+
+
+def test_many_failed_calls_cause_few_probes(paths):
+    many = {f"n{it}:1": f"n{it}" for it in range(100)}
+    paths.watch.members, paths.failed = many.copy, {*many.values()}
+    assert len(paths.rounds(1)) == FIRST_MAX
