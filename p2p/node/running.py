@@ -147,6 +147,7 @@ async def run_node(
     `provenance` says where each setting comes from; without it only defaults are recognised.
     """
     stop, environment = Stop(), process_environment()
+    gc.freeze()  # a full collection pauses the node; this spares it the objects of all modules
     async with reporting(environment, screen) as shown:
         with signals(stop, shown, notices(environment)):
             await _run_until(stop, settings, wish, shown, provenance)
@@ -249,7 +250,6 @@ class NodeServer:
     async def run(self, limits: NodeWish, stop: Stop) -> bool:
         """Serve the running pipeline until the node should stop; True if the node should only restart."""
         async with self.serving(self._pipeline.settings.node, must_listen=limits.must_listen):
-            gc.freeze()  # collections pause the node, so they skip the modules and the state of the start
             mesh = self._node.mesh
             goes_on = await _until(self._pipeline, limits, stop, mesh.whereabouts.moved, mesh.life.removed())
             if stop.taken_away(spot=self._pipeline.settings.node.spot):
