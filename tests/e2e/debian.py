@@ -34,12 +34,20 @@ SERVICES = (
     "sudo systemctl start model-promoter",
 )
 NODE = "./setup_node_resilience.sh <node-id> <coordinator-url>"
+# as docs/guide/serve.md prints them, with the node on this machine
+SERVE = (
+    "echo 'SERVE_OPTIONS=--follow http://localhost:8770' | sudo install -m 600 /dev/stdin /etc/ringrift/serve.conf",
+    "sudo cp deploy/serve/ringrift-serve.service /etc/systemd/system/",
+    "sudo systemctl enable --now ringrift-serve",
+)
+MOVE = """curl -s localhost:8760/move -d '{"game": "hex8_2p", "plies": ["P 0,0 2"]}'"""
 TOKENS = "RINGRIFT_CLUSTER_AUTH_TOKEN=0123456789abcdef RINGRIFT_ADMIN_TOKEN=fedcba9876543210"
 PASSING = ("/proc", "/run", "/sys", "/tmp", "/var/log", "/var/tmp", "/var/lib/systemd", "/etc/*-")
 SKIPPED = " -o ".join(f"-path '{path}'" for path in PASSING)
 FIND = f"find / -xdev \\( {SKIPPED} \\) -prune -o"
 FILES = f"({FIND} -type f -print0 | xargs -0 sha1sum; {FIND} ! -type f -printf '%y %p %l\\n') | sort"
 IMAGE = "localhost/ringrift-test"
+SERVE_IMAGE = "localhost/ringrift-serve-test"
 BASE = "localhost/debian-test"
 Step = tuple[str, str]  # what was done, and what went wrong: "" is nothing
 
@@ -74,6 +82,7 @@ def services(folder: Path, system: Path) -> Iterator[Step]:
             well = said.endswith("code 0") or ("learning hex8_2p" in said and said.endswith("code 124"))
             yield command, "" if well else said
         yield "curl http://localhost:8770/health", wrong(machine, "curl -s http://localhost:8770/health", '"ok"')
+        yield from served(machine)
         node = NODE.replace("<node-id>", "gpu-1").replace("<coordinator-url>", "http://198.51.100.11:8770")
         for _ in range(2):
             said = machine.run(f"{deploy}{TOKENS} {node}\necho code $?", 600)
@@ -82,6 +91,19 @@ def services(folder: Path, system: Path) -> Iterator[Step]:
         yield "--purge", missing(machine.run("sh deploy/install-services.sh --purge"), "removed everything")
         left = set(machine.run(FILES).splitlines()) ^ set(before.splitlines())
         yield "nothing is left", "\n".join(sorted(left))
+
+
+def served(machine: BootedMachine) -> Iterator[Step]:
+    """The unit of `ringrift serve` beside a node: it answers, also after a kill; then it is removed."""
+    for command in SERVE:
+        said = machine.run(f"{command}\necho code $?", 1300)
+        yield command, "" if said.endswith("code 0") else said + machine.run("journalctl -n 20 -u ringrift-serve")
+    yield MOVE, missing(machine.run(MOVE), '"ply"')
+    machine.run("systemctl kill --signal=KILL ringrift-serve")
+    yield "the same after a kill", wrong(machine, MOVE, '"ply"')
+    machine.run("systemctl disable --now ringrift-serve")
+    yield "systemctl stop", missing(machine.run("systemctl show -p Result ringrift-serve"), "=success")
+    machine.run("rm -r /etc/systemd/system/ringrift-serve.service /etc/ringrift/serve.conf /var/cache/ringrift")
 
 
 def packages(folder: Path, system: Path) -> Iterator[Step]:
@@ -102,31 +124,34 @@ def packages(folder: Path, system: Path) -> Iterator[Step]:
 
 
 def image(folder: Path, system: Path) -> Iterator[Step]:
-    """The container file, built on this Debian and run as an image of its own."""
+    """The container files of a node and of `ringrift serve`, built on this Debian and run."""
     archive = folder / "system.tar"
     run("tar", "--create", "--file", archive, "--directory", system, "--exclude=./dev/*", ".")
     run("podman", "import", "--quiet", archive, BASE)
     archive.unlink()
-    options = ("--isolation=chroot", "--network=host", f"--build-arg=BASE={BASE}", "--build-arg=TORCH_BUILD=cpu")
-    form = ("--format=docker", "--quiet", "--tag", IMAGE, "--file", "deploy/Containerfile", ROOT)
-    done = run("podman", "build", *options, *form)
-    yield "podman build", "" if done.returncode == 0 else done.stderr
-    if done.returncode == 0:
-        yield from container(folder / "data")
-    run("podman", "rmi", "--force", IMAGE, BASE)
+    build = ("podman", "build", "--isolation=chroot", "--network=host", "--format=docker", "--quiet")
+    for tag, file, variables, arguments in (
+        (IMAGE, "deploy/Containerfile", (f"BASE={BASE}", "TORCH_BUILD=cpu"), ()),
+        (SERVE_IMAGE, "deploy/serve/Containerfile", (f"NODE_IMAGE={IMAGE}",), ("--public",)),
+    ):
+        done = run(*build, *(f"--build-arg={it}" for it in variables), "--tag", tag, "--file", file, ROOT)
+        yield f"podman build --file {file}", "" if done.returncode == 0 else done.stderr
+        if done.returncode == 0:
+            yield from container(folder / "data", tag, *arguments)
+    run("podman", "rmi", "--force", SERVE_IMAGE, IMAGE, BASE)
 
 
-def container(data: Path) -> Iterator[Step]:
-    """The image at work; its health check is run by hand, as podman needs systemd for that."""
+def container(data: Path, tag: str, *arguments: str) -> Iterator[Step]:
+    """An image at work; its health check is run by hand, as podman needs systemd for that."""
     data.mkdir(exist_ok=True)
     data.chmod(0o777)
     podman, name = ("podman", "--runtime=runc"), "ringrift-test"
     limits = ("--ulimit=nofile=4096:4096", "--ulimit=nproc=4096:4096", "--network=none", "--no-healthcheck")
-    check = json.loads(run("podman", "image", "inspect", "--format={{json .HealthCheck.Test}}", IMAGE).stdout)[1:]
+    check = json.loads(run("podman", "image", "inspect", "--format={{json .HealthCheck.Test}}", tag).stdout)[1:]
     try:
-        done = run(*podman, "run", "--detach", *limits, "--name", name, "--volume", f"{data}:/data", IMAGE)
+        done = run(*podman, "run", "--detach", *limits, "--name", name, "--volume", f"{data}:/data", tag, *arguments)
         yield "podman run", done.stderr
-        until = monotonic() + 300
+        until = monotonic() + 900  # the server compiles the rules first
         while (found := run(*podman, "exec", name, *check)).returncode and monotonic() < until:
             sleep(2)
         yield "its health check", found.stdout + found.stderr if found.returncode else ""
