@@ -29,6 +29,9 @@ ConfigOption = Annotated[
     Path | None,
     typer.Option(help="Settings file (default for --daemon: config/promotion_daemon.yaml, if it exists)."),
 ]
+ForceOption = Annotated[
+    bool, typer.Option("--force", help="Promote without playing games, even if the net is blocked.")
+]
 UrlOption = Annotated[
     str | None,
     typer.Option("--url", help="URL of a remote node that does the work; --model is then a path on that node."),
@@ -44,9 +47,7 @@ def promote(
     candidate: Annotated[Path | None, typer.Option(help="The same as --gauntlet --model.")] = None,
     games: GamesOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Play the gauntlet without promoting the net.")] = False,
-    force: Annotated[
-        bool, typer.Option("--force", help="Promote without playing games, even if the net is blocked.")
-    ] = False,
+    force: ForceOption = False,
     reason: Annotated[str, typer.Option(help="Reason for --force or --rollback, kept in the history.")] = BY_HAND,
     sync_to_cluster: SyncOption = False,
     rollback: Annotated[bool, typer.Option("--rollback", help="Block the champion; restore an earlier one.")] = False,

@@ -5,18 +5,20 @@ from typing import Annotated
 
 import typer
 
+FollowOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="URL|FOLDER",
+        help=(
+            "Source of the champions: a cluster node (repeatable), a node's data folder, or a folder of "
+            "canonical_GAME.pth files. Default: the nets that come with RingRift."
+        ),
+    ),
+]
+
 
 def serve(
-    follow: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="URL|FOLDER",
-            help=(
-                "Source of the champions: a cluster node (repeatable), a node's data folder, or a folder of "
-                "canonical_GAME.pth files. Default: the nets that come with RingRift."
-            ),
-        ),
-    ] = None,
+    follow: FollowOption = None,
     host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",
     port: Annotated[int, typer.Option(min=0, max=65535, help="Port to listen on; 0 picks a free one.")] = 8760,
     workers: Annotated[

@@ -28,7 +28,7 @@ def steps_of_run(*, rows_total: int, window: int, samples_before: int, batch: in
     allowed = int((passes * rows_total - samples_before) // batch)
     if allowed < max(1, wanted):
         raise RulesError(
-            f"{rows_total} rows allow only {max(0, allowed)} more steps at batch size {batch}: this net and its "
+            f"{rows_total} rows allow {max(0, allowed)} more steps at batch size {batch}: this net and its "
             f"ancestors have already seen {samples_before} samples (limit: {passes:g} passes per row); play new "
             "games first, or raise --passes"
         )

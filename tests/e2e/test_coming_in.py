@@ -193,7 +193,7 @@ def test_the_lobby_answers_health_and_status_and_its_id_is_cleared_by_hand_alone
             )
             assert (await answer.json())["adopted"] == adoption
             status = await (await session.get(f"http://127.0.0.1:{port}/status")).json()
-            assert (status["cluster_id"], "for p to found" in status["waits_for"]) == ("d" * 32, True)
+            assert (status["cluster_id"], "for p to create the cluster" in status["waits_for"]) == ("d" * 32, True)
         (found,) = await asyncio.to_thread(peers_found, [f"127.0.0.1:{port}"], wall, token=TOKEN)
         assert (found.health, found.cluster, found.trouble) == ("joining", "d" * 32, "")
         task.cancel()

@@ -73,7 +73,7 @@ def test_one_job_in_fp32_beside_another_program_fails_with_all_three_causes(mach
     assert code == 1
     assert lines["GPU 0 cause"].startswith("only 1 job may use it (jobs.gpu_slots_per_device is 1)")
     assert "selfplay uses fp32" in lines["GPU 0 precision"]
-    assert "blender (process 4242) has 5.4 GB of its memory" in lines["GPU 0 programs"]
+    assert "blender (process 4242) is using 5.4 GB of GPU memory" in lines["GPU 0 programs"]
     assert lines.keys() == {"GPU 0 cause", "GPU 0 precision", "GPU 0 programs", "GPU 0 selfplay"}
 
 

@@ -185,9 +185,11 @@ def test_a_user_is_told_where_kernels_are_kept_instead(
     monkeypatch.setattr(kernel_cache, "cache_dir", lambda: tmp_path / "full")
     lines: list[str] = []
     ensure_compiled(KernelSet.FIRST, lines.append)
-    assert f"kept in {tmp_path / 'kernels'}, because {tmp_path / 'full' / 'kernels'} cannot be written to" in lines[0]
+    assert (
+        f"cached in {tmp_path / 'kernels'}, because {tmp_path / 'full' / 'kernels'} is full or not writable" in lines[0]
+    )
     monkeypatch.setattr(kernel_cache, "can_cache", lambda: False)
-    assert "every process has to compile them again" in kernel_cache.cache_warning()
+    assert "every process has to recompile them" in kernel_cache.cache_warning()
     assert len(compiled) == 1
 
 

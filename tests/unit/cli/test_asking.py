@@ -68,7 +68,7 @@ def test_the_token_is_the_one_of_the_environment():
     with RecordedNode({"GET /jobs": {"jobs": []}}) as node:
         assert answer(choose_node(node.url, None, {"RINGRIFT_ADMIN_TOKEN": "a-token"}), "/jobs") == b'{"jobs": []}'
         assert node.asked[-1].headers["Authorization"] == "Bearer a-token"
-    with pytest.raises(ConfigError, match="RINGRIFT_ADMIN_TOKEN is not a token"):
+    with pytest.raises(ConfigError, match="RINGRIFT_ADMIN_TOKEN is not a valid token"):
         choose_node("http://a:1", None, {"RINGRIFT_ADMIN_TOKEN": "two words"})
 
 
@@ -93,7 +93,7 @@ def test_a_path_that_a_node_does_not_know_is_one_of_another_version():
 
     ask(answering(FakeDoor()), use)
     with RecordedNode() as node:
-        with pytest.raises(RingriftError, match="does not know the path /d: it runs another version of RingRift"):
+        with pytest.raises(RingriftError, match="has no route /d: it runs another version of RingRift"):
             answer(choose_node(node.url, None, {}), "/d?x=1")
-        with pytest.raises(RingriftError, match="does not know the path /status/d: remove /status from its URL"):
+        with pytest.raises(RingriftError, match="has no route /status/d: remove /status from its URL"):
             answer(choose_node(f"{node.url}/status", None, {}), "/d?x=1")

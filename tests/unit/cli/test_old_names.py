@@ -35,7 +35,7 @@ def test_without_a_name_all_deprecated_ones_are_told():
         ("unified_event_coordinator", "the names are the same"),
         ("BROADCAST", "MODEL_SYNC"),
         ("EPHEMERAL", "--spot"),
-        ("node.conf", "the same"),
+        ("node.conf", "unchanged"),
         ("unretire", "rejoins automatically"),
         ("promotion_daemon.yaml", "--daemon"),
         ("JobManager", "managers.jobs.job_manager.JobManager"),
@@ -63,7 +63,7 @@ def test_scripts_read_it_as_json():
 
 @pytest.mark.parametrize("name", ["no-such-name", "", " "])
 def test_an_unknown_name_is_said(name):
-    with pytest.raises(RulesError, match="is not a name from the documents"):
+    with pytest.raises(RulesError, match="is not a documented name"):
         told(name)
 
 

@@ -72,7 +72,7 @@ def test_outcomes_stand_before_the_nodes_and_what_is_missing_is_named():
     assert rows["node-2"][1:] == ["leader", "127.0.0.2:8770", "yes", "1", "1", "360", CHAMPION[:10], "0"]
     assert rows["node-3"][1:] == ["-", "127.0.0.3:8770", "restarting", "1", "0", "360", "-", "2"]
     assert "leader    node-2, epoch 5" in lines
-    assert f"waiting   the champion {CHAMPION[:10]} of {GAME} is not installed on node-1, node-3" in lines
+    assert f"waiting   the {GAME} champion {CHAMPION[:10]} is not installed on node-1, node-3" in lines
 
 
 def test_the_cluster_is_told_of_by_the_node_that_leads_whoever_has_the_highest_epoch():

@@ -130,7 +130,7 @@ def test_a_match_with_an_illegal_decision_is_not_shown(tmp_path: Path):
     match = stored_match()
     broken = match.games[0].model_copy(update={"decisions": (65_535,)})
     path = write_match(tmp_path, match.model_copy(update={"games": (broken, *match.games[1:])}))
-    with pytest.raises(StorageError, match="game 0 cannot be played"):
+    with pytest.raises(StorageError, match="cannot replay game 0"):
         show(str(path), None)
     path = path.rename(path.with_name("0123456789abcdef.json"))
     with pytest.raises(StorageError, match="damaged or renamed"):

@@ -71,7 +71,7 @@ def test_plies_and_commands_may_be_typed_in_other_ways():
 
 def test_a_file_of_plies_in_another_encoding_is_refused_with_the_cause(monkeypatch):
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("P 0,0 1\n".encode("utf-16")), encoding="utf-8"))
-    with pytest.raises(StorageError, match="not UTF-8; save a file of plies as UTF-8"):
+    with pytest.raises(StorageError, match="not UTF-8; save the ply file as UTF-8"):
         play_command.play(Game.start("hex8_2p"), ["human"], 1, None, Console(file=io.StringIO()))
 
 
@@ -109,9 +109,9 @@ def test_computers_play_a_whole_game_and_the_record_replays(tmp_path: Path):
     ("names", "message"),
     [
         (["robot"], "unknown player 'robot'"),
-        (["random"] * 3, "too many for a game with 2"),
+        (["random"] * 3, r"too many agents \(3\) for a game with 2"),
         (["greedy:16"], "greedy has no search"),
-        (["heuristic:9999999"], "at most 100000"),
+        (["heuristic:9999999"], "limited to 100000"),
         (["missing.pth"], "this file does not exist"),
     ],
 )

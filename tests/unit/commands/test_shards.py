@@ -81,7 +81,7 @@ def test_show_plays_a_game_and_marks_its_targets(path):
     assert f"won by {played.ending.reason}" in text[-1]
     manifest = json.loads("\n".join(lines_of(show_shard, path, None, as_json=False)))
     assert manifest["counts"]["games"] == 3
-    with pytest.raises(StorageError, match="their numbers are 0 to 2"):
+    with pytest.raises(StorageError, match="numbered 0 to 2"):
         show_shard(path, 3, print, as_json=False)
 
 

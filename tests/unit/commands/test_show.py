@@ -52,8 +52,8 @@ def test_a_game_is_found_by_an_id_that_is_a_number(tmp_path):
     [
         (":nobody", StorageError, "has no game 'nobody'; it contains hex8-2p-pub-000, .* and 61 more"),
         ("::999999", RulesError, "plies, not 999999"),
-        ("::x", RulesError, "'x' is not the number of a ply"),
-        ("::-1", RulesError, "'-1' is not the number of a ply"),
+        ("::x", RulesError, "'x' is not a ply number"),
+        ("::-1", RulesError, "'-1' is not a ply number"),
         ("/nowhere", StorageError, "this file does not exist"),
     ],
 )
@@ -68,7 +68,7 @@ def test_an_illegal_record_is_refused_with_the_ply(tmp_path):
     with pytest.raises(RulesError, match="ply 2: 'M 0,0>1,1' is not legal: the two cells are not in a straight line"):
         show(str(path), None)
     path.write_text(json.dumps({"bd": "hex8", "n": 2, "plies": [7]}))
-    with pytest.raises(RulesError, match="ply 1: neither a ply text nor"):
+    with pytest.raises(RulesError, match="ply 1: must be a ply string or"):
         show(str(path), None)
 
 

@@ -43,7 +43,7 @@ def test_a_game_that_lies_is_named(number):
         ({"ranks": game.ranks[::-1]}, "ranks"),
         ({"reason": "nothing"}, "reason nothing recorded"),
         ({"plies": game.plies + 1}, "plies"),
-        ({"decisions": game.decisions[:-1]}, "continues after the last decision"),
+        ({"decisions": game.decisions[:-1]}, "is not over after the last recorded decision"),
         ({"decisions": (*game.decisions, last)}, f"decision {len(game.decisions)}, {last}, is not legal there"),
         ({"decisions": (*game.decisions[:30], 65_535, *game.decisions[31:])}, "decision 30, 65535, is not legal"),
         ({"decisions": match.games[number - 2].decisions}, "does not begin with opening"),

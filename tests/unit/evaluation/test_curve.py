@@ -207,7 +207,7 @@ def test_nets_without_evaluations_stand_by_their_version_and_that_is_said():
     found = curve(matches)
     assert found.axis is Axis.VERSION
     assert [point.x for point in found.points] == [1, 2, 5]
-    assert "placed by version" in svg_curve(found)
+    assert "plotted by version" in svg_curve(found)
 
 
 def test_a_net_without_evaluations_stands_between_those_around_its_version():

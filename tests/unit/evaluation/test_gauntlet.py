@@ -148,7 +148,7 @@ def test_what_makes_no_gauntlet_is_refused(tmp_path: Path):
         run(tmp_path, strong(), opponents_of(HEX), games=7, games_max=7)
     with pytest.raises(RulesError, match="at least one game"):
         run(tmp_path, strong(), opponents_of(HEX), games=0)
-    with pytest.raises(RulesError, match="counted from 1"):
+    with pytest.raises(RulesError, match="numbers start at 1"):
         run(tmp_path, strong(), opponents_of(HEX), candidate_number=0)
     with pytest.raises(RulesError, match=r"a seed must be in"):
         run(tmp_path, strong(), opponents_of(HEX), seed=-1)
@@ -187,7 +187,7 @@ def test_a_result_is_read_as_it_was_written(tmp_path: Path):
     with pytest.raises(StorageError, match="not a valid gauntlet"):
         read_gauntlet(path)
     path.write_text(content.replace('"seed": 1', '"seed": 2'))
-    with pytest.raises(StorageError, match="its name does not match its content"):
+    with pytest.raises(StorageError, match="its content requires the name"):
         read_gauntlet(path)
     path.write_text(content.replace('"config_key": "hex8_2p"', '"config_key": "go"'))
     with pytest.raises(StorageError, match=r"config_key: .*unknown game 'go'"):
@@ -213,7 +213,7 @@ def test_results_that_cannot_be_are_refused(tmp_path: Path):
         ({"rows": [{**first, "share": first["share"] / 2}]}, "the win rate does not match the games"),
         ({"rows": [first, {**second, "match": first["match"]}]}, "a match can count for only one opponent"),
         ({"rows": [{**first, "llr": float("nan")}]}, "finite number"),
-        ({"config_key": "hex8_3p"}, "do not fit hex8_3p"),
+        ({"config_key": "hex8_3p"}, "do not match hex8_3p"),
         ({"config_key": "go"}, "unknown game 'go'"),
         ({"extra": 1}, "Extra inputs"),
     ]

@@ -96,7 +96,7 @@ def test_the_text_says_what_it_does_not_know():
     assert "a group that only won or only lost" in text
     assert "too few games to test the fit" in text
     without = text_table(leaderboard(read_tally_of(stored([net(2), net(3)], [0, 1]))))
-    assert "the mean of the agents is 1200 Elo" in without
+    assert "the mean rating is 1200 Elo" in without
 
 
 def test_the_text_names_the_agents_whose_games_do_not_fit():

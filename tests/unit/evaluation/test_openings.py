@@ -65,7 +65,7 @@ def test_the_maker_makes_the_book_again(key):
 
 def test_a_damaged_or_missing_book_is_refused(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setitem(books.DIGESTS, "hex8_2p", "0" * 64)
-    with pytest.raises(StorageError, match=r"hex8_2p.txt is damaged or of another version"):
+    with pytest.raises(StorageError, match=r"hex8_2p.txt is damaged or from another version"):
         books._read.__wrapped__("hex8_2p")
     monkeypatch.setattr(books, "FOLDER", "nowhere")
     with pytest.raises(StorageError, match=r"nowhere/hex8_3p.txt is missing"):

@@ -66,19 +66,19 @@ def game(number: int, **changes: object) -> Callable[[StoredMatch], StoredMatch]
 
 
 LIES = {
-    "another seed": (altered(lambda form: form.update(seed=8)), "not a part of this row"),
-    "other agents": (altered(lambda form: form.update(agents=form["agents"][::-1])), "not a part of this row"),
-    "another book": (altered(lambda form: form["book"].update(sha256="0" * 64)), "not a part of this row"),
-    "no part": (altered(lambda form: form.update(purpose="gauntlet")), "does not have the games of the blocks 2 to 3"),
-    "one block": (altered(lambda form: form.update(games=form["games"][:2])), "does not have the games"),
+    "another seed": (altered(lambda form: form.update(seed=8)), "belongs to another match"),
+    "other agents": (altered(lambda form: form.update(agents=form["agents"][::-1])), "belongs to another match"),
+    "another book": (altered(lambda form: form["book"].update(sha256="0" * 64)), "belongs to another match"),
+    "no part": (altered(lambda form: form.update(purpose="gauntlet")), "does not contain the games of blocks 2 to 3"),
+    "one block": (altered(lambda form: form.update(games=form["games"][:2])), "does not contain the games"),
     "blocks turned": (
-        altered(lambda form: form.update(games=form["games"][2:] + form["games"][:2])), "does not have the games",
+        altered(lambda form: form.update(games=form["games"][2:] + form["games"][:2])), "does not contain the games",
     ),
     "a block twice": (
-        altered(lambda form: form.update(games=form["games"][:2] * 2)), "does not have the games",
+        altered(lambda form: form.update(games=form["games"][:2] * 2)), "does not contain the games",
     ),
     "a block too many": (
-        altered(lambda form: form.update(games=form["games"] + form["games"][:2])), "does not have the games",
+        altered(lambda form: form.update(games=form["games"] + form["games"][:2])), "does not contain the games",
     ),
     "another winner": (game(0, winner=1, ranks=(2, 1)), "winner 1 recorded, 0 reached"),
     "an illegal ply": (game(1, decisions=(65535,)), "game 1 does not match its record"),

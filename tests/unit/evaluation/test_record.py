@@ -37,7 +37,7 @@ def test_a_changed_value_and_another_name_are_refused_with_the_right_name(tmp_pa
     path = write_match(tmp_path, MATCH)
     copy = tmp_path / "match (1).json"
     copy.write_bytes(path.read_bytes())
-    with pytest.raises(StorageError, match=f"damaged or renamed: .* does not match its content, {path.name}; copy"):
+    with pytest.raises(StorageError, match=f"damaged or renamed: its content requires the name {path.name}; copy"):
         read_match(copy)
     path.write_text(json.dumps(json.loads(path.read_text()) | {"seed": 77}, indent=2))
     with pytest.raises(StorageError, match="damaged or renamed"):

@@ -127,7 +127,7 @@ def test_hypotheses_and_rates_that_make_no_test_are_refused(wrong):
 
 @pytest.mark.parametrize("wrong", [[], [3], [1, 2, 3, 4, 5, 6], [1, -1, 2], [1.5, 0, 0], ["1", 0, 0]])
 def test_malformed_counts_are_refused(wrong):
-    with pytest.raises(RulesError, match="blocks"):
+    with pytest.raises(RulesError, match=r"blocks of 1 to|block counts must"):
         Sprt(0.5, 0.55).llr(wrong)
 
 

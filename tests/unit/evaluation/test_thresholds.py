@@ -70,7 +70,7 @@ def test_every_override_makes_a_test(share, players):
 def test_a_threshold_that_is_no_share_is_refused(wrong):
     with pytest.raises(RulesError, match="a threshold must be a share"):
         gate_rows(2, Thresholds(heuristic=wrong))
-    with pytest.raises(RulesError, match="no win rate can be distinguished"):
+    with pytest.raises(RulesError, match="leaves no higher win rate"):
         gate_rows(2, Thresholds(random=1 - 2e-16))
 
 
@@ -90,5 +90,5 @@ def test_error_rates_of_a_reign_sum_to_the_whole():
 
 
 def test_candidates_are_counted_from_one():
-    with pytest.raises(RulesError, match="counted from 1"):
+    with pytest.raises(RulesError, match="numbers start at 1"):
         alpha_of(0)

@@ -29,9 +29,9 @@ def middle() -> Game:
         ("C 0,0*3,0>4,0", r"a cap of 2 cannot capture a cap of 3 \(R101\)"),
         ("C 0,0*1,1>3,3", "1,1 holds nothing, so nothing can be captured there"),
         ("C 0,0*5,5>2,2", r"in the order from, over, to \(R101\)"),
-        ("P 0,0 1", r"P \(place rings: P cell count\) is not possible in movement \(R070\); now possible: M, C"),
-        ("NL", r"NL \(no line to process\) is not possible in movement"),
-        ("X 0,0", "no move begins with 'X'; now possible: M, C"),
+        ("P 0,0 1", r"P \(place rings: P cell count\) is not allowed in movement \(R070\); available now: M, C"),
+        ("NL", r"NL \(no line to process\) is not allowed in movement"),
+        ("X 0,0", "no move begins with 'X'; available now: M, C"),
         ("M 0,0-2,0", "invalid notation; to move a stack: M from>to"),
     ],
 )
@@ -62,7 +62,7 @@ def test_a_due_payment_is_named():
     markers = {"1,0": 1, "2,0": 1, "3,0": 1}
     game = position("square8_2p", {"0,0": "1", "7,7": "2"}, markers)
     play(game, "NP", "M 0,0>0,5", "L 0,0 1,0 2,0 3,0")
-    with pytest.raises(RulesError, match=r"you must first pay for the line \(R123\); now possible: EL"):
+    with pytest.raises(RulesError, match=r"you must first pay for the line \(R123\); available now: EL"):
         game.play("NL")
     with pytest.raises(RulesError, match="7,7 holds the stack 2 of seat 2, so it cannot pay"):
         game.play("EL 7,7")

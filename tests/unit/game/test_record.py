@@ -86,7 +86,9 @@ def test_games_before_a_bad_line_are_read(tmp_path):
 def test_only_what_is_not_one_game_a_line_has_a_size_limit(tmp_path, monkeypatch):
     monkeypatch.setattr(record_file, "WHOLE_BYTES_MAX", len(LINES.encode()) // 2 + 40)
     assert games_of(tmp_path / "games.json", LINES.encode() * 9) == GAMES * 9
-    with pytest.raises(StorageError, match=r"games\.json:1: a file without one game .* put each game on one line"):
+    with pytest.raises(
+        StorageError, match=r"games\.json:1: a file over .* one game per line; put each game on its own line"
+    ):
         games_of(tmp_path / "games.json", PRETTY.encode())
 
 

@@ -178,7 +178,7 @@ def test_what_ancestors_have_drawn_counts_against_the_rows(tmp_path, data):
     first = spec(data, tmp_path / "1", steps=0, batch=64, passes=2.0)
     train(first)
     again = spec(data, tmp_path / "2", parent=first.out / "candidate.pth", batch=64, steps=5, passes=2.0)
-    with pytest.raises(RulesError, match=r"allow 0 steps of 64 after the \d+ samples"):
+    with pytest.raises(RulesError, match=r"allow 0 more steps at batch size 64: .* seen \d+ samples"):
         train(again)
     assert_nothing_begun(again.out)
 
@@ -471,7 +471,7 @@ def test_a_parent_that_does_not_fit_is_refused_before_any_work(tmp_path, data, m
     [
         ({"size": "pico"}, RulesError, "unknown net size 'pico'"),
         ({"steps": 10**9}, RulesError, "play new games first, or raise --passes"),
-        ({"batch": 512, "steps": 1}, RulesError, "74 rows allow 0 steps of 512"),
+        ({"batch": 512, "steps": 1}, RulesError, "74 rows allow 0 more steps at batch size 512"),
         ({"game": "hex8_3p"}, StorageError, "no rows of hex8_3p"),
         ({"max_age_hours": 0.5}, StorageError, "or use --max-age-hours 0"),
     ],
@@ -550,7 +550,7 @@ def test_a_state_that_does_not_fit_the_net_is_refused(tmp_path, data, spoil):
     state = read_state(asked.out / "state.pt")
     spoil(state.trainer)
     write_state(asked.out / "state.pt", state)
-    with pytest.raises(StorageError, match=r"state\.pt: does not fit the net"):
+    with pytest.raises(StorageError, match=r"state\.pt: does not match the net"):
         train(asked)
 
 
@@ -572,7 +572,7 @@ def poisoned(step: int) -> Callable[..., Any]:
 def test_a_loss_that_is_no_number_ends_the_run_and_the_last_state_is_kept(tmp_path, data, monkeypatch, straight):
     asked = spec(data, tmp_path / "run")
     monkeypatch.setattr(Trainer, "step", poisoned(2))
-    with pytest.raises(TrainingError, match=r"NaN or infinite at step 4; the last good state is kept"):
+    with pytest.raises(TrainingError, match=r"NaN or infinite at step 4; the last good state is saved"):
         train(asked)
     assert read_state(asked.out / "state.pt").trainer["step"] == 2
     assert "NaN" not in (asked.out / "train.jsonl").read_text()

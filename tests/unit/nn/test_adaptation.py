@@ -54,5 +54,5 @@ def test_a_net_for_two_players_comes_back_from_four_unchanged():
 
 
 def test_a_board_of_another_shape_is_refused():
-    with pytest.raises(RulesError, match="another shape"):
+    with pytest.raises(RulesError, match="a different shape"):
         adapted(noisy_net("hex8_2p"), ConfigKey.parse("square8_2p"))

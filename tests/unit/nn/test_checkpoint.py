@@ -152,7 +152,7 @@ def test_a_comment_of_a_person_does_no_harm(tmp_path, content):
 
 def test_a_comment_about_another_net_is_refused(tmp_path, content):
     (tmp_path / "net.pth").write_bytes(content.replace(b'"version": 3', b'"version": 4'))
-    with pytest.raises(StorageError, match="describes another net"):
+    with pytest.raises(StorageError, match="describes a different net"):
         load_checkpoint(tmp_path / "net.pth")
 
 
@@ -366,5 +366,5 @@ def test_files_that_are_none(tmp_path, monkeypatch, content):
         load_checkpoint(tmp_path)
     monkeypatch.setattr(checkpoint, "SIZE_MAX", 100)
     (tmp_path / "large.pth").write_bytes(content)
-    with pytest.raises(StorageError, match="larger than"):
+    with pytest.raises(StorageError, match="exceeds the limit"):
         load_checkpoint(tmp_path / "large.pth")

@@ -66,9 +66,9 @@ def test_who_is_not_there_is_said():
         agent_of("nobody", HEX)
     with pytest.raises(RulesError, match="greedy has no search"):
         agent_of("greedy:4", HEX)
-    with pytest.raises(RulesError, match="at most 100000 simulations"):
+    with pytest.raises(RulesError, match="limited to 100000 simulations"):
         agent_of("heuristic:100001", HEX)
-    with pytest.raises(RulesError, match="for a time in seconds, add an s at the end"):
+    with pytest.raises(RulesError, match="for a time in seconds, append s"):
         player_of("heuristic:0.5", HEX, np.random.default_rng(1))
 
 

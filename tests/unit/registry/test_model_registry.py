@@ -365,7 +365,7 @@ def test_no_backup_a_damaged_one_and_one_of_another_game_are_refused(filled, reg
         filled.restore_backup(KEY, NOW, REASON)
     foreign = saved_net(tmp_path, 1, key=ConfigKey.parse("square8_2p"))
     filled.files.backup(KEY).write_bytes(foreign.path.read_bytes())
-    with pytest.raises(RulesError, match="of square8_2p, not of hex8_2p"):
+    with pytest.raises(RulesError, match="for square8_2p, not hex8_2p"):
         filled.restore_backup(KEY, NOW, REASON)
     assert filled.production(KEY).sha256 == nets[1].sha256
 
@@ -446,7 +446,7 @@ def test_a_link_that_cannot_be_made_leaves_an_install_to_finish(filled, nets, mo
 
 def test_a_disk_that_changes_what_is_written_is_noticed_before_the_file_takes_its_name(filled, nets, monkeypatch):
     monkeypatch.setattr(model_files, "write_whole", lambda path, content: path.write_bytes(content[:-1] + b"?"))
-    with pytest.raises(StorageError, match="reading it back"):
+    with pytest.raises(StorageError, match="the data read back differs"):
         filled.install(KEY, 3, NOW, REASON)
     monkeypatch.undo()
     assert digests(filled) == (nets[1].sha256, nets[0].sha256)
@@ -478,7 +478,7 @@ def test_an_index_that_is_no_database_says_what_to_do_and_is_made_anew(filled, n
     index = filled.files.root / "registry.sqlite"
     index.write_bytes(content)
     for call in (lambda: filled.versions(KEY), lambda: filled.register(nets[3].path, NOW), filled.check):
-        with pytest.raises(StorageError, match=r"registry\.sqlite.*move it away.*repair"):
+        with pytest.raises(StorageError, match=r"registry\.sqlite.*move it elsewhere.*repair"):
             call()
     index.rename(index.with_name("away"))
     done = filled.repair(NOW)
@@ -493,7 +493,7 @@ def test_an_index_whose_pages_are_overwritten_is_no_answer(filled):
     content = bytearray(index.read_bytes())
     content[4096:] = b"\xff" * (len(content) - 4096)
     index.write_bytes(content)
-    with pytest.raises(StorageError, match="move it away"):
+    with pytest.raises(StorageError, match="move it elsewhere"):
         filled.versions(KEY)
 
 
@@ -520,7 +520,7 @@ def test_a_write_ahead_log_without_its_index_is_not_taken_over(filled):
     index = filled.files.root / "registry.sqlite"
     index.unlink()
     index.with_name("registry.sqlite-wal").write_bytes(b"old")
-    with pytest.raises(StorageError, match="move that away too"):
+    with pytest.raises(StorageError, match="move the -wal and -shm files elsewhere too"):
         filled.repair(NOW)
 
 

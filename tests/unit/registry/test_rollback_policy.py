@@ -265,7 +265,7 @@ def test_a_manual_rollback_needs_only_a_reason():
         ({"blocks": blocks([3])}, "0 to 2 won games, not 3"),
         ({"blocks": blocks([1], "stranger")}, "no baseline is known for the opponent 'stranger'"),
         ({"baselines": (Baseline(ANCHOR, (1, 2)),)}, "has no valid block counts for hex8_2p"),
-        ({"baselines": (Baseline(ANCHOR, (0, 0, 0)),)}, "counts no blocks"),
+        ({"baselines": (Baseline(ANCHOR, (0, 0, 0)),)}, "has no valid block counts"),
         ({"jobs": (JobReport(MODEL, NOW, 0, 0),)}, "at least one game"),
         ({"jobs": (JobReport(MODEL, NOW, 3, 4),)}, "at least one game"),
         ({"installed_at": NOW.replace(tzinfo=None)}, "time zone"),

@@ -233,7 +233,7 @@ def test_a_copy_under_another_name_is_a_duplicate(path):
     for copy in ("0000", "zzzz"):
         assert found[copy].fault is ShardFault.DUPLICATE
         assert f"duplicate of {path.stem}" in found[copy].reason
-        refused(path.with_name(copy + ".npz"), ShardFault.NAME, f"that of {path.stem}")
+        refused(path.with_name(copy + ".npz"), ShardFault.NAME, f"does not match its content; expected {path.stem}")
 
 
 def test_the_same_games_in_another_shard_are_found(tmp_path):

@@ -169,7 +169,7 @@ def test_a_search_ends_with_the_champion_that_began_it(asked: Asked, tmp_path: P
     assert begun not in asked.answers
     assert asked.move(champion=new, game=GAME, sims=0)["chances"] == [1, 0]
     assert asked.answer(begun)["chances"] == pytest.approx(asked.move(game=GAME, sims=40)["chances"], abs=1e-3)
-    assert "cannot be loaded" in asked.move(503, champion=old, game=GAME)["message"]
+    assert "cannot load the champion" in asked.move(503, champion=old, game=GAME)["message"]
     assert "config_key" in asked.load(expert_net(ConfigKey.parse("hex8_3p")), 503)["message"]
     assert asked.move(champion=new, game=GAME, sims=0)["player"]["sha256"] == new.sha256
 
@@ -184,7 +184,7 @@ def test_a_search_ends_with_the_champion_that_began_it(asked: Asked, tmp_path: P
         ({"game": GAME, "position": {"h": [1, 1], "e": [0, 0], "t": [0, 0]}}, 400, "do not add up to 2 x 18"),
         ({"game": GAME, "position": {"f": [], "h": [18, 18], "e": [0, 0], "t": [0, 0]}}, 400, "'f' must be"),
         ({"record": {"bd": "hex8", "n": 2, "L": 5, "plies": []}}, 400, "lines have 4 markers"),
-        ({"record": {"bd": "hex8", "n": 2, "plies": ["NL"] * 5001}}, 400, "at most 5000"),
+        ({"record": {"bd": "hex8", "n": 2, "plies": ["NL"] * 5001}}, 400, "the limit is 5000"),
         ({"game": GAME, "rules": "abc"}, 409, "uses the rules"),
         ({"record": RECORDS[0]}, 409, "the game is over: seat"),
     ],

@@ -37,15 +37,18 @@ def test_a_run_makes_as_many_steps_as_the_rows_allow(changes, expected):
 @pytest.mark.parametrize(
     ("changes", "message"),
     [
-        ({"wanted": 401}, "10000 rows allow 400 steps of 100 after the 0 samples that this net and its ancestors have"),
-        ({"samples_before": 39_901}, "10000 rows allow 0 steps of 100 after the 39901 samples"),
-        ({"samples_before": 40_000}, "allow 0 steps"),
-        ({"samples_before": 40_000, "passes": 1.0}, "allow 0 steps"),  # drawn when the limit was higher
+        (
+            {"wanted": 401},
+            "10000 rows allow 400 more steps at batch size 100: .* ancestors have already seen 0 samples",
+        ),
+        ({"samples_before": 39_901}, "10000 rows allow 0 more steps at batch size 100: .* seen 39901 samples"),
+        ({"samples_before": 40_000}, "allow 0 more steps"),
+        ({"samples_before": 40_000, "passes": 1.0}, "allow 0 more steps"),  # drawn when the limit was higher
         (
             {"rows_total": 20, "window": 20},
-            r"20 rows allow 0 steps of 100 .*\(4 passes per row\): play new games first",
+            r"20 rows allow 0 more steps at batch size 100: .*\(limit: 4 passes per row\); play new games first",
         ),
-        ({"passes": 0.5, "wanted": 51}, r"\(0.5 passes per row\): play new games first, or raise --passes"),
+        ({"passes": 0.5, "wanted": 51}, r"\(limit: 0.5 passes per row\); play new games first, or raise --passes"),
     ],
 )
 def test_a_run_that_would_wear_the_rows_out_is_refused_with_what_to_do(changes, message):

@@ -139,9 +139,12 @@ def test_a_shard_that_vanished_is_named_in_one_line(data):
 @pytest.mark.parametrize(
     ("program", "message"),
     [
-        ("import os; os.kill(os.getpid(), 9)", "batches was killed by SIGKILL; the system does this when memory runs"),
-        ("import os; os.kill(os.getpid(), 11)", "batches was killed by SIGSEGV$"),
-        ("raise KeyError('x')", "batches ended with exit code 1: KeyError: 'x'"),
+        (
+            "import os; os.kill(os.getpid(), 9)",
+            "batch loader was killed by SIGKILL; the system does this when memory runs",
+        ),
+        ("import os; os.kill(os.getpid(), 11)", "batch loader was killed by SIGSEGV$"),
+        ("raise KeyError('x')", "batch loader exited with code 1: KeyError: 'x'"),
     ],
 )
 def test_a_loader_that_dies_is_an_error_with_its_cause(tmp_path, monkeypatch, program, message):

@@ -85,7 +85,7 @@ def test_what_is_no_state_is_refused(tmp_path, foreign):
     content = io.BytesIO()
     torch.save(foreign, content)
     (tmp_path / "state.pt").write_bytes(content.getvalue())
-    with pytest.raises(StorageError, match=r"not the state of a training run|not a file in the format"):
+    with pytest.raises(StorageError, match=r"not a training state file|not a file in the format"):
         read_state(tmp_path / "state.pt")
 
 

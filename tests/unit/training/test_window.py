@@ -283,7 +283,9 @@ def test_a_missing_folder_is_said(tmp_path):
 def test_stale_data_is_refused_unless_asked_for(tmp_path):
     shard(tmp_path)
     store, key, later = ShardStore((tmp_path,)), ConfigKey.parse(KEY), NOON + timedelta(hours=48, seconds=1)
-    with pytest.raises(StorageError, match="the newest shard of hex8_2p is 48 hours old, more than 48: play new games"):
+    with pytest.raises(
+        StorageError, match="the newest shard of hex8_2p is 48 hours old \\(limit: 48\\): play new games"
+    ):
         commit_window(store, key, later, timedelta(hours=48))
     assert commit_window(store, key, later, timedelta(hours=49)).games == commit_window(store, key, later, None).games
 

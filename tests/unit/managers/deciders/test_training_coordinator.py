@@ -131,7 +131,9 @@ def test_a_later_run_goes_on_from_the_current_net_and_counts_new_games_only(clus
 def test_rows_that_were_passed_over_often_enough_are_waited_for(cluster: Cluster):
     cluster.candidate(A, samples=23_000)
     cluster.data(200)  # 6000 rows allow 24,000 samples
-    assert why(cluster, coordinator()).startswith("6000 rows allow 7 steps of 128 after the 23000 samples")
+    assert why(cluster, coordinator()).startswith(
+        "6000 rows allow 7 more steps at batch size 128: this net and its ancestors have already seen 23000 samples"
+    )
     cluster.data(220)
     assert asked(cluster, coordinator()) == [GAME]
 
@@ -270,7 +272,7 @@ def test_a_run_asks_for_the_cores_that_it_may_use(cluster: Cluster):
 
 
 def test_a_run_that_the_rows_do_not_allow_cannot_be_ordered_either(cluster: Cluster):
-    with pytest.raises(RulesError, match="0 rows allow 0 steps"):
+    with pytest.raises(RulesError, match="0 rows allow 0 more steps"):
         coordinator().dispatch_training_job(cluster.state, GAME)
 
 

@@ -494,7 +494,7 @@ def test_a_reader_that_fell_behind_is_told():
         for seq in range(1, 9):
             ours.publish(resumed(seq))
         assert [event.seq for event in ours.since(3)] == [4, 5, 6, 7, 8]
-        with pytest.raises(RulesError, match="events after 2 are no longer kept"):
+        with pytest.raises(RulesError, match="events after 2 are no longer available"):
             ours.since(2)
 
     run(body, kept_max=5)
@@ -543,7 +543,7 @@ def test_a_flood_from_a_thread_is_bounded(monkeypatch: pytest.MonkeyPatch):
         (DONE, {"config": "hex9_2p"}, "config_key: .*hex9_2p"),
         (DONE, {**PAYLOAD, "final_loss": "low"}, "final_loss"),
         (DONE, {**PAYLOAD, "losss": 1.0}, "losss: Extra inputs"),
-        (DONE, {**PAYLOAD, "seq": 4}, "seq: belongs to the event"),
+        (DONE, {**PAYLOAD, "seq": 4}, "seq: is an event field"),
         (DONE, {**PAYLOAD, "board_type": "hex8"}, "board_type is 'hex8', but config_key has 'square8'"),
         ("EVALUATION_RESULT", {**PAYLOAD, "games_played": 0, "passed": True}, "games_played"),
     ],

@@ -452,7 +452,7 @@ def test_a_job_is_granted_no_more_cores_than_the_node_has(tmp_path: Path, cluste
         await until(lambda: not node.manager.running)
 
     run(main)
-    assert f"{name} asks for 64 cores; it gets the 4 of this node" in caplog.text
+    assert f"{name} requested 64 cores; limited to the 4 on this node" in caplog.text
 
 
 class Inputs:

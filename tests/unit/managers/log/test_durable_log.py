@@ -125,7 +125,7 @@ def test_damage_before_a_sound_record_is_an_error_and_changes_nothing(tmp_path):
     path = only(tmp_path, "log-*")
     content = path.read_bytes().replace(b"one", b"ONE")
     path.write_bytes(content)
-    with pytest.raises(StorageError, match=r"log-0*1: damaged after record 0; restore the folder from a copy"):
+    with pytest.raises(StorageError, match=r"log-0*1: damaged after record 0; restore the folder from a backup"):
         opened(tmp_path)
     assert path.read_bytes() == content
 
@@ -157,7 +157,7 @@ def test_a_log_that_ends_before_its_snapshot_is_an_error(tmp_path):
         only(tmp_path, f"log-*{number}").unlink()
     path = only(tmp_path, "log-*3")
     path.write_bytes(path.read_bytes()[:-1])
-    with pytest.raises(StorageError, match="the log ends with record 3, before the snapshot of 4"):
+    with pytest.raises(StorageError, match="the log ends at record 3, before the snapshot at record 4"):
         opened(tmp_path)
 
 
@@ -223,7 +223,7 @@ def test_a_disk_without_locks_is_said_as_such(tmp_path, monkeypatch):
         raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))
 
     monkeypatch.setattr(fcntl, "flock", refuse)
-    with pytest.raises(StorageError, match=r"cannot be locked .*; choose a folder on a disk of this machine") as raised:
+    with pytest.raises(StorageError, match=r"cannot be locked .*; choose a folder on a local disk") as raised:
         opened(tmp_path)
     assert not isinstance(raised.value, InUseError)
 

@@ -310,7 +310,7 @@ def test_force_does_not_promote_a_net_of_other_rules():
 
     desk, result = asked(ask, blocks=None)
     assert not result.promoted
-    assert "made for the rules 0000000000000000" in str(result.failure_reason)
+    assert "made for rules 0000000000000000" in str(result.failure_reason)
     assert desk.learner.champion is None
 
 

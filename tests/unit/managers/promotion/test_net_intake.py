@@ -140,7 +140,7 @@ def test_the_net_of_another_game_is_refused_and_not_registered(folder):
         admit(folder.models, net.path, OTHER, NOW)
     assert ModelRegistry(folder.models).versions(KEY) == ()
     admit(folder.models, net.path, KEY, NOW)
-    with pytest.raises(RulesError, match="holds a net for hex8_2p, not of hex8_3p"):
+    with pytest.raises(RulesError, match="contains a net for hex8_2p, not hex8_3p"):
         admitted(folder, net.path.name, OTHER, NEVER)
 
 
@@ -150,7 +150,7 @@ def test_a_reader_that_fails_is_told_by_its_last_line(folder):
         admitted(folder, "a.pth", command=NEVER)
     with pytest.raises(StorageError, match="an invalid result"):
         admitted(folder, "a.pth", command=(sys.executable, "-c", "print('{}')"))
-    with pytest.raises(StorageError, match="no process could be started"):
+    with pytest.raises(StorageError, match="cannot start a process"):
         admitted(folder, "a.pth", command=(str(folder.root / "nowhere"),))
 
 

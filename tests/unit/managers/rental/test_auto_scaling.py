@@ -75,9 +75,9 @@ def test_an_offer_is_not_taken_against_the_plan():
     it.rent("bb", price=0.8)
     it.list()
     decider, wish = scaling(it), MachineRequest(provider="vast", max_nodes=2)
-    assert "2.20 dollars per hour; 2 are allowed" in decider.obstacle(it.ledger, WISH, it.offer(0.4), it.now)
+    assert "2.20 dollars per hour (maximum 2)" in decider.obstacle(it.ledger, WISH, it.offer(0.4), it.now)
     assert "too expensive" in decider.obstacle(it.ledger, WISH, it.offer(1.1), it.now)
-    assert "2 such machines" in decider.obstacle(it.ledger, wish, it.offer(0.1), it.now)
+    assert "2 machines of this kind" in decider.obstacle(it.ledger, wish, it.offer(0.1), it.now)
     poor = it.ledger.model_copy(update={"plan": PLAN.model_copy(update={"budget_dollars": 1.5})})
     assert "budget is too small" in decider.obstacle(poor, WISH, it.offer(0.1), it.now)
 

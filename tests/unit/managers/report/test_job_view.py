@@ -90,7 +90,7 @@ def test_a_job_waits_for_a_node_that_is_fit():
     loop = Loop()
     job = loop.queue_training()
     assert why(loop, job, {NODE: "disk: 1 GB is free"}) == f"waiting for a node ({NODE}: disk: 1 GB is free)"
-    assert "has room; the job starts" in why(loop, job)
+    assert "has capacity; the job will start" in why(loop, job)
     loop.do(Drain(node=NODE, draining=True))
     assert why(loop, job) == f"waiting for a node ({NODE}: draining)"
 

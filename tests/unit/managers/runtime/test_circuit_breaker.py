@@ -120,7 +120,7 @@ def test_a_reason_is_one_line_and_a_name_is_not_too_long(breaker: CircuitBreaker
     breaker.record_failure("a", "two\nlines\x1b" + "x" * 1000)
     assert breaker.status()[0].reason.startswith("two lines?xxx")
     assert len(breaker.status()[0].reason) <= 300
-    with pytest.raises(RulesError, match="at most 200 letters"):
+    with pytest.raises(RulesError, match="at most 200 characters"):
         breaker.record_failure("x" * 201, "")
     assert breaker.can_execute("x" * 201)
 

@@ -88,7 +88,7 @@ def test_a_card_without_a_driver_is_named(tmp_path: Path, cards: list[tuple[str,
 def test_a_container_without_gpus_is_told_how_to_get_them(tmp_path: Path, loaded: bool):
     write(tmp_path, {"run/.containerenv": ""})
     text = trouble(driver(tmp_path, 1, devices=False) if loaded else pci(tmp_path, ("0x10de", GRAPHICS, "")), NO_DRIVER)
-    assert text.startswith("this container has no access to the GPU of its machine; start it with --gpus all (docker)")
+    assert text.startswith("this container has no access to the host's GPU; start it with --gpus all (docker)")
 
 
 def test_a_gpu_that_disappears_is_reported_for_a_week(tmp_path: Path):

@@ -90,9 +90,9 @@ def test_the_cluster_epoch_never_falls(path: Path):
 @pytest.mark.parametrize(
     ("facts", "message"),
     [
-        ({"": 1}, "name must have 1 to 100 letters"),
-        ({"x" * 101: 1}, "name must have 1 to 100 letters"),
-        ({"a": "x" * VALUE_BYTES_MAX}, "at most 65536 are kept"),
+        ({"": 1}, "name must be 1 to 100 characters"),
+        ({"x" * 101: 1}, "name must be 1 to 100 characters"),
+        ({"a": "x" * VALUE_BYTES_MAX}, "the maximum is 65536"),
         ({"a": float("nan")}, "cannot be stored as JSON"),
         ({"a": {1, 2}}, "cannot be stored as JSON"),
         ({"cluster_epoch": -1}, "must be a whole number of at least 0"),

@@ -203,7 +203,7 @@ def test_a_rollback_is_carried_out_and_becomes_history(tmp_path, nets, body):
 @pytest.mark.parametrize(
     ("body", "status", "message"),
     [
-        ({"model_id": GAME}, 409, "no earlier champion"),
+        ({"model_id": GAME}, 409, "no unblocked former champion"),
         ({"model_id": GAME, "to_version": 9}, 400, "hex8_2p has no former champion with version 9"),
         ({"model_id": GAME, "reason": " "}, 400, "needs a reason"),
         ({"model_id": "hex9_2p"}, 400, "unknown game"),

@@ -243,7 +243,7 @@ def test_the_lines_of_a_stream_are_messages():
 
 
 def test_a_message_that_is_too_long_is_no_event():
-    with pytest.raises(RingriftError, match="more than"):
+    with pytest.raises(RingriftError, match="an event exceeds"):
         list(messages([b"data: " + b"x" * 1000 + b"\n"] * 2000))
 
 

@@ -85,7 +85,7 @@ def test_a_token_over_plain_http_to_another_machine_is_warned_about(
 
 @pytest.mark.parametrize("token", ["two words", "secret\nsecret", "secret\r", "schlüssel"])
 def test_a_token_that_no_header_can_carry_is_refused_unsaid(token: str):
-    with pytest.raises(ConfigError, match="RINGRIFT_ADMIN_TOKEN is not a token") as refused:
+    with pytest.raises(ConfigError, match="RINGRIFT_ADMIN_TOKEN is not a valid token") as refused:
         NodeHttp("http://127.0.0.1:1", token).get("/health", NodeAnswer)
     assert token.split(maxsplit=1)[0] not in str(refused.value)
 

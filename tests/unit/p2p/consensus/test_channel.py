@@ -151,14 +151,14 @@ def test_a_frame_that_is_cut_off_never_comes(cut: int):
 
 
 def test_somebody_with_another_key_is_refused_on_either_side():
-    with pytest.raises(ChannelError, match="voter-a: does not have the key"):
+    with pytest.raises(ChannelError, match="voter-a: its key does not match"):
         meet(dialler(party(A, key=key_of("mallory"))), acceptor())
-    with pytest.raises(ChannelError, match="voter-b: does not have the key"):
+    with pytest.raises(ChannelError, match="voter-b: its key does not match"):
         meet(dialler(), acceptor(party(B, key=key_of("mallory"))))
 
 
 def test_somebody_unknown_is_refused_before_anything_is_answered():
-    with pytest.raises(ChannelError, match="not a voter that this node knows"):
+    with pytest.raises(ChannelError, match="not a known voter"):
         meet(dialler(party("stranger")), acceptor())
 
 
@@ -167,7 +167,7 @@ def test_a_voter_that_is_forgotten_during_the_handshake_is_refused():
     one, other = dialler(), acceptor(keys=keys)
     proof = one.receive(other.receive(one.begin()).reply).reply
     keys.clear()
-    with pytest.raises(ChannelError, match="does not have the key"):
+    with pytest.raises(ChannelError, match="its key does not match"):
         other.receive(proof)
 
 
@@ -178,7 +178,7 @@ def test_another_cluster_is_refused_and_named():
 
 def test_another_voter_than_the_one_dialled_is_refused():
     keys = {**KEYS, "voter-c": key_of("voter-c").public}
-    with pytest.raises(ChannelError, match="'voter-b' responded at the address of voter-c"):
+    with pytest.raises(ChannelError, match="expected voter-c at this address, but 'voter-b' responded"):
         meet(dialler(to="voter-c", keys=keys), acceptor())
 
 
@@ -205,17 +205,17 @@ def test_the_newest_version_that_both_speak_is_taken_and_cannot_be_talked_down(m
 
 def test_a_hello_sent_back_is_refused():
     one = dialler()
-    with pytest.raises(ChannelError, match="echoes what this node sent"):
+    with pytest.raises(ChannelError, match="echoed this node's handshake"):
         one.receive(one.begin())
     mirrored = replace(decode_hello(one.begin()[LENGTH.size :]), side="acceptor")
     for node in (A, B):
         content = encode_hello(replace(mirrored, node=node))
-        with pytest.raises(ChannelError, match="echoes what this node sent"):
+        with pytest.raises(ChannelError, match="echoed this node's handshake"):
             dialler().receive(LENGTH.pack(len(content)) + content)
 
 
 def test_two_diallers_do_not_meet():
-    with pytest.raises(ChannelError, match="echoes"):
+    with pytest.raises(ChannelError, match="echoed"):
         dialler().receive(dialler(party(B), to=A, seed=7).begin())
 
 
@@ -228,7 +228,7 @@ def test_a_proof_of_one_side_is_none_of_the_other():
     assert signed[module.Side.DIALLER] != signed[module.Side.ACCEPTOR]
     victim = dialler()
     victim._transcript, victim._claimed = transcript, B
-    with pytest.raises(ChannelError, match="does not have the key"):
+    with pytest.raises(ChannelError, match="its key does not match"):
         victim._accept_proof(signed[module.Side.DIALLER])
 
 

@@ -150,7 +150,7 @@ def test_a_dump_travels_in_parts(size: int):
 def test_parts_of_two_dumps_do_not_mix_and_end_somewhere(monkeypatch):
     together = SnapshotJoiner()
     together.feed(SnapshotPart(4, b"a", last=False))
-    with pytest.raises(PipeError, match="do not belong together"):
+    with pytest.raises(PipeError, match="snapshot parts do not match"):
         together.feed(SnapshotPart(5, b"b", last=True))
     monkeypatch.setattr(pipe, "DUMP_BYTES_MAX", 10)
     with pytest.raises(PipeError):

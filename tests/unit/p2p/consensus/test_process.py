@@ -170,7 +170,7 @@ def test_what_cannot_be_is_answered_with_a_reason():
 
 @pytest.mark.parametrize("message", [StopRaft(), Begin("c", "a", "k", "s", (), "lan", founded=False)])
 def test_what_comes_at_the_wrong_time_is_refused(message):
-    with pytest.raises(PipeError, match="at the wrong time"):
+    with pytest.raises(PipeError, match="received an unexpected"):
         Parts().shell.take(message)
 
 

@@ -285,9 +285,7 @@ def test_what_was_under_way_when_the_raft_process_ended_may_have_been_written(ch
         wish = asyncio.create_task(served.add_voter("d"))
         await child.asked(GroupChangeRequest)
         child.tell(None)
-        with pytest.raises(
-            StorageError, match="the raft process has exited; the change may or may not have been saved"
-        ):
+        with pytest.raises(StorageError, match="the raft process has ended; the change may or may not have been saved"):
             await waiting
         with pytest.raises(StorageError, match="has ended"):
             await wish
@@ -339,7 +337,7 @@ def test_a_leaders_dump_takes_back_what_does_not_count_any_more(children):
         child.tell(Applied(2, (TAG + b"other",)))
         await served.changed(3, 0.1)
         assert (served.version, served.state, jumps) == (2, (b"1", b"other"), [(3, (b"1",))])
-        assert "restored from an old copy" in served.outdated.reasons["a"]
+        assert "restored from an old backup" in served.outdated.reasons["a"]
 
     run(what, children)
 

@@ -59,7 +59,10 @@ def test_a_machine_without_a_gpu_is_told_why(spec: NetSpec, monkeypatch: pytest.
 @pytest.mark.parametrize(
     ("error", "advice"),
     [
-        ("CUDA error: no kernel image is available for execution on the device\nx", "install a PyTorch that supports"),
+        (
+            "CUDA error: no kernel image is available for execution on the device\nx",
+            "install a PyTorch version that supports",
+        ),
         ("The NVIDIA driver on your system is too old (found version 12080).", "upgrade the NVIDIA driver"),
         ("CUDA out of memory. Tried to allocate 2 GiB", "stop other programs that use GPU memory"),
         ("CUDA error: unspecified launch failure", "see dmesg, and restart the machine"),

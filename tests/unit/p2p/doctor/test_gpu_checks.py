@@ -56,7 +56,7 @@ def test_a_healthy_gpu_passes():
         ),
         (
             {"": {"programs": [{"pid": 7, "name": "blender", "memory_bytes": 5 * GB}], "load_before": 0.63}}, {},
-            "programs", "blender (process 7) has 5.0 GB of its memory; it was 63% busy before this test",
+            "programs", "blender (process 7) is using 5.0 GB of GPU memory; the GPU was 63% busy before this test",
             "stop the program",
         ),
         (
@@ -73,7 +73,7 @@ def test_a_healthy_gpu_passes():
         ),
         (
             {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0}}, {}, "cause",
-            "cause unclear: 16 jobs used only 3.0 cores while the GPU was 34% busy", "repeat the test with --json",
+            "cause unclear: 16 jobs used only 3.0 cores while the GPU was 34% busy", "rerun the test with --json",
         ),
         (
             {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0, "machine_busy_share": 0.99}}, {}, "cause",
@@ -90,10 +90,11 @@ def test_a_healthy_gpu_passes():
         ),
         (
             {"net": {"differences": {"fp32": 0.001, "bf16": 0.4}}}, {}, "net",
-            "H100: wrong results: they differ from the CPU's by up to 0.0010 in fp32, 0.4000 in bf16, and 0.05 in bf16",
+            "H100: incorrect results: they differ from the CPU's by up to 0.0010 in fp32, 0.4000 in bf16 "
+            "(tolerance: 0.05 in bf16",
             "do not use this GPU",
         ),
-        ({"net": {"differences": {"fp32": float("nan")}}}, {}, "net", "H100: wrong results", "do not use this GPU"),
+        ({"net": {"differences": {"fp32": float("nan")}}}, {}, "net", "H100: incorrect results", "do not use this GPU"),
         (
             {"": {"heat": {"celsius": 91, "slowed_share": 0.43}}}, {}, "heat",
             "it reached 91 °C and was thermally throttled 43% of the time", "clean its fans",
@@ -120,7 +121,7 @@ def test_cores_that_do_not_divide_evenly_are_no_lack_of_memory():
     one = found({"selfplay": {"jobs": 5, "busy_share": 0.5, "cores_busy": 5.0}})
     three = one.model_copy(update={"gpus": one.gpus * 3})
     assert {it.text.partition(":")[0] for it in judged(three) if it.check == "GPU 0 cause"} == {
-        "5 cores are too few for this GPU"
+        "5 cores are not enough for this GPU"
     }
 
 

@@ -301,7 +301,7 @@ def test_a_peer_that_answers_is_found_with_its_time():
         assert abs(found.ahead_s) < 5
         node.answers = {"GET /health": b"<html>"}
         (found,) = peers_found([address], lambda: NOW)
-        assert "not like a RingRift node" in found.trouble
+        assert "not a valid RingRift response" in found.trouble
     (found,) = peers_found([address], lambda: NOW)
     assert (found.connects, found.trouble) == (False, "Connection refused")
     assert [it.trouble for it in peers_found(["[::1", "x:99999"], lambda: NOW)] == [

@@ -41,7 +41,7 @@ def test_pages_together_are_the_list_each_once_whatever_comes_between():
 
 @pytest.mark.parametrize("cursor", ["", "x", "1-2", f"-1-{'a' * 64}", f"1-{'A' * 64}", f"{'9' * 13}-{'a' * 64}"])
 def test_what_is_no_cursor_is_refused(cursor: str):
-    with pytest.raises(ValueError, match="not a cursor"):
+    with pytest.raises(ValueError, match="invalid cursor"):
         page_of([ref(1)], cursor)
 
 

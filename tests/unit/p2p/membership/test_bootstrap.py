@@ -272,7 +272,7 @@ def test_what_is_waited_for_is_said():
     assert node.waits_for.endswith("found 2: b, d; not reached: c:1 is down")
     waiting = blank("c:1", adopted=X)
     waiting.step(0.0, TimePassed())
-    assert "for p to found the cluster 1111" in waiting.waits_for
+    assert "for p to create the cluster 1111" in waiting.waits_for
     assert "voters forget-id" in waiting.waits_for
 
 

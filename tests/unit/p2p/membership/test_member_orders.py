@@ -145,7 +145,14 @@ def test_a_node_that_still_votes_is_not_forgotten():
     [
         ("ab", "", "", "a", "last_voter", "a is the last voter"),
         ("abc", "a", "", "a", "last_voter", "start more nodes first"),
-        ("abc", "abc", "b", "c", "no_majority", "because b is not responding: restart or remove the silent node first"),
+        (
+            "abc",
+            "abc",
+            "b",
+            "c",
+            "no_majority",
+            "because b is not responding: restart or remove the unresponsive node first",
+        ),
         ("ab", "", "", "gpu", "", "unknown node gpu"),
     ],
 )

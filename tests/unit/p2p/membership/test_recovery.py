@@ -127,7 +127,7 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
         with pytest.raises(StorageError, match="cut"):
             recover(found, AT)
     if step == "keep_facts":
-        with pytest.raises(StorageError, match="finish it: ringrift-p2p voters recover"):
+        with pytest.raises(StorageError, match="complete it with: ringrift-p2p voters recover"):
             kind_of(folder, facts_of(folder))
     else:
         assert kind_of(folder, facts_of(folder)) is ConsensusMode.VOTER
@@ -157,12 +157,12 @@ def test_who_has_no_state_of_its_own_recovers_nothing(tmp_path: Path):
     folder = NodeFolder(tmp_path)
     folder.node_state.parent.mkdir()
     keep_facts(folder, {FOLLOWS_FACT: True})
-    with pytest.raises(RingriftError, match="has no state to continue with"), recoverable(tmp_path):
+    with pytest.raises(RingriftError, match="has no state to recover from"), recoverable(tmp_path):
         pass
     store = RaftStore(DiskFiles(folder.group))
     store.open()
     store.close()
-    with pytest.raises(RingriftError, match="has no state to continue with"), recoverable(tmp_path):
+    with pytest.raises(RingriftError, match="has no state to recover from"), recoverable(tmp_path):
         pass
 
 
@@ -179,7 +179,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
         store.close()
     with recoverable(tmp_path) as found:
         assert (found.node, found.version, found.voters, found.copied) == ("b", 42, ("a",), True)
-        assert "recover that instead" in "\n".join(found.lines())
+        assert "run the recovery there instead" in "\n".join(found.lines())
         done = recover(found, AT)
     assert done.kept.name == "copy.lost-20260131T120005Z"
     assert kind_of(folder, facts_of(folder)) is ConsensusMode.VOTER

@@ -78,7 +78,7 @@ def test_a_file_holds_its_token_however_it_was_saved(tmp_path: Path, content: by
 def test_a_file_for_a_shell_is_no_token(tmp_path: Path):
     node = NodeSettings(admin_token_file=token_file(tmp_path, f"RINGRIFT_ADMIN_TOKEN={ADMIN}"))
     with pytest.raises(
-        ConfigError, match=r"RINGRIFT_ADMIN_TOKEN is part of the text; the file must contain only the token"
+        ConfigError, match=r"contains the name RINGRIFT_ADMIN_TOKEN; the file must contain only the token"
     ) as raised:
         load_credentials(node, {})
     assert ADMIN not in str(raised.value)
@@ -99,7 +99,7 @@ def test_a_token_that_is_none_is_said_without_showing_it(tmp_path: Path, text: s
 @pytest.mark.parametrize("mode", [0o644, 0o640, 0o604, 0o660])
 def test_a_token_that_others_can_read_is_refused(tmp_path: Path, mode: int):
     node = NodeSettings(node_id="n", admin_token_file=token_file(tmp_path, ADMIN, mode))
-    with pytest.raises(ConfigError, match=r"node.admin_token_file: .* others can read it: .*chmod 600"):
+    with pytest.raises(ConfigError, match=r"node.admin_token_file: .* readable by other users: .*chmod 600"):
         load_credentials(node, {})
 
 

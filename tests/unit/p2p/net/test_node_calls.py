@@ -191,7 +191,7 @@ def test_nobody_there_opens_the_circuit_and_a_refusal_does_not():
             with pytest.raises(Unreachable, match=NOBODY):
                 await ask(calls)
         assert breaker.circuit("b") is Circuit.OPEN
-        with pytest.raises(Unreachable, match=f"skipped for a while .*{NOBODY}"):
+        with pytest.raises(Unreachable, match=f"temporarily skipped .*{NOBODY}"):
             await ask(calls)
 
     run(made, test, breaker)
@@ -412,10 +412,10 @@ def test_a_node_that_begins_a_new_life_is_asked_at_once_though_it_was_left_alone
         with pytest.raises(Unreachable):
             await ask(calls)
         made.addresses["b"] = there
-        with pytest.raises(Unreachable, match=f"skipped for a while .*{NOBODY}"):
+        with pytest.raises(Unreachable, match=f"temporarily skipped .*{NOBODY}"):
             await ask(calls)
         calls.reset_breaker("c")
-        with pytest.raises(Unreachable, match=f"skipped for a while .*{NOBODY}"):
+        with pytest.raises(Unreachable, match=f"temporarily skipped .*{NOBODY}"):
             await ask(calls)
         calls.reset_breaker("b")
         assert await ask(calls)

@@ -25,9 +25,9 @@ def test_files_that_are_none_are_said_by_name(tmp_path: Path):
         ((tmp_path / "none", key), r"node.tls_cert: .*none cannot be read \(No such file"),
         ((cert, tmp_path / "none"), r"node.tls_key: .*none cannot be read"),
         ((tmp_path, key), r"node.tls_cert: .* cannot be read \(Is a directory"),
-        ((other_cert, key), r"node.tls_key: .*localhost.key is not the key of .*other.pem"),
-        ((tmp_path / "nonsense", key), r"are not a PEM certificate"),
-        ((cert, tmp_path / "nonsense"), r"are not a PEM certificate"),
+        ((other_cert, key), r"node.tls_key: .*localhost.key does not match the certificate .*other.pem"),
+        ((tmp_path / "nonsense", key), r"are not a valid PEM certificate"),
+        ((cert, tmp_path / "nonsense"), r"are not a valid PEM certificate"),
     ]
     for files, message in faults:
         with pytest.raises(ConfigError, match=message):
@@ -37,7 +37,7 @@ def test_files_that_are_none_are_said_by_name(tmp_path: Path):
 def test_a_key_that_everybody_can_read_or_that_is_encrypted_is_refused(tmp_path: Path):
     cert, key = write_certificate(tmp_path)
     key.chmod(0o644)
-    with pytest.raises(ConfigError, match="everyone can read"):
+    with pytest.raises(ConfigError, match="is world-readable"):
         server_context(cert, key)
     with pytest.raises(ConfigError, match="is encrypted; save it without a password"):
         server_context(*write_certificate(tmp_path, "locked", password=b"secret"))

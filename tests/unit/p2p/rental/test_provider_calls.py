@@ -87,7 +87,7 @@ def test_a_question_is_repeated_after_growing_waits_and_an_order_never():
         provider = Provider(answer)
         provider.use(lambda calls: calls.ask(RENT, "1"))
         assert len(provider.calls) == 1
-    for answer, why in (("cut", "disconnected"), ("hang", "no answer in 0.3 s")):
+    for answer, why in (("cut", "disconnected"), ("hang", "no response within 0.3 s")):
         provider = Provider(answer)
         with pytest.raises(ProviderError, match=why) as error:
             provider.use(lambda calls: calls.ask(RENT, "1"))

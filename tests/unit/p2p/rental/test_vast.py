@@ -165,7 +165,7 @@ def test_a_machine_that_a_refused_order_leaves_is_destroyed():
     with pytest.raises(OfferGoneError, match="bid too low"):
         rent(refusal, (DESTROY, 200, {"success": True}), offer=BID)
     for status in (401, 500):
-        with pytest.raises(ProviderError, match="it left machine 99") as error:
+        with pytest.raises(ProviderError, match="machine 99 was left behind") as error:
             rent(refusal, (DESTROY, status, b""), offer=BID)
         assert type(error.value) is ProviderError  # there is a machine, to be found by its name
 

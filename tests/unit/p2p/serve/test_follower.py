@@ -56,7 +56,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             assert (await playing(), follower.problem) == ((first, first), "")
             cluster.crowned(second)
             assert await playing() == (first, first)
-            assert "has not reached it yet" in follower.problem
+            assert "has not received its champion's net yet" in follower.problem
             files.add_blob(second, nets[second])
             assert (await playing(), follower.problem) == ((second, second), "")
             monkeypatch.setattr(node_champions, "promotion_elo", lambda *_: 1234.0)
