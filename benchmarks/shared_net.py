@@ -57,7 +57,7 @@ def trained(begin: Checkpoint, shards: Mapping[ConfigKey, Path], steps: int, fol
     nets = [adapted(begin.net, key) for key in shards]
     for net in nets[1:]:
         share_weights(net, nets[0])
-    trainers = [Trainer(net, TrainerSettings(steps, LEARNING_RATE), CPU) for net in nets]
+    trainers = [Trainer(net, TrainerSettings(steps=steps, learning_rate=LEARNING_RATE), CPU) for net in nets]
     feeds = [feed_of(key, path) for key, path in shards.items()]
     turns = [(trainer, feed.batches()) for trainer, feed in zip(trainers, feeds, strict=True)]
     for _ in range(steps):

@@ -25,6 +25,7 @@ from pydantic.config import JsonDict
 
 from config.addresses import NODE_PORT, addresses_of, as_address, as_listening_host, as_public_url, parts_of
 from config.environment import PORT_MAX, for_message
+from config.hyperparameters import Hyperparameters
 from config.paths import File, Folder
 
 DAY_S = 86_400
@@ -228,7 +229,7 @@ class SelfplaySettings(Section):
         return self
 
 
-class TrainingSettings(Section):
+class TrainingSettings(Hyperparameters, Section):
     """When a candidate is trained, and how."""
 
     trigger_threshold_games: int = Field(
@@ -259,25 +260,9 @@ class TrainingSettings(Section):
     batch_size: BatchSize | Literal["auto"] = Field(
         default="auto", description="samples per step; auto: 256, and up to 4,096 in long runs"
     )
-    learning_rate: float = Field(
-        default=2e-3, gt=0, le=1, description="peak learning rate of a first run; later runs use half of it"
-    )
-    weight_decay: float = Field(default=1e-4, ge=0, le=1, description="weight decay")
     ema_decay: float = Field(
         default=0.999, ge=0, lt=1, description="per-step decay of the published moving average of weights"
     )
-    ownership_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the ownership loss")
-    score_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the score loss")
-    root_share: float = Field(
-        default=0.05,
-        ge=0,
-        le=1,
-        description="share of the search's root value in the value target; the rest is the target of the next decision",
-    )
-    passes: float = Field(
-        default=4, gt=0, le=1000, description="average number of times a position may be used in training"
-    )
-    max_age_hours: float = Field(default=48, ge=0, le=1e6, description="maximum age of the newest shard; 0: no limit")
     save_every: int = Field(default=200, ge=1, le=10_000_000, description="steps between saved states")
     precision: Literal["auto", "fp32", "bf16"] = Field(
         default="auto", description="auto: the faster one, measured on the node that trains"

@@ -23,7 +23,7 @@ from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, retry_text
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.job_memory import GB, exhausted_nodes, job_bytes, needed_bytes
-from managers.deciders.node_selector import NodeSelector, nets_of
+from managers.deciders.node_selector import NodeSelector
 from managers.deciders.room import NodeCapacity, Obstacle, Room, gpus_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.selfplay_teams import processes_of
@@ -31,7 +31,7 @@ from managers.deciders.trust import Trust
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Cancel
 from managers.state.jobs import Job, JobStatus
-from managers.state.tasks import GauntletTask, PartTask
+from managers.state.tasks import GauntletTask, PartTask, nets_of
 
 AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
 AGEING = 10

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from itertools import islice
 from statistics import median
 from types import MappingProxyType
-from typing import assert_never
 
 from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.trust import SETTING, Trust, maker_of
@@ -27,10 +26,9 @@ from managers.state.tasks import (
     PartOutcome,
     PartTask,
     SelfplayOutcome,
-    SelfplayTask,
-    Task,
     TrainingOutcome,
     TrainingTask,
+    nets_of,
 )
 
 WEIGHTS = {"throughput": 0.45, "reliability": 0.3, "free": 0.1, "locality": 0.15}  # a GPU outweighs free and locality
@@ -254,22 +252,3 @@ def _work(job: Job) -> int:
         case GauntletOutcome() as found:
             return total_of((row.games for row in found.rows), "games")
     return job.task.games if isinstance(job.task, CanaryTask) else 0
-
-
-def nets_of(task: Task) -> tuple[str, ...]:
-    """The digests of the nets that a job needs."""
-    named: tuple[str | None, ...]
-    match task:
-        case SelfplayTask():
-            named = (task.model, *(it.model for it in task.opponents))
-        case TrainingTask():
-            named = (task.parent,)
-        case GauntletTask():
-            named = (task.candidate, task.champion, *task.anchors)
-        case PartTask():
-            named = (task.of.candidate, task.of.champion, *task.of.anchors)
-        case CanaryTask():
-            named = (task.model, *task.opponents)
-        case _:
-            assert_never(task)
-    return tuple(name for name in named if name is not None and len(name) == 64)

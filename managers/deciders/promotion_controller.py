@@ -87,7 +87,7 @@ class PromotionController:
 
     def is_requested(self, state: ClusterState, net: NetRecord) -> bool:
         """Whether a person has submitted a net that has passed."""
-        judging = state.jobs.judging(net.gauntlet)
+        judging = state.jobs.judging(net.sha256, net.gauntlet)
         task = None if judging is None else judging.task
         return net.sha256 in self.requested or (isinstance(task, GauntletTask) and task.form.asked)
 

@@ -123,6 +123,7 @@ class TrainingCoordinator:
             passes=training.passes,
             wanted=run.steps,
         )
+        rate = training.learning_rate if parent is None else LATER_RATE * training.learning_rate
         return TrainingTask(
             game=learner.game,
             parent=None if parent is None else parent.sha256,
@@ -132,16 +133,10 @@ class TrainingCoordinator:
             rows_made=total.rows,
             games_made=total.games,
             batch=run.batch,
-            learning_rate=training.learning_rate if parent is None else LATER_RATE * training.learning_rate,
-            weight_decay=training.weight_decay,
             ema=training.ema_decay,
-            root_share=training.root_share,
-            ownership_weight=training.ownership_weight,
-            score_weight=training.score_weight,
-            passes=training.passes,
-            max_age_hours=training.max_age_hours,
             save_every=training.save_every,
             precision=training.precision,
+            **training.hyperparameters | {"learning_rate": rate},
         )
 
     def lack_of_rows(self, state: ClusterState, game: str, now: float) -> str | None:

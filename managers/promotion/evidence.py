@@ -78,7 +78,7 @@ class Evidence:
 
     def is_refuted(self, learner: Learner, net: NetRecord) -> bool:
         """Whether the verdict on a net has failed verification, as far as this node knows so far."""
-        job = judging_of(self._state(), learner.game, net) if self._has_guests(learner) else None
+        job = self._state().jobs.judging(net.sha256, net.gauntlet) if self._has_guests(learner) else None
         return job is not None and bool(self._fault_of(job))
 
     def result(self, game: str, stem: str) -> GauntletResult:
@@ -92,7 +92,7 @@ class Evidence:
             return Objection(f"none of the cluster's own machines has checked the net {net.sha256[:16]} yet")
         if net.gauntlet is None:
             return None
-        job = judging_of(state, learner.game, net)
+        job = state.jobs.judging(net.sha256, net.gauntlet)
         if job is None and not self._has_guests(learner):
             return None  # nobody but the cluster's own machines was ever here
         if job is None:
@@ -207,17 +207,6 @@ class Evidence:
         if fault is None:
             raise StorageError((await child.wait()).error or "the check ended without a result")
         return fault
-
-
-def judging_of(state: ClusterState, game: str, net: NetRecord) -> Job | None:
-    """The job in which a net got its verdict; None if the state has forgotten it."""
-    for job in reversed(state.jobs.finished.values()):
-        task, outcome = job.task, job.outcome
-        if not isinstance(task, GauntletTask) or not isinstance(outcome, GauntletOutcome) or job.game != game:
-            continue
-        if (task.candidate, outcome.result) == (net.sha256, net.gauntlet):
-            return job
-    return None
 
 
 def is_foreign(job: Job) -> bool:

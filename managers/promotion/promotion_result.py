@@ -12,24 +12,11 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.ratings import rating_of
-from managers.state.record import Count, Digest, Elo, Game, StateRecord, Stem, Text
-from managers.state.tasks import GateForm, GauntletOutcome, GauntletRow, GauntletTask, Share
+from managers.state.record import Digest, Elo, Game, StateRecord, Stem, Text
+from managers.state.tasks import GateForm, GauntletOutcome, GauntletRow, GauntletTask, OpponentResult, Share
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
 DIGEST_CHARS = 10  # that tell one anchor from another
-
-
-class OpponentResult(StateRecord):
-    """The result against one opponent of the gauntlet."""
-
-    opponent: Literal["random", "heuristic", "champion", "anchor"]
-    sha256: Digest
-    games: Count
-    wins: Count
-    share: Share
-    low: Share  # 95 %
-    high: Share
-    outcome: Literal["passed", "failed", "undecided"]
 
 
 class PromotionResult(StateRecord):
@@ -95,7 +82,7 @@ def result_of(state: ClusterState, learner: Learner, net: NetRecord) -> Promotio
     if (rating := rating_of(learner.ratings, net.sha256)) is not None:
         changes |= {"elo": rating.elo, "elo_margin": rating.margin}
     result = PromotionResult.model_validate({"game": learner.game, "sha256": net.sha256, **changes})
-    judging = state.jobs.judging(net.gauntlet)
+    judging = state.jobs.judging(net.sha256, net.gauntlet)
     if judging is None or not isinstance(judging.outcome, GauntletOutcome):
         return result
     return result.model_copy(update=gauntlet_fields(judging.outcome, net.sha256))

@@ -10,7 +10,7 @@ from managers.state.jobs import Job
 from managers.state.learners import NetRecord
 from managers.state.line import Line
 from managers.state.record import StateRecord
-from managers.state.tasks import GateForm, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
+from managers.state.tasks import GateForm, GauntletOutcome, GauntletTask, OpponentResult, TrainingOutcome, TrainingTask
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
 from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, gate_rows
@@ -21,18 +21,10 @@ from ringrift_core.registry.model_version import ModelVersion
 ANCESTORS_MAX = 500
 
 
-class GateRow(StateRecord):
+class GateRow(OpponentResult):
     """The games of a candidate against one opponent, and the share of first places that it had to exceed."""
 
-    opponent: Literal["random", "heuristic", "champion", "anchor"]
-    sha256: str
-    games: int
-    wins: int
-    share: float
-    low: float  # 95 % interval
-    high: float
     threshold: float | None  # None: the gauntlet was played with settings that are not a valid gate
-    outcome: Literal["passed", "failed", "undecided"]
 
 
 class GateReport(StateRecord):

@@ -22,7 +22,7 @@ from managers.events.outcomes import OutcomeLine
 from managers.jobs.data_counter import MissingShards
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.pipeline import PASS_S, Pipeline
-from managers.promotion.promotion_result import OpponentResult, opponent_results
+from managers.promotion.promotion_result import opponent_results
 from managers.report.cluster_rows import champion_rows, distributions, elo_of, node_rows, promotion_status
 from managers.report.estimate import UNKNOWN
 from managers.report.first_guess import FirstGuess
@@ -67,6 +67,7 @@ from managers.state.tasks import (
     CanaryTask,
     GauntletOutcome,
     GauntletTask,
+    OpponentResult,
     PartTask,
     SelfplayTask,
     TrainingOutcome,

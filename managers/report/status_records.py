@@ -13,7 +13,7 @@ from managers.deciders.decision import Wait
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import OutcomeLine
 from managers.jobs.data_counter import MissingShards
-from managers.promotion.promotion_result import OpponentResult, PromotionResult
+from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Ticket
 from managers.report.cause import Cause
 from managers.runtime.finding import Finding
@@ -21,6 +21,7 @@ from managers.runtime.health import Health
 from managers.state.line import Line
 from managers.state.members import Halt
 from managers.state.record import StateRecord
+from managers.state.tasks import OpponentResult
 
 FORM = "ringrift.status/2"
 STATUS_BYTES_MAX = 256 << 10

@@ -78,11 +78,13 @@ class Jobs(StateRecord):
         """The jobs of a configuration that have not ended."""
         return tuple(job for job in self.active.values() if job.game == game and kind in {None, job.kind})
 
-    def judging(self, result: str | None) -> Job | None:
-        """The finished gauntlet with this stored result; None if the state has forgotten it."""
+    def judging(self, candidate: str, result: str | None) -> Job | None:
+        """The finished gauntlet in which a net got this stored result; None if the state has forgotten it."""
         for job in reversed(self.finished.values()):
-            if isinstance(job.outcome, GauntletOutcome) and job.outcome.result == result:
-                return job
+            match job.task, job.outcome:
+                case GauntletTask() as task, GauntletOutcome() as outcome:
+                    if (task.candidate, outcome.result) == (candidate, result):
+                        return job
         return None
 
     def on(self, node: str) -> tuple[Job, ...]:

@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from config.hyperparameters import Hyperparameters
 from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, StateRecord, Stem, Text
 
 ATTEMPTS_MAX = 3  # default for gauntlets
@@ -54,8 +55,8 @@ class GateForm(StateRecord):
     asked: bool = False  # requested by a person: not cancelled for a newer candidate, never makes its net current
 
 
-class TrainingTask(StateRecord):
-    """Train a candidate; without a gate it is not judged (RINGRIFT_SKIP_GAUNTLET)."""
+class TrainingRun(StateRecord):
+    """The fields of a TrainingTask that are stored before its other hyperparameters."""
 
     kind: Literal["training"] = "training"
     game: Game
@@ -66,14 +67,15 @@ class TrainingTask(StateRecord):
     rows_made: Count  # total when the job was queued; the next training counts its new rows from here
     games_made: Count
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256
-    learning_rate: Annotated[float, Field(gt=0, le=1)] = 2e-3
-    weight_decay: Share = 1e-4
+    learning_rate: float = 2e-3  # defined in Hyperparameters, like the next one; named here to keep their place
+    weight_decay: float = 1e-4
     ema: Annotated[float, Field(ge=0, lt=1)] = 0.999
-    root_share: Share = 0.2
-    ownership_weight: Annotated[float, Field(ge=0, le=100)] = 0.3
-    score_weight: Annotated[float, Field(ge=0, le=100)] = 0.3
-    passes: Annotated[float, Field(gt=0, le=1000)] = 4.0
-    max_age_hours: Annotated[float, Field(ge=0, le=1e6)] = 48.0
+
+
+class TrainingTask(Hyperparameters, TrainingRun):
+    """Train a candidate; without a gate it is not judged (RINGRIFT_SKIP_GAUNTLET)."""
+
+    root_share: Share = 0.2  # released versions read a command without it this way
     save_every: Annotated[int, Field(ge=1)] = 200
     precision: Literal["auto", "fp32", "bf16"] = "auto"
     gate: GateForm | None = None
@@ -123,6 +125,23 @@ class CanaryTask(StateRecord):
 Task = Annotated[SelfplayTask | TrainingTask | GauntletTask | PartTask | CanaryTask, Field(discriminator="kind")]
 
 
+def nets_of(task: Task) -> tuple[str, ...]:
+    """The digests of the nets that a job names, each once."""
+    named: list[str | None]
+    match task:
+        case SelfplayTask():
+            named = [task.model, *(it.model for it in task.opponents)]
+        case TrainingTask():
+            named = [task.parent]
+        case GauntletTask():
+            named = [task.candidate, task.champion, *task.anchors]
+        case PartTask():
+            named = [task.of.candidate, task.of.champion, *task.of.anchors]
+        case CanaryTask():
+            named = [task.model, *task.opponents]
+    return tuple(dict.fromkeys(name for name in named if name is not None and name not in NET_FREE_EVALUATORS))
+
+
 class AgentRating(StateRecord):
     """An agent's Elo rating, fitted over all stored games."""
 
@@ -154,7 +173,7 @@ class TrainingOutcome(StateRecord):
     losses: dict[Name, float] = Field(default_factory=dict)  # on validation games, which are never trained on
 
 
-class GauntletRow(StateRecord):
+class OpponentResult(StateRecord):
     """The result against one opponent of a gauntlet."""
 
     opponent: Literal["random", "heuristic", "champion", "anchor"]
@@ -162,9 +181,14 @@ class GauntletRow(StateRecord):
     games: Annotated[int, Field(ge=1), Saturated]
     wins: Count
     share: Share
-    low: Share
+    low: Share  # 95 % interval
     high: Share
     outcome: Literal["passed", "failed", "undecided"]
+
+
+class GauntletRow(OpponentResult):
+    """The result against one opponent, as the state keeps it."""
+
     blocks: tuple[Count, ...] = ()  # in how many blocks the candidate won 0, 1, .. P games
 
 

@@ -8,7 +8,7 @@ log, and the training takes another.
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -20,13 +20,8 @@ from managers.state.jobs import Job
 from managers.state.members import is_guest
 from managers.state.ports import LaunchError
 from managers.state.tasks import (
-    NET_FREE_EVALUATORS,
-    CanaryTask,
-    GauntletTask,
-    PartTask,
-    SelfplayTask,
-    Task,
     TrainingTask,
+    nets_of,
 )
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import FetchError
@@ -167,20 +162,3 @@ class ExchangeInputs:
         except* StorageError as errors:
             raise errors.exceptions[0] from None
         return lacks
-
-
-def nets_of(task: Task) -> Iterator[str]:
-    """The digests of the nets that a job names, each once."""
-    named: list[str | None]
-    match task:
-        case SelfplayTask():
-            named = [task.model, *(it.model for it in task.opponents)]
-        case TrainingTask():
-            named = [task.parent]
-        case GauntletTask():
-            named = [task.candidate, task.champion, *task.anchors]
-        case PartTask():
-            named = [task.of.candidate, task.of.champion, *task.of.anchors]
-        case CanaryTask():
-            named = [task.model, *task.opponents]
-    yield from dict.fromkeys(name for name in named if name is not None and name not in NET_FREE_EVALUATORS)

@@ -13,7 +13,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
-from p2p.exchange.job_inputs import nets_of
+from managers.state.tasks import nets_of
 from p2p.exchange.retention import GB, free_bytes, lowest_free_bytes
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, Stage

@@ -8,6 +8,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from config.hyperparameters import Hyperparameters
 from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.progress import progress
 from ringrift_core.commands.workers import JOBS, SIGNALLED, Workers
@@ -16,9 +17,6 @@ from ringrift_core.jobs.spec import TrainingSpec, reasons
 from ringrift_core.training.run_folder import RUN, begun_settings
 
 SEED_BITS = 48
-# Settings for which the command has no option: a run that is continued keeps them, even if their defaults have changed.
-WITHOUT_OPTION = ("weight_decay", "ema", "root_share", "ownership_weight", "score_weight")
-
 THREADS_MAX = 256  # of a spec
 
 
@@ -29,7 +27,8 @@ def train(options: dict[str, Any], *, seed: int | None, processes: int, as_json:
         seed = begun.get("seed", secrets.randbits(SEED_BITS))
     options |= {"data": shard_folders(options["data"], str(options["game"]))}
     options["threads"] = min(processes * options["threads"], THREADS_MAX)  # a spec has those of all processes
-    kept = {name: begun[name] for name in WITHOUT_OPTION if name in begun}
+    # a run that is continued keeps what the command has no option for, even if the defaults have changed
+    kept = {name: begun[name] for name in ("ema", *Hyperparameters.model_fields) if name in begun.keys() - options}
     try:
         spec = TrainingSpec(**options, **kept, seed=seed)
     except ValidationError as error:

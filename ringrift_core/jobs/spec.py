@@ -17,6 +17,7 @@ from pydantic import (
     model_validator,
 )
 
+from config.hyperparameters import Hyperparameters
 from config.text_file import read_text
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.sprt import SprtOutcome
@@ -116,7 +117,7 @@ class RivalSpec(Spec):
     kept: Path  # the net itself, from one contest that it has lost to the next
 
 
-class TrainingSpec(Spec):
+class TrainingSpec(Hyperparameters, Spec):
     """Train a net on shards and write a candidate."""
 
     kind: Literal["training"] = "training"
@@ -130,15 +131,8 @@ class TrainingSpec(Spec):
     seed: Seed
     steps: Annotated[int, Field(ge=0)] = 0  # 0: two passes over the window, if the rows allow that many
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256
-    learning_rate: Annotated[float, Field(gt=0, le=1)] = 2e-3
-    weight_decay: Annotated[float, Field(ge=0, le=1)] = 1e-4
     ema: Annotated[float, Field(ge=0, lt=1)] = 0.999
-    root_share: Annotated[float, Field(ge=0, le=1)] = 0.05  # of the search's root value in the value target
-    ownership_weight: Annotated[float, Field(ge=0, le=100)] = 0.3
-    score_weight: Annotated[float, Field(ge=0, le=100)] = 0.3
-    passes: Annotated[float, Field(gt=0, le=1000)] = 4.0  # samples that may be drawn per row ever made
     rows_made: Annotated[int, Field(ge=0, le=1 << 53)] = 0  # ever, deleted shards included; 0: count those in `data`
-    max_age_hours: Annotated[float, Field(ge=0, le=1e6)] = 48.0  # of the newest shard; 0: any age
     save_every: Annotated[int, Field(ge=1)] = 500  # steps between two saved states
     precision: Annotated[Literal["auto", "fp32", "bf16"], InAnyCase] = "auto"  # auto: the faster one on this machine
     device: Device = "auto"

@@ -94,9 +94,7 @@ class Run:
         spec, rank = self._spec, self._rank
         self._identity = self._claimed()
         self._steps = self._steps_on(self._window)
-        settings = TrainerSettings(
-            self._steps, spec.learning_rate, spec.weight_decay, spec.ema, spec.ownership_weight, spec.score_weight
-        )
+        settings = TrainerSettings(steps=self._steps, ema=spec.ema, **spec.hyperparameters)
         self._stream = self._stream_of(self._window)
         self._assembler = BatchBuilder(self._key, self._device)
         self._cores = max(1, spec.threads // rank.of)
@@ -114,7 +112,7 @@ class Run:
         self._identity = self._claimed()
         self._steps = self._steps_on(self._window)
         self._stream = self._stream_of(self._window)
-        self._trainer = Trainer(self._net, TrainerSettings(self._steps), self._device)
+        self._trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
         self._resume()
         if self._trainer.step_number > self._steps or not self._trainer.is_finite():
             raise StorageError(f"{self._spec.out / STATE}: not a resumable training state")

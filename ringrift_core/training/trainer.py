@@ -9,7 +9,7 @@ from collections import OrderedDict
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from copy import deepcopy
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from math import cos, pi
 from typing import Any
 
@@ -18,6 +18,7 @@ import torch.distributed as dist
 from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
+from config.hyperparameters import Hyperparameters
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.cpu_learner import CpuLearner
@@ -36,16 +37,11 @@ CONVOLUTION_DIMS = 4  # of a weight
 logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class TrainerSettings:
+class TrainerSettings(Hyperparameters):
     """Settings of a training run."""
 
     steps: int
-    learning_rate: float = 2e-3
-    weight_decay: float = 1e-4
     ema: float = 0.999
-    ownership_weight: float = 0.3
-    score_weight: float = 0.3
 
 
 class Trainer:

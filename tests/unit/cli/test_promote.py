@@ -18,13 +18,13 @@ from managers.jobs.local_launcher import LocalLauncher
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVALUATION, EVERYTHING, REQUESTS, NodeRun, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.promotion_result import OpponentResult, PromotionResult, gate_plan
+from managers.promotion.promotion_result import PromotionResult, gate_plan
 from managers.promotion.promotion_ticket import Progress, Request, Ticket, number_of
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.machine import StateMachine
-from managers.state.tasks import SelfplayTask
+from managers.state.tasks import OpponentResult, SelfplayTask
 from p2p.api.node_api import mounted
 from p2p.api.promotion_api import promotion_handlers
 from p2p.api.promotion_forms import RollbackSection

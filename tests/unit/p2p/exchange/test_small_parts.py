@@ -5,9 +5,17 @@ from pathlib import Path
 
 import pytest
 
-from managers.state.tasks import CanaryTask, GateForm, GauntletTask, SelfplayOpponent, SelfplayTask, Task, TrainingTask
+from managers.state.tasks import (
+    CanaryTask,
+    GateForm,
+    GauntletTask,
+    SelfplayOpponent,
+    SelfplayTask,
+    Task,
+    TrainingTask,
+    nets_of,
+)
 from p2p.exchange.announced import Announced
-from p2p.exchange.job_inputs import nets_of
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.pass_tracker import PassTracker
 from p2p.exchange.rate_limiter import RateLimiter
