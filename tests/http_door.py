@@ -52,7 +52,7 @@ SETTINGS = Settings(node=NodeSettings(node_id=NODE), games=(GAME,))
 
 
 class FakeDoor:
-    """A node that remembers its orders."""
+    """A NodeFacade that remembers its orders."""
 
     def __init__(
         self, loop: Loop | None = None, models: Path = Path("/nonexistent"), folder: Path = Path("/nonexistent")
@@ -89,6 +89,12 @@ class FakeDoor:
 
     async def freshen(self) -> None:
         """The status is as the test has set it."""
+
+    def samples(self, _game: str) -> tuple[()]:
+        return ()
+
+    def baseline_elo(self, _game: str) -> None:
+        return None
 
     def runs_here(self, job: str) -> bool:
         return job in self.running
@@ -158,7 +164,7 @@ def answering(
         **status_handlers(door, metrics),
         **cluster_handlers(door, lambda: 1000.0),
         **nodes_handlers(door, elsewhere, machines),
-        **curves_handlers(door, lambda _game: ()),
+        **curves_handlers(door),
         **job_handlers(door, elsewhere, streams),
         **model_handlers(door, elsewhere, door, lambda: 1000.0),
         **admin_handlers(door),

@@ -245,7 +245,7 @@ class RoomTable:
         return self._ways[key]
 
 
-def _open(room: Room, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item of Way.steps
+def _open(room: Room, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item of a RoomQueue
     return room.fits(job) and (not suited or room.suits(job))
 
 

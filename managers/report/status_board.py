@@ -4,6 +4,7 @@ It is rebuilt at regular intervals, and for requests at most once a second, howe
 """
 
 import asyncio
+import os
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -22,6 +23,7 @@ from managers.report.status_records import EVENTS_MAX, OUTCOMES_MAX, Status, enc
 from managers.runtime.finding import Finding
 from managers.runtime.health import Health, health_of
 from managers.runtime.service import ServiceStatus
+from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.line import one_line
 
@@ -46,22 +48,18 @@ class StatusBoard:
         *,
         voters: Callable[[], tuple[tuple[str, ...], tuple[str, ...]]],
         remarks: Callable[[], tuple[str, ...]],
+        warnings: Callable[[], tuple[Finding, ...]],
         monotonic: Monotonic,
-        machine_ahead_s: Callable[[], float],
-        pid: int,
     ) -> None:
         """`services` returns all services of the process; `on_outcome` is called with each new line for people.
 
         `voters` returns the nodes that vote in the consensus, and those of them that do not answer this one; `remarks`
-        present problems that a person should fix.
-        `machine_ahead_s` returns by how many seconds the machine's clock is ahead of the node's.
+        present problems that a person should fix, and `warnings` those that also count for the health and the advice.
         """
         self._pipeline = pipeline
         self._services = services
         self._on_outcome = on_outcome
         self._monotonic = monotonic
-        self._machine_ahead_s = machine_ahead_s
-        self._pid = pid
         self._began = monotonic()
         self._rates = {game: GameRate() for game in pipeline.settings.games}
         self._samplers = {game: Sampler() for game in pipeline.settings.games}
@@ -73,7 +71,7 @@ class StatusBoard:
         self._ailing: tuple[str, ...] = ()
         self._voters = voters
         self._remarks = remarks
-        self.warnings: Callable[[], tuple[Finding, ...]] = tuple  # more for the health and the advice
+        self._warnings = warnings
         self._maker = ThreadPoolExecutor(1, "status")
         self._making = asyncio.Lock()
         self._made_at = self._began
@@ -114,7 +112,7 @@ class StatusBoard:
     @property
     def _dangers(self) -> tuple[Finding, ...]:
         """What endangers the cluster or its state."""
-        return (*self.warnings(), *(self._pipeline.local_status.dangers if self.uptime_s >= SETTLED_S else ()))
+        return (*self._warnings(), *(self._pipeline.local_status.dangers if self.uptime_s >= SETTLED_S else ()))
 
     def note(self, text: str) -> None:
         """Add a note that stays in the status until the node stops."""
@@ -175,10 +173,10 @@ class StatusBoard:
             games=pipeline.settings.games,
             session=pipeline.identity.session,
             running=True,
-            pid=self._pid,
+            pid=os.getpid(),
             uptime_s=self.uptime_s,
             health=self._health(services),
-            clock_apart_s=self._machine_ahead_s(),
+            clock_apart_s=pipeline.clock.machine_ahead_s if isinstance(pipeline.clock, SteadyClock) else 0.0,
             services=services,
             waits=pipeline.waits,
             findings=(*pipeline.findings, *self._dangers),

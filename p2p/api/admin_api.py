@@ -6,44 +6,20 @@ GET  /admin/daemons                  {"daemons": {NAME: {...}}}
 POST /admin/daemons/NAME/ACTION      start, stop or restart
 """
 
-from collections.abc import Mapping
-from typing import Protocol
-
 from aiohttp import web
 
 from managers.report.status import daemon_row
-from managers.runtime.service import ServiceStatus
 from managers.state.cluster_state import Result
 from p2p.api.answers import DaemonAnswer, DaemonsAnswer, OrderAnswer
 from p2p.api.forms import NO_REASON, EmptyForm, HaltForm
+from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer
-from p2p.net.principals import Principal
 
-ADMIN = Principal.ADMIN.value  # recorded in the replicated state as who gave a command
 ACTIONS = ("start", "stop", "restart")
 
 
-class NodeControl(Protocol):
-    """What these handlers need of the node."""
-
-    async def halt(self, reason: str) -> Result:
-        """Stop all jobs and start no others."""
-
-    async def resume(self) -> Result:
-        """Allow jobs again after a halt."""
-
-    def daemons(self) -> Mapping[str, ServiceStatus]:
-        """The status of all services, by name."""
-
-    async def start(self, name: str) -> None:
-        """Start a service; RulesError when it cannot be."""
-
-    async def stop(self, name: str) -> None:
-        """Stop a service and those that depend on it."""
-
-
-def admin_handlers(node: NodeControl) -> Handlers:
+def admin_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def halt(request: web.Request) -> web.Response:

@@ -14,8 +14,8 @@ from pydantic import ValidationError
 from managers.report.advice import advice
 from managers.report.advice_records import Advice, AdviceLine
 from managers.report.status_records import NodeRow, Status
+from p2p.api.node_facade import NodeFacade
 from p2p.api.routes import route_of
-from p2p.api.status_api import StatusSource
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_answer import Handlers, json_answer, serialized_answer
 
@@ -25,7 +25,7 @@ Wrap = Callable[[Handler], Handler]
 Machines = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
 
 
-def advice_handlers(source: StatusSource, by_leader: Wrap, machines: Machines) -> Handlers:
+def advice_handlers(source: NodeFacade, by_leader: Wrap, machines: Machines) -> Handlers:
     """The handler, by route; `by_leader` returns a handler that forwards its requests to the leader."""
 
     made: tuple[Status, Sequence[NodeRow], bytes] | None = None  # the latest, and what it was made of

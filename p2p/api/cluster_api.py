@@ -4,16 +4,15 @@ Lists are built in threads, from immutable states. Those of nets and ratings are
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
-from typing import Protocol, TypeVar
+from collections.abc import Callable
+from typing import TypeVar
 
 from aiohttp import web
 from pydantic import BaseModel
 
-from config.schema import Settings
 from managers.report.model_rows import elo_rows
-from managers.state.cluster_state import ClusterState
 from p2p.api.answers import ConfigAnswer, EloAnswer
+from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, serialized_answer
 from ringrift_core.game.config_key import ConfigKey
@@ -26,23 +25,7 @@ DIGITS = frozenset("0123456789abcdef")
 T = TypeVar("T")
 
 
-class ClusterSource(Protocol):
-    """What these handlers need to know of the node."""
-
-    @property
-    def state(self) -> ClusterState:
-        """The replicated state now."""
-
-    @property
-    def settings(self) -> Settings:
-        """The settings of the node."""
-
-    @property
-    def provenance(self) -> Mapping[str, str]:
-        """Where each setting was set, by its path."""
-
-
-def cluster_handlers(source: ClusterSource, monotonic: Callable[[], float]) -> Handlers:
+def cluster_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Handlers:
     """The handlers, by route."""
     kept = ResultCache(monotonic)
 

@@ -4,21 +4,17 @@ A log and a curve are on the node that has run the job; this node asks it (elsew
 """
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Protocol
 
 from aiohttp import web
 
-from config.schema import Settings
-from managers.deciders.room import NodeCapacity
-from managers.events.event_journal import KEPT_MAX, EventJournal
+from managers.events.event_journal import KEPT_MAX
 from managers.jobs.job_log import read_log
 from managers.report.job_view import ENDED, JobFilter, Surroundings, after_cancelling, job_detail, job_rows, place_of
 from managers.report.status import JobActivity, outlook_of
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState, Result
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import TrainingOutcome, TrainingTask
 from p2p.api.answers import CurveAnswer, CurveRow, JobAnswer, JobLogAnswer, JobsAnswer
@@ -27,6 +23,7 @@ from p2p.api.elsewhere import Elsewhere
 from p2p.api.event_stream import EventStreams, write_part
 from p2p.api.events_api import LAST_ID, STREAM
 from p2p.api.forms import NO_REASON, CancelForm
+from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer, limit_of, number_of
 from ringrift_core.errors import StorageError
@@ -40,52 +37,7 @@ FOLLOW_S = 2.0  # between two looks at a log that is followed: a node takes only
 QUIET_LOOKS = 7  # without a line, after which a comment shows that the stream lives
 
 
-class JobsSource(Protocol):
-    """What these handlers need to know of the node."""
-
-    @property
-    def state(self) -> ClusterState:
-        """The replicated state now."""
-
-    @property
-    def settings(self) -> Settings:
-        """The settings of the node."""
-
-    @property
-    def folder(self) -> NodeFolder:
-        """The node's data folder."""
-
-    @property
-    def journal(self) -> EventJournal:
-        """The node's latest events."""
-
-    @property
-    def work(self) -> Mapping[str, JobActivity]:
-        """The jobs that run, by name, as far as this node knows."""
-
-    @property
-    def doubted(self) -> Mapping[str, str]:
-        """Members that may neither train nor judge for now, and why."""
-
-    @property
-    def unfit(self) -> Mapping[str, str]:
-        """Nodes that get no jobs, and why."""
-
-    @property
-    def machines(self) -> Mapping[str, NodeCapacity]:
-        """The resources that nodes have for jobs, as far as this node knows."""
-
-    def clock(self) -> float:
-        """Unix seconds, by the node's steady clock."""
-
-    def runs_here(self, job: str) -> bool:
-        """Whether a job has a process on this node, or is about to get one."""
-
-    async def cancel(self, job: str, reason: str) -> Result:
-        """End a job for good; StorageError if that cannot be written now."""
-
-
-def job_handlers(source: JobsSource, elsewhere: Elsewhere, streams: EventStreams) -> Handlers:
+def job_handlers(source: NodeFacade, elsewhere: Elsewhere, streams: EventStreams) -> Handlers:
     """The handlers, by route."""
     logs = JobLogs(source, elsewhere)
 
@@ -142,7 +94,7 @@ def job_handlers(source: JobsSource, elsewhere: Elsewhere, streams: EventStreams
 class JobLogs:
     """The logs of all jobs, wherever they are."""
 
-    def __init__(self, source: JobsSource, elsewhere: Elsewhere) -> None:
+    def __init__(self, source: NodeFacade, elsewhere: Elsewhere) -> None:
         self._source = source
         self._elsewhere = elsewhere
 
@@ -195,7 +147,7 @@ def _asked(request: web.Request) -> JobFilter:
     return JobFilter(status, game_of(request), kind, request.query.get("node"), None if net is None else digits_of(net))
 
 
-def known_job(source: JobsSource, request: web.Request) -> Job:
+def known_job(source: NodeFacade, request: web.Request) -> Job:
     """The job that the path names; RequestError if the state does not know it."""
     name = request.match_info["id"]
     found = source.state.jobs.get(name)
@@ -204,7 +156,7 @@ def known_job(source: JobsSource, request: web.Request) -> Job:
     return found
 
 
-def place(source: JobsSource, job: Job) -> str:
+def place(source: NodeFacade, job: Job) -> str:
     """The node that has a job, or had it last; RequestError if none had."""
     node = place_of(job, source.journal.latest(KEPT_MAX))
     if node is None:
@@ -212,7 +164,7 @@ def place(source: JobsSource, job: Job) -> str:
     return node
 
 
-def _detail(source: JobsSource, job: Job) -> Callable[[], JobAnswer]:
+def _detail(source: NodeFacade, job: Job) -> Callable[[], JobAnswer]:
     """A function for a thread that makes the answer from what is known now."""
     around = Surroundings(source.state, source.clock(), source.unfit, source.machines, source.settings, source.doubted)
     work, entries = source.work.get(job.id), source.journal.latest(KEPT_MAX)

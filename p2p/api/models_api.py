@@ -10,44 +10,21 @@ from typing import Protocol
 
 from aiohttp import web
 
-from config.schema import Settings
 from managers.report.model_history import Ancestor, GateReport, gate_of_file, gate_of_state, lineage
 from managers.report.model_rows import ModelRow, model_rows
-from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState
 from managers.state.learners import NetStatus
 from p2p.api.answers import GateAnswer, LineageAnswer, ModelsAnswer
 from p2p.api.cluster_api import ResultCache, digits_of, game_of, in_thread, made
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.guard import SENDER
+from p2p.api.node_facade import NodeFacade
 from p2p.exchange.refs import Kind, Ref
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, json_answer
 from ringrift_core.errors import StorageError
-from ringrift_core.registry import ModelRegistry
 
 HOLDERS_MAX = 3  # nodes that are asked for the same thing
 GAPS_MAX = 5  # ancestors that other nodes are asked about
-
-
-class ModelsSource(Protocol):
-    """What these handlers need to know of the node."""
-
-    @property
-    def state(self) -> ClusterState:
-        """The replicated state now."""
-
-    @property
-    def settings(self) -> Settings:
-        """The settings of the node."""
-
-    @property
-    def registry(self) -> ModelRegistry:
-        """The node's registry of nets."""
-
-    @property
-    def folder(self) -> NodeFolder:
-        """The node's data folder."""
 
 
 class FileHolders(Protocol):
@@ -61,7 +38,7 @@ class FileHolders(Protocol):
 
 
 def model_handlers(
-    source: ModelsSource, elsewhere: Elsewhere, files: FileHolders, monotonic: Callable[[], float]
+    source: NodeFacade, elsewhere: Elsewhere, files: FileHolders, monotonic: Callable[[], float]
 ) -> Handlers:
     """The handlers, by route."""
     kept, history = ResultCache(monotonic), ModelHistory(source, elsewhere, files)
@@ -100,7 +77,7 @@ def model_handlers(
 class ModelHistory:
     """Why nets became champions, and what they come from; `may_ask`: whether other nodes may be asked."""
 
-    def __init__(self, source: ModelsSource, elsewhere: Elsewhere, files: FileHolders) -> None:
+    def __init__(self, source: NodeFacade, elsewhere: Elsewhere, files: FileHolders) -> None:
         self._source = source
         self._elsewhere = elsewhere
         self._files = files

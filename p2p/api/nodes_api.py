@@ -9,14 +9,11 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Protocol, get_args
+from typing import get_args
 
 from aiohttp import web
 
-from config.schema import Settings
-from managers.cluster.sightings import Seen
 from managers.cluster.versions import PRESENT
-from managers.deciders.decision import Wait
 from managers.report.cause import CauseKind
 from managers.report.cluster_rows import node_rows
 from managers.report.node_causes import Place, explained
@@ -27,6 +24,7 @@ from p2p.api.answers import NodesAnswer
 from p2p.api.cluster_api import in_thread, one_of
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.guard import SENDER
+from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, number_of, serialized_answer
 
@@ -38,33 +36,6 @@ ANY = "any"
 CAUSES = (ANY, *get_args(CauseKind))
 FIELDS = frozenset(NodeRow.model_fields)
 NAME = "node_id"  # in every row, whatever fields are asked for
-
-
-class NodesSource(Protocol):
-    """What this handler needs to know of the node."""
-
-    @property
-    def state(self) -> ClusterState:
-        """The replicated state now."""
-
-    @property
-    def settings(self) -> Settings:
-        """The settings of the node."""
-
-    @property
-    def silent(self) -> Mapping[str, str]:
-        """Other nodes whose heartbeats are missing, and for how long, as text."""
-
-    @property
-    def known_nodes(self) -> Seen:
-        """What is known of the machines of all nodes."""
-
-    @property
-    def waits(self) -> Sequence[Wait]:
-        """What is not done now, and why."""
-
-    def clock(self) -> float:
-        """Unix seconds, by the node's steady clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +53,7 @@ class NodeTable:
     however many people look at a large cluster, that costs a tenth of a core.
     """
 
-    def __init__(self, source: NodesSource, monotonic: Callable[[], float]) -> None:
+    def __init__(self, source: NodeFacade, monotonic: Callable[[], float]) -> None:
         self._source = source
         self._monotonic = monotonic
         self._turn = asyncio.Lock()
@@ -108,7 +79,7 @@ class NodeTable:
         return lambda: explained(node_rows(state, own, silent, PRESENT, place.seen), place)
 
 
-def nodes_handlers(source: NodesSource, elsewhere: Elsewhere, table: NodeTable) -> Handlers:
+def nodes_handlers(source: NodeFacade, elsewhere: Elsewhere, table: NodeTable) -> Handlers:
     """The handler, by route."""
 
     async def nodes(request: web.Request) -> web.Response:

@@ -13,6 +13,7 @@ from aiohttp.typedefs import Middleware
 from p2p.api.routes import route_of
 from p2p.net.errors import CLIENT_GONE, Handler
 
+METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 METHODS = frozenset({"GET", "HEAD", "POST", "DELETE"})
 OTHER = "other"
 LAGS_MAX = 120  # measurements that are kept: one minute

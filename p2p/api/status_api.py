@@ -5,67 +5,33 @@ loop's thread.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import Protocol
 
 from aiohttp import web
 
 from managers.report.cluster_rows import node_rows
 from managers.report.status_records import Status, encode_status
-from managers.runtime.health import Health
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.api.answers import HealthAnswer
 from p2p.api.metrics import metrics_text
-from p2p.api.request_metrics import RequestCounts, RequestMetrics
+from p2p.api.node_facade import NodeFacade
+from p2p.api.request_metrics import METRICS_TYPE, RequestCounts, RequestMetrics
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, json_answer, serialized_answer
 from ringrift_core.errors import StorageError
 
 THREAD_S = 10.0  # for a thread to be free
-METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
-class StatusSource(Protocol):
-    """What these handlers need to know of the node."""
-
-    async def freshen(self) -> None:
-        """Rebuild the status if it is older than a second."""
-
-    @property
-    def status(self) -> Status:
-        """The latest status."""
-
-    @property
-    def content(self) -> bytes:
-        """The latest status as JSON."""
-
-    @property
-    def state(self) -> ClusterState:
-        """The replicated state now."""
-
-    @property
-    def silent(self) -> Mapping[str, str]:
-        """Other nodes whose heartbeats are missing, and for how long, as text."""
-
-    @property
-    def uptime_s(self) -> float:
-        """Seconds since the node was started."""
-
-    def health(self) -> Health:
-        """The current health of the node; quick to compute."""
-
-
-def status_handlers(
-    source: StatusSource, metrics: RequestMetrics, baseline_elo: Callable[[str], float | None] = lambda _: None
-) -> Handlers:
-    """The handlers, by route; `baseline_elo` reads from the disk what was set for the champion of a game."""
+def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
+    """The handlers, by route."""
 
     def metrics_of(status: Status, state: ClusterState, counts: RequestCounts) -> bytes:
         baselines = {}
         with suppress(StorageError):  # a damaged registry is reported elsewhere
-            baselines = {game: elo for game in status.champions if (elo := baseline_elo(game)) is not None}
+            baselines = {game: elo for game in status.champions if (elo := source.baseline_elo(game)) is not None}
         return metrics_text(status, state, counts, baselines)
 
     async def health(_request: web.Request) -> web.Response:

@@ -1,4 +1,4 @@
-"""Seat: the consensus of a node, whose implementation can change while the node works.
+"""ConsensusSwitch: the consensus of a node, whose implementation can change while the node works.
 
 A cluster of one uses its own log, a voter uses Raft, and every other node follows a voter. During a change the visible
 state never goes back, no listener gets a record twice, and proposals are refused so that they are tried again.

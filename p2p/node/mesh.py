@@ -78,10 +78,10 @@ class Mesh:
     """The services and handlers of one node."""
 
     def __init__(self, basics: NodeBasics, link: ClusterLink, exchange: Exchange, pipeline: Pipeline) -> None:
-        node, key, calls, seat = pipeline.identity.node, basics.key, link.calls, link.consensus
+        node, key, calls, consensus = pipeline.identity.node, basics.key, link.calls, link.consensus
         self._kept = basics.kept
         self._key = key
-        self._consensus = seat
+        self._consensus = consensus
         self._calls = calls
         self._exchange = exchange
         self._pipeline = pipeline
@@ -91,8 +91,8 @@ class Mesh:
             Host(
                 node=node,
                 life=secrets.token_hex(LIFE_BYTES),
-                state=lambda: seat.state,
-                version=lambda: seat.version,
+                state=lambda: consensus.state,
+                version=lambda: consensus.version,
                 propose=self._admit,
                 admits=self._is_voter,
                 wall=wall,
@@ -101,10 +101,10 @@ class Mesh:
         )
         pipeline.membership.unreached = link.unreached
         describe = OwnDescription(pipeline, lambda: exchange.root, time.monotonic)
-        self._gossip = GossipService(pipeline.identity, key, lambda: seat.state, calls, describe)
+        self._gossip = GossipService(pipeline.identity, key, lambda: consensus.state, calls, describe)
         report, lease_s = OwnReport(pipeline, self._gossip, lambda: exchange.root), basics.settings.jobs.lease_seconds
         self._heartbeat = Heartbeat(
-            node, calls, seat, report, Clocks(wall, time.monotonic), lease_s,
+            node, calls, consensus, report, Clocks(wall, time.monotonic), lease_s,
             hear=self._hear_leader, is_calm=report.is_calm,
         )  # fmt: skip
         report.wakes(self._heartbeat.wake)
@@ -116,7 +116,7 @@ class Mesh:
         self._trials = ReachTrials(ProofCalls(basics.tls), self._addresses_of_key, time.monotonic)
         self._finder, self._relays = link.finder, link.relays
         self.whereabouts = Whereabouts(
-            basics.settings.node, key.text, calls, lambda: seat.state, self._store_reached,
+            basics.settings.node, key.text, calls, lambda: consensus.state, self._store_reached,
             lambda: link.relays.parked > 0,
         )  # fmt: skip
 
@@ -125,13 +125,13 @@ class Mesh:
         )
 
         # the group of voters
-        self._feed = WatchFeed(seat, StateMachine().dump)
+        self._feed = WatchFeed(consensus, StateMachine().dump)
         local = pipeline.local_status
         chooser = Chooser(self._leads, self._voters_wait, lambda: local.silent_s, lambda: local.better_leader)
-        self.group = VoterView(node, seat, calls, chooser, self.voter_contacts, time.monotonic)
+        self.group = VoterView(node, consensus, calls, chooser, self.voter_contacts, time.monotonic)
         removal = Removal(node, calls, self.group.own_report, link.learn, time.monotonic)
         self._voting = VoterSync(
-            seat, node, link, basics.folder, chooser, self._keep_following, removal,
+            consensus, node, link, basics.folder, chooser, self._keep_following, removal,
             self._places,
         )  # fmt: skip
         self._checks, self._state_check = self._new_checks(lease_s)

@@ -10,7 +10,6 @@ limit. After a first signal the jobs stop cleanly and return to the queue; a sec
 import asyncio
 import gc
 import logging
-import os
 import secrets
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
@@ -33,7 +32,6 @@ from managers.pipeline import EVERYTHING, Pipeline
 from managers.report.status_board import StatusBoard
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service, ServiceStatus
-from managers.runtime.steady_clock import SteadyClock
 from managers.runtime.supervisor import Supervisor
 from managers.state.commands import Join
 from managers.state.members import EXTERNAL_SYNC_LEADER
@@ -58,6 +56,7 @@ from p2p.api.members_api import own_first
 from p2p.api.models_api import model_handlers
 from p2p.api.node_api import table_handlers
 from p2p.api.node_champions import NodeChampions
+from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import NodeTable, nodes_handlers
 from p2p.api.play_api import PlayApi
 from p2p.api.promotion_api import promotion_handlers
@@ -83,7 +82,6 @@ from p2p.node.data_folder import folder_lost
 from p2p.node.http_watch import HttpWatch
 from p2p.node.joining import Arrival, come_in
 from p2p.node.local_services import local_services
-from p2p.node.node_facade import NodeFacade
 from p2p.node.orchestrator import Node, whole_node
 from p2p.node.path_watch import PathWatch
 from p2p.node.rental_parts import renting_of, services_of_a_rented_machine
@@ -217,7 +215,6 @@ class NodeServer:
         self._access = access
         self._screen = screen
         self._supervisor: Supervisor | None = None
-        clock = pipeline.clock
         self._peers = peer_watch(pipeline)
         self._backups = external_syncs(pipeline)
         watch = paths or PathWatch((), None)
@@ -232,11 +229,9 @@ class NodeServer:
                 *node.mesh.remarks,
                 *(it for one in self._backups for it in one.remarks),
             ),
+            warnings=lambda: (*watch.findings(pipeline.identity.node), *self._peers.findings),
             monotonic=time.monotonic,
-            machine_ahead_s=lambda: clock.machine_ahead_s if isinstance(clock, SteadyClock) else 0.0,
-            pid=os.getpid(),
         )
-        self.board.warnings = lambda: (*watch.findings(pipeline.identity.node), *self._peers.findings)
         consensus = pipeline.consensus
         self._tokens = ClusterTokens(access.credentials, pipeline.identity.node, lambda: consensus.state, wall)
         self._forwarder = node.mesh.forwarder(access.credentials, self._tokens)
@@ -331,11 +326,11 @@ class NodeServer:
         elsewhere = Elsewhere(pipeline.identity.node, self._node.link.calls)
         machines = NodeTable(facade, time.monotonic)
         handlers: Handlers = {
-            **status_handlers(facade, metrics, pipeline.rollback.baseline_elo),
+            **status_handlers(facade, metrics),
             **event_handlers(pipeline.journal, pipeline.router, self._streams),
             **cluster_handlers(facade, time.monotonic),
             **nodes_handlers(facade, elsewhere, machines),
-            **curves_handlers(facade, facade.samples),
+            **curves_handlers(facade),
             **job_handlers(facade, elsewhere, self._streams),
             **model_handlers(facade, elsewhere, self._node.exchange.peers, time.monotonic),
             **admin_handlers(facade),

@@ -27,9 +27,9 @@ from managers.runtime.supervisor import Supervisor
 from p2p.api.answers import OpenApiAnswer
 from p2p.api.move_api import move_handlers
 from p2p.api.openapi import openapi_json
+from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, get
 from p2p.api.server import bound, why_not_bound
-from p2p.api.status_api import METRICS_TYPE
 from p2p.net.connection_limits import Acceptor, limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.credentials import CLUSTER_VARIABLE, Token

@@ -15,7 +15,7 @@ from urllib.request import urlopen
 
 import yaml
 
-from p2p.api.status_api import METRICS_TYPE
+from p2p.api.request_metrics import METRICS_TYPE
 from tests.fetched_programs import fetched_program
 from tests.ports import free_port
 

@@ -21,9 +21,9 @@ from config.yaml_file import Plain
 from managers.events.outcomes import OutcomeLine
 from managers.report.status_records import Status
 from p2p.api.access import Access
+from p2p.api.node_facade import NodeFacade
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials
-from p2p.node.node_facade import NodeFacade
 from p2p.node.orchestrator import whole_node
 from p2p.node.running import NodeServer, NodeWish
 from p2p.node.stop import Stop

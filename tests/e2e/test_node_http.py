@@ -12,8 +12,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import ROUTES
-from p2p.api.status_api import METRICS_TYPE
 from p2p.net.principals import Principal
 from tests.ports import free_ports
 

@@ -20,17 +20,18 @@ from managers.runtime.service import ServiceStatus
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Cancel, HaltAll, ResumeAll
-from p2p.api.admin_api import ADMIN
+from p2p.net.principals import Principal
 from ringrift_core.errors import StorageError
 from ringrift_core.registry import ModelRegistry
 
+ADMIN = Principal.ADMIN.value  # recorded in the replicated state as who gave a command
 ORDER_S = 2.5  # to write a halt; the user gets an answer within 3 s even if there is no majority
 SETTLE_S = 0.05  # after a service was started, before its state is reported
 SERVICE_S = 30.0  # for a service, and those that need it, to stop
 
 
 class NodeFacade:
-    """A node as the handlers see it (each file of handlers says what it needs)."""
+    """A node as the handlers see it."""
 
     def __init__(
         self,
@@ -131,6 +132,10 @@ class NodeFacade:
     def folder(self) -> NodeFolder:
         """The node's data folder."""
         return self._pipeline.folder
+
+    def baseline_elo(self, game: str) -> float | None:
+        """The Elo that was set as the baseline of a champion; reads the disk."""
+        return self._pipeline.rollback.baseline_elo(game)
 
     def runs_here(self, job: str) -> bool:
         """Whether a job has a process on this node, or is about to get one."""
