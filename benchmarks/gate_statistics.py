@@ -1,10 +1,9 @@
 """Simulates synthetic candidates to measure the gate's error rates and number of games; prints JSON.
 
-    python benchmarks/gate_statistics.py [--trials 20000] [--pairs FILE] [--markdown FILE]
+    python benchmarks/gate_statistics.py [--trials 20000] [--markdown FILE]
 
 Blocks of games are drawn from models of how the games of an opening depend on each other, with a mean at H0 or H1, and
-given to the sequential test of the gate (sprt.py). `--pairs` draws them instead from the counts of blocks [n0, n1, n2]
-of a long match between equal nets. `--markdown` writes the tables of docs/measurements.md.
+given to the sequential test of the gate (sprt.py). `--markdown` writes the tables of docs/measurements.md.
 """
 
 import argparse
@@ -18,10 +17,8 @@ from typing import Any, Protocol
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
-from scipy.optimize import brentq
 
 from ringrift_core.commands.bench_engine import cpu_name
-from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.intervals import clopper_pearson
 from ringrift_core.evaluation.odds import share_at, share_of_elo
 from ringrift_core.evaluation.sprt import Sprt
@@ -268,27 +265,6 @@ def reign(players: int, model: str, chances: Floats, trials: int, rng: np.random
     return report
 
 
-def measured(path: Path, trials: int, rng: np.random.Generator) -> list[Report]:
-    """Simulate `reign` with measured blocks: as they are, and reweighted so that the mean share is exactly 1 / P."""
-    try:
-        blocks = np.array(json.loads(path.read_text()), np.float64)
-    except (OSError, ValueError, TypeError) as error:
-        raise StorageError(f"{path}: no JSON list of counts: {error}") from error
-    if blocks.ndim != 1 or not 3 <= len(blocks) <= 5 or blocks.min() < 0 or blocks.sum() < 1:
-        raise StorageError(f"{path}: no counts of blocks with 0, 1, .. P wins: {blocks.tolist()}")
-    players = len(blocks) - 1
-    chances, shares = blocks / blocks.sum(), np.arange(players + 1) / players
-    if not (blocks[0] and blocks[-1]):
-        raise StorageError(f"{path}: blocks of equal nets are sometimes all won and all lost: {blocks.tolist()}")
-    tilt = brentq(lambda tilt: float((chances * np.exp(tilt * shares)) @ (shares - 1 / players)), -50.0, 50.0)
-    fair = chances * np.exp(tilt * shares)
-    return [
-        reign(players, name, drawn, trials, rng)
-        | {"blocks": blocks.tolist(), "share": round(float(drawn @ shares / drawn.sum()), 4)}
-        for name, drawn in (("measured", chances), ("measured, made fair", fair))
-    ]
-
-
 def plain(test: type[PlainGsprt], row: GateRow, players: int, rng: np.random.Generator) -> Report:
     """Size of a plain GSPRT on independent games: evaluated from the first block on, and from GAMES_MIN games on."""
     report: Report = {"test": test.__name__, "opponent": row.opponent, "players": players}
@@ -398,13 +374,9 @@ def main() -> None:
     """Simulate and print."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("--trials", type=int, default=20_000)
-    parser.add_argument("--pairs", type=Path, help="JSON list: blocks with 0, 1, .. P games won")
     parser.add_argument("--markdown", type=Path, help="also write the tables there")
     asked = parser.parse_args()
     rng = np.random.default_rng(SEED)
-    if asked.pairs:
-        print(json.dumps({"trials": asked.trials, "reigns": measured(asked.pairs, asked.trials, rng)}, indent=1))
-        return
     report = everything(asked.trials, rng)
     if asked.markdown:
         asked.markdown.write_text("\n".join(markdown(report)) + "\n")
