@@ -17,8 +17,7 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from config.environment import SIMILAR, TEXT, VARIABLES, ConfigError, for_message, value_of, without_decoration
-from config.text_file import read_text
-from config.yaml_file import Entry
+from config.yaml_file import Entry, settings_text
 
 NODE_CONF = Path("/etc/ringrift/node.conf")
 FILE_BYTES_MAX = 1 << 16
@@ -65,7 +64,9 @@ def read_node_conf(path: Path) -> NodeConf:
     Only the file at the standard path, NODE_CONF, may be missing.
     """
     name = str(path) if str(path).isprintable() else repr(str(path))
-    content = _content(path, name)
+    content = settings_text(path, name, "a file with lines such as RINGRIFT_NODE_ID=gpu-1", FILE_BYTES_MAX)
+    if content is None and path != NODE_CONF:
+        raise ConfigError(f"{name}: this file does not exist; use the path of an existing one, or create it")
     if content is None:
         return NOTHING
     assignments: dict[str, Assignment] = {}
@@ -82,27 +83,6 @@ def read_node_conf(path: Path) -> NodeConf:
     set_ones = {variable: it for variable, it in assignments.items() if it.text}
     entries = [_entry(variable, it) for variable, it in set_ones.items()]
     return NodeConf(set_ones, dict(it for it in entries if it is not None))
-
-
-def _content(path: Path, name: str) -> str | None:
-    try:
-        if path.exists() and not path.is_file():
-            raise ConfigError(f"{name}: not a file; use the path of a file with lines such as RINGRIFT_NODE_ID=gpu-1")
-        with path.open("rb") as file:
-            content = file.read(FILE_BYTES_MAX + 1)
-    except FileNotFoundError:
-        if path == NODE_CONF:
-            return None
-        raise ConfigError(f"{name}: this file does not exist; use the path of an existing one, or create it") from None
-    except (OSError, ValueError) as error:
-        reason = (error.strerror if isinstance(error, OSError) else None) or str(error)
-        raise ConfigError(f"{name}: cannot be read ({reason}); make it readable for this user") from None
-    if len(content) > FILE_BYTES_MAX:
-        raise ConfigError(f"{name}: larger than {FILE_BYTES_MAX >> 10} KiB, which is too large for a settings file")
-    try:
-        return read_text(content, name)
-    except ValueError as error:
-        raise ConfigError(str(error)) from None
 
 
 def _pair(line: str, source: str) -> tuple[str, str] | None:

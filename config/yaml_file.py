@@ -77,7 +77,10 @@ BoundedLoader.add_implicit_resolver(
 
 def read_yaml(path: Path, name: str) -> dict[str, Entry]:
     """The top-level entries of a file; ConfigError, which calls the file `name`, when it cannot be read."""
-    top = parse_yaml(_text(path, name), name)
+    text = settings_text(path, name, "a YAML file", FILE_BYTES_MAX)
+    if text is None:
+        raise ConfigError(f"{name}: this file does not exist; use the path of a YAML file")
+    top = parse_yaml(text, name)
     if top is None or (top.below is None and top.value is None):
         return {}
     if top.below is None:
@@ -105,19 +108,20 @@ def parse_yaml(text: str, name: str) -> Entry | None:
             loader.dispose()
 
 
-def _text(path: Path, name: str) -> str:
+def settings_text(path: Path, name: str, kind: str, bytes_max: int) -> str | None:
+    """The text of a settings file; None if it does not exist. `name` and `kind` describe it in a ConfigError."""
     try:
         if path.exists() and not path.is_file():
-            raise ConfigError(f"{name}: not a file; use the path of a YAML file")
+            raise ConfigError(f"{name}: not a file; use the path of {kind}")
         with path.open("rb") as file:
-            content = file.read(FILE_BYTES_MAX + 1)
+            content = file.read(bytes_max + 1)
     except FileNotFoundError:
-        raise ConfigError(f"{name}: this file does not exist; use the path of a YAML file") from None
+        return None
     except (OSError, ValueError) as error:
         reason = (error.strerror if isinstance(error, OSError) else None) or str(error)
         raise ConfigError(f"{name}: cannot be read ({reason}); make it readable for this user") from None
-    if len(content) > FILE_BYTES_MAX:
-        raise ConfigError(f"{name}: larger than {FILE_BYTES_MAX >> 10} KiB, which is too large for a settings file")
+    if len(content) > bytes_max:
+        raise ConfigError(f"{name}: larger than {bytes_max >> 10} KiB, which is too large for a settings file")
     try:
         return read_text(content, name)
     except ValueError as error:

@@ -7,8 +7,6 @@ and log lines, but not the node's decisions. `apart_s` reports the difference, s
 import time
 from collections.abc import Callable
 
-JUMP_S = 60.0  # a larger difference between the two clocks is worth a warning
-
 
 class SteadyClock:
     """A clock; calling it returns the time."""
