@@ -20,6 +20,7 @@ from managers.cluster.machine_records import (
     NodeResources,
     Versions,
 )
+from managers.cluster.node_output import NodeOutput
 from managers.cluster.twins import Twins
 from managers.cluster.versions import PRESENT, PROTOCOL_OLDEST
 from managers.deciders.gauntlet_parts import Ahead
@@ -85,7 +86,7 @@ class Seen:
     unfit: Mapping[str, str] = field(default_factory=dict)
     heard_ago_s: Mapping[str, float] = field(default_factory=dict)  # seconds since each was heard
     health: Mapping[str, str] = field(default_factory=dict)  # as each judges itself
-    games_per_h: Mapping[str, float | None] = field(default_factory=dict)  # by node, as counted here
+    outputs: Mapping[str, NodeOutput] = field(default_factory=dict)  # by node, as counted here
     gpus: Mapping[str, NodeGpus] = field(default_factory=dict)  # of this node and of those that were heard
     machines: Mapping[str, MachineReport] = field(default_factory=dict)  # as for `gpus`
     probed: Mapping[str, str] = field(default_factory=dict)  # what silent nodes do when they are asked directly

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from config.schema import Settings
 from managers.cluster.machine_records import Versions
 from managers.cluster.net_reports import AwaitedNet, NetReports
+from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import NOTHING, Seen
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.training_coordinator import gate_form
@@ -38,6 +39,7 @@ def node_rows(
     for member in (it for it in state.members.values() if not is_invitation(it)):
         mine, sighting = member.node == own, seen.sightings.get(member.node)
         report = None if sighting is None or mine else sighting.report
+        output = seen.outputs.get(member.node, NodeOutput())
         yield NodeRow(
             node_id=member.node,
             self=mine,
@@ -59,7 +61,7 @@ def node_rows(
             heard_ago_s=seen.heard_ago_s.get(member.node),
             round_trip_s=None if report is None else report.round_trip_s,
             clock_ahead_s=None if report is None else report.clock_ahead_s,
-            games_per_h=seen.games_per_h.get(member.node),
+            games_per_h=output.games_per_h,
             speed=selector.speed_of(member.node),
             gpu_devices=seen.gpus[member.node].devices if member.node in seen.gpus else (),
         )

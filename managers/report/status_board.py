@@ -11,13 +11,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 
+from managers.cluster.game_rate import GameRate
+from managers.cluster.node_output import OutputMeter
 from managers.cluster.sightings import Seen
 from managers.cluster.size import is_large
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.pipeline import Pipeline
 from managers.report.advice import troubles_of
 from managers.report.curves import Sample, Sampler
-from managers.report.game_rate import GameRate
 from managers.report.status import Sight, status_of, work_of
 from managers.report.status_records import EVENTS_MAX, OUTCOMES_MAX, Status, encode_status
 from managers.runtime.finding import Finding
@@ -63,7 +64,7 @@ class StatusBoard:
         self._began = monotonic()
         self._rates = {game: GameRate() for game in pipeline.settings.games}
         self._samplers = {game: Sampler() for game in pipeline.settings.games}
-        self._node_rates: dict[str, GameRate] = {}
+        self._meter = OutputMeter()
         self._recent: deque[OutcomeLine] = deque(maxlen=OUTCOMES_MAX)
         self._concerns: Mapping[str, str] = {}
         self._notes: tuple[str, ...] = ()
@@ -93,7 +94,7 @@ class StatusBoard:
         own = pipeline.membership.own_gpus(pipeline.local_status.resources)
         return replace(
             heard,
-            games_per_h={name: rate.per_h(now) for name, rate in self._node_rates.items()},
+            outputs=self._meter.outputs(now),
             gpus={**heard.gpus, node: own},
             machines={**heard.machines, node: pipeline.own_machine},
             health={**heard.health, node: own_health.summary},
@@ -200,14 +201,10 @@ class StatusBoard:
     def _count(self, now: float) -> None:
         """Measure how fast the games of each configuration and of each node increase."""
         state = self.state
-        playing = [it for it in state.jobs.active.values() if it.kind == "selfplay" and it.node is not None]
-        games, nodes = {it.game for it in playing}, {it.node for it in playing}
+        games = {it.game for it in state.jobs.active.values() if it.kind == "selfplay" and it.node is not None}
         for game, rate in self._rates.items():
             rate.record(now, state.learner(game).total.games, is_playing=game in games)
-        self._node_rates = {node: self._node_rates.get(node) or GameRate() for node in state.members}
-        for node, rate in self._node_rates.items():
-            found = (it.data.get(node) for it in state.learners.values())
-            rate.record(now, sum(it.games for it in found if it is not None), is_playing=node in nodes)
+        self._meter.record(now, state)
 
     def _applied(self, _before: ClusterState, after: ClusterState, result: Result) -> None:
         for outcome in outcomes_of(after, result):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import aiohttp
 from pydantic import ValidationError
 
-from managers.report.game_rate import GameRate
+from managers.cluster.game_rate import GameRate
 from managers.report.status_records import Status
 from p2p.local_cluster.cluster_view import games_of
 from p2p.local_cluster.plan import NodePlan

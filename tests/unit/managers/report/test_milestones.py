@@ -3,10 +3,10 @@
 import pytest
 
 from config.schema import Settings
+from managers.cluster.game_rate import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
 from managers.jobs.job_progress import JobGauge, RunTime, progress_text
 from managers.report.estimate import UNKNOWN, Estimate
 from managers.report.first_guess import FirstGuess
-from managers.report.game_rate import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
 from managers.report.milestones import VERDICTS_LEAST, GamesRate, Outlook, chance_of, milestones_of, span
 from managers.state.commands import HaltAll, Join
 from tests.loop_states import GAME, Loop

@@ -3,6 +3,7 @@
 import pytest
 
 from managers.cluster.machine_records import GpuRow, MachineReport, Versions
+from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import TWIN, NodeReport, Seen, Sighting
 from managers.cluster.versions import PRESENT
 from managers.deciders.decision import Wait
@@ -49,7 +50,8 @@ class Fleet:
             node: Sighting(NodeReport.model_validate({"session": 1, "versions": PRESENT, **report}), 0.0)
             for node, report in self.reports.items()
         }
-        seen = Seen(sightings=sightings, machines=self.machines, games_per_h=self.rates, **self.seen)  # type: ignore[arg-type]
+        outputs = {node: NodeOutput(rate) for node, rate in self.rates.items()}
+        seen = Seen(sightings=sightings, machines=self.machines, outputs=outputs, **self.seen)  # type: ignore[arg-type]
         place = Place(state, seen, self.loop.now + LATER_S, self.waits)
         found = explained(node_rows(state, "here", self.silent, PRESENT, seen), place)
         return {row.node_id: row for row in found}

@@ -6,6 +6,7 @@ import json
 import pytest
 
 from managers.cluster.machine_records import MachineReport
+from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import Seen
 from managers.runtime.machine_lacks import Lack
 from managers.state.commands import Drain, Join, TakeRole
@@ -25,7 +26,7 @@ def door_of(*nodes: str, leader: str = "") -> FakeDoor:
     if leader:
         loop.do(TakeRole(role=LEADER, node=leader, session=1, lease_s=60.0))
     door = FakeDoor(loop)
-    door.known_nodes = Seen(machines={"c": HOT, "a": HOT}, games_per_h={"a": 30.0, "b": 70.0})
+    door.known_nodes = Seen(machines={"c": HOT, "a": HOT}, outputs={"a": NodeOutput(30.0), "b": NodeOutput(70.0)})
     return door
 
 
