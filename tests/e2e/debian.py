@@ -79,7 +79,7 @@ def services(folder: Path, system: Path) -> Iterator[Step]:
         for command in (LOOP[0], *LOOP, SERVICES[0], *SERVICES):
             bounded = command.replace("journalctl", "timeout 10 journalctl")
             said = machine.run(f"{deploy}{bounded}\necho code $?", 600)
-            well = said.endswith("code 0") or ("learning hex8_2p" in said and said.endswith("code 124"))
+            well = said.endswith("code 0") or ("training hex8_2p" in said and said.endswith("code 124"))
             yield command, "" if well else said
         yield "curl http://localhost:8770/health", wrong(machine, "curl -s http://localhost:8770/health", '"ok"')
         yield from served(machine)
