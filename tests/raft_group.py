@@ -3,7 +3,7 @@
 import asyncio
 import os
 import signal
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from pathlib import Path
@@ -12,6 +12,7 @@ from managers.log.replica import Listener
 from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus, Voter
 from p2p.net.node_key import NodeKey, encode_key
+from tests import waiting
 from tests.accepting import DialledConsensus
 from tests.ports import free_ports
 
@@ -128,11 +129,7 @@ async def running(group: Group, *, base: tuple[int, bytes] | None = (0, b"")) ->
         yield group
 
 
-async def until(what: Callable[[], object]) -> None:
-    """Look until it is so."""
-    async with asyncio.timeout(WAIT_S):
-        while not what():  # noqa: ASYNC110 - there is no event for what is looked at
-            await asyncio.sleep(0.01)
+until = partial(waiting.until, limit_s=WAIT_S)
 
 
 async def same(group: Group, nodes: Iterable[str] | None = None) -> State:

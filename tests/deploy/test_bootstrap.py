@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from time import monotonic, sleep
+from time import monotonic
 
 import pytest
 
@@ -26,6 +26,7 @@ from tests.clouds.provider_server import KEY, ProviderServer, own_key
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
 from tests.tidy import ROOT
+from tests.waiting import wait_until
 
 SERVERS: dict[str, type[ProviderServer]] = {"vast": VastServer, "runpod": RunpodServer}
 PATH = f"{sys.base_prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # of an image without RingRift
@@ -92,13 +93,6 @@ def source(tmp_path: Path) -> Iterator[str]:
         server.shutdown()
 
 
-def until(what: Callable[[], bool], container: Container) -> None:
-    end = monotonic() + WAIT_S
-    while not what():
-        assert monotonic() < end, container.log.read_text()
-        sleep(0.1)
-
-
 def use(provider: str, folder: Path, order: MachineOrder, work: Callable[[Container, Market], None]) -> None:
     """Rent a machine at a provider on loopback, and do something with its container."""
 
@@ -131,7 +125,7 @@ def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_st
 
     def work(container: Container, _: Market) -> None:
         container.start("198.51.100.7", 33526)
-        until(lambda: len(calls()) == 3, container)
+        wait_until(lambda: len(calls()) == 3, container.log.read_text, limit_s=WAIT_S)
         assert calls() == [f"tokens use good-token --data-dir {data}.new", node, node]
         said = container.run(f"{order.start}\nwait; cat /workspace/ringrift/node.log")
         assert "a node is already running here" in said
@@ -141,7 +135,7 @@ def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_st
         assert own_key(container.machine_id) not in logins
         container.stop()
         container.start("198.51.100.8", 40000)
-        until(lambda: len(calls()) == 4, container)
+        wait_until(lambda: len(calls()) == 4, container.log.read_text, limit_s=WAIT_S)
         assert calls()[3] == node
         assert "PORT_8770=40000" in container.run("cat /etc/environment")
         assert "33526" not in container.run("cat /etc/environment")
@@ -153,7 +147,7 @@ def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_st
 def test_a_machine_on_which_no_node_runs_is_ended(provider, tmp_path: Path, source: str):
     def work(container: Container, market: Market) -> None:
         container.start("198.51.100.7", 33526)
-        until(lambda: not market.computing(), container)
+        wait_until(lambda: not market.computing(), container.log.read_text, limit_s=WAIT_S)
 
     use(provider, tmp_path / "token", machine_order("rr-1", "bad-token", source, lost_minutes=0), work)
     use(provider, tmp_path / "source", machine_order("rr-1", "good-token", f"{source}.none", lost_minutes=0), work)

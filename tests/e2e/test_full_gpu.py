@@ -12,7 +12,7 @@ from managers.runtime.gpu_probe import GpuProbe
 from tests.cards.shared_card import busy_share
 from tests.e2e.card_node import playing_node, plug_in
 from tests.e2e.loop_process import GAME
-from tests.e2e.test_loop_faults import until
+from tests.waiting import until
 
 CORES = 8
 LOOK_S = 10.0

@@ -24,10 +24,11 @@ from managers.state.tasks import TrainingTask
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.selfplay.shard import write_shard
 from tests.e2e.loop_process import GAME, tiny
-from tests.e2e.test_loop_faults import World, node, until
+from tests.e2e.test_loop_faults import World, node
 from tests.played_games import played_games, shard_head
 from tests.unit.managers.fake_nvml import FakeCard, FakeNvml
 from tests.unit.registry.nets import saved_net
+from tests.waiting import until
 
 A, B = "GPU-aaaaaaaa-0000-0000-0000-000000000000", "GPU-bbbbbbbb-0000-0000-0000-000000000000"
 NOW = datetime(2026, 1, 31, tzinfo=UTC)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.test_gpu_jobs import node_with_net, two_gpus
-from tests.e2e.test_loop_faults import until
+from tests.waiting import until
 
 __all__ = ["two_gpus"]  # a fixture: their driver says that they never compute
 

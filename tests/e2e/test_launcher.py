@@ -8,8 +8,7 @@ import signal
 import subprocess
 import sys
 import threading
-import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Coroutine
 from concurrent.futures import Executor, Future
 from pathlib import Path
 from typing import Any
@@ -25,6 +24,7 @@ from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError,
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from ringrift_core.jobs.out_of_memory import is_out_of_memory
 from tests.tidy import ROOT
+from tests.waiting import wait_until
 
 PYTHON = (sys.executable, "-I", "-S", "-c")
 DATED = len("2026-01-31 12:00:00 ")
@@ -81,13 +81,6 @@ def lived(folder: Path, program: str, settings: LauncherSettings | None = None) 
 
     found: tuple[list[Report], Ending] = run(work())
     return found
-
-
-def until(true: Callable[[], bool]) -> bool:
-    deadline = time.monotonic() + 5
-    while not true() and time.monotonic() < deadline:
-        time.sleep(0.02)
-    return true()
 
 
 def gone(pid: int) -> bool:
@@ -390,8 +383,8 @@ def test_a_start_that_is_cancelled_leaves_no_process(tmp_path: Path, monkeypatch
 
     run(work())
     assert len(started) == 1
-    assert until(lambda: gone(started[0]))
-    assert until(lambda: not any(thread.name == "launcher-abandon" for thread in threading.enumerate()))
+    wait_until(lambda: gone(started[0]), limit_s=5)
+    wait_until(lambda: not any(thread.name == "launcher-abandon" for thread in threading.enumerate()), limit_s=5)
 
 
 def test_the_event_loop_starts_nothing_waits_for_nothing_and_writes_nothing(tmp_path: Path, monkeypatch):

@@ -2,8 +2,9 @@
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
 
 import pytest
 
@@ -11,6 +12,7 @@ from p2p.consensus import links as module
 from p2p.consensus.channel import VERSIONS, LocalIdentity
 from p2p.consensus.links import Links, LinkTiming
 from p2p.consensus.pipe import RaftPeer
+from tests import waiting
 from tests.accepting import accepting
 from tests.guarded_node import CLUSTER, key_of
 
@@ -76,10 +78,7 @@ async def ends(*nodes: str, timing: LinkTiming = SOON, keys: dict[str, str] | No
         yield found
 
 
-async def until(what: Callable[[], object]) -> None:
-    async with asyncio.timeout(WAIT_S):
-        while not what():  # noqa: ASYNC110 - there is no event for what is looked at
-            await asyncio.sleep(0.005)
+until = partial(waiting.until, limit_s=WAIT_S, poll_s=0.005)
 
 
 def test_two_voters_connect_whichever_can_dial():

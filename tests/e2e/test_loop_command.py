@@ -5,9 +5,8 @@ import os
 import signal
 import subprocess
 import sys
-import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
@@ -15,6 +14,7 @@ import pytest
 
 from tests.ports import free_port
 from tests.typed import typed
+from tests.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 180.0
@@ -29,13 +29,6 @@ def ringrift(*arguments: str) -> "subprocess.CompletedProcess[str]":
     return subprocess.run(
         [RINGRIFT, "loop", *arguments], capture_output=True, text=True, check=False, timeout=WAIT_S, stdin=-3
     )
-
-
-def wait_for(true: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not true():
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.1)
 
 
 def job_processes(folder: Path) -> list[int]:
@@ -93,8 +86,8 @@ def loop(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Running]:
 
 def test_a_loop_is_run_asked_halted_resumed_and_ended(loop: Running):
     folder = str(loop.folder)
-    wait_for(loop.answers, "the loop to answer")
-    wait_for(loop.plays, "selfplay")
+    wait_until(loop.answers, "the loop to answer", limit_s=WAIT_S)
+    wait_until(loop.plays, "selfplay", limit_s=WAIT_S)
     assert json.loads(loop.get("/health"))["status"] == "ok"
     assert "ringrift_selfplay_jobs_running 1.0" in loop.get("/metrics")
     asked = typed("loop", "--data-dir", folder, "--status", "--json")
@@ -106,10 +99,10 @@ def test_a_loop_is_run_asked_halted_resumed_and_ended(loop: Running):
 
     halted = typed("loop", "--data-dir", folder, "--halt", "--reason", "a test", "--json")
     assert json.loads(halted.stdout) == {"changed": True, "reason": ""}
-    wait_for(lambda: not job_processes(loop.folder), "the end of the jobs")
+    wait_until(lambda: not job_processes(loop.folder), "the end of the jobs", limit_s=WAIT_S)
     assert json.loads(loop.get("/health"))["status"] == "halted"
     assert typed("loop", "--data-dir", folder, "--resume").stdout == "resumed\n"
-    wait_for(loop.plays, "selfplay after the halt")
+    wait_until(loop.plays, "selfplay after the halt", limit_s=WAIT_S)
 
     loop.process.send_signal(signal.SIGTERM)
     out, err = loop.process.communicate(timeout=END_S)
@@ -128,7 +121,7 @@ def test_a_loop_is_run_asked_halted_resumed_and_ended(loop: Running):
 @pytest.mark.parametrize("loop", [False], indirect=True)
 def test_a_halt_outlives_the_loop_and_can_be_said_without_one(loop: Running):
     folder = str(loop.folder)
-    wait_for(loop.answers, "the loop to answer")
+    wait_until(loop.answers, "the loop to answer", limit_s=WAIT_S)
     loop.process.send_signal(signal.SIGINT)
     loop.process.communicate(timeout=END_S)
     assert loop.process.returncode == 130

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -37,9 +36,9 @@ from ringrift_core.storage import TEMPORARY
 from tests.e2e.loop_process import GAME, tiny
 from tests.played_games import played_games, shard_head
 from tests.unit.registry.nets import saved_net
+from tests.waiting import until
 
 DEADLINE_S = 120.0
-POLL_S = 0.05
 OTHER = "square8_2p"
 NO_TORCH = "raise ModuleNotFoundError(\"No module named 'torch'\", name='torch')\n"
 
@@ -125,14 +124,6 @@ async def node(settings: Settings, world: World, session: int = 1) -> AsyncItera
         ):
             pipeline.report_listeners.append(on_report)
             yield pipeline
-
-
-async def until(true: Callable[[], Any]) -> Any:
-    """Wait for something and return it."""
-    async with asyncio.timeout(DEADLINE_S):
-        while not (found := true()):  # noqa: ASYNC110 - not everything that is waited for can tell
-            await asyncio.sleep(POLL_S)
-        return found
 
 
 def jobs(pipeline: Pipeline, *statuses: JobStatus, kind: str = "selfplay") -> list[Job]:

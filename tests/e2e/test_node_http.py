@@ -6,8 +6,7 @@ import os
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
@@ -16,19 +15,13 @@ from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import ROUTES
 from p2p.net.principals import Principal
 from tests.ports import free_ports
+from tests.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 90.0
 END_S = 40.0
 TOKEN = "admin-token-of-a-test"
 SETTINGS = ("node.node_id=here", "node.disable_local_tasks=true", "node.disk_floor_gb=0", "node.metrics_port=0")
-
-
-def wait_for(true: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not true():
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.1)
 
 
 class Node:
@@ -92,7 +85,7 @@ class Node:
 def running(folder: Path) -> Iterator[Node]:
     node = Node(folder)
     try:
-        wait_for(node.answers, "the node to answer")
+        wait_until(node.answers, "the node to answer", limit_s=WAIT_S)
         yield node
         node.process.send_signal(signal.SIGTERM)
         _, err = node.process.communicate(timeout=END_S)
@@ -114,7 +107,7 @@ def test_a_node_answers_its_table_takes_orders_and_its_events_outlive_a_restart(
                 kind = {"/metrics": METRICS_TYPE, "/dashboard": "text/html"}.get(path, "application/json")
                 assert path == "/" or headers["Content-Type"].startswith(kind)
         assert [node.ask("GET", path, port=node.health_port)[0] for path in ("/health", "/jobs")] == [200, 404]
-        wait_for(lambda: bool(node.get("/status")["recent_events"]), "events in the status")
+        wait_until(lambda: bool(node.get("/status")["recent_events"]), "events in the status", limit_s=WAIT_S)
         status = node.get("/status")
         assert (status["form"], status["node_id"], status["role"]) == ("ringrift.status/2", "here", "leader")
         assert status["self"]["addresses"] == [f"127.0.0.1:{node.port}", f"127.0.0.1:{node.health_port}"]

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -16,6 +16,7 @@ import pytest
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.shard_folder import shards_in
 from tests.typed import typed
+from tests.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 KILLS = 4
@@ -111,13 +112,6 @@ def endless(out: Path) -> "Iterator[subprocess.Popen[str]]":
             yield run
         finally:
             run.kill()
-
-
-def wait_until(true: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 120
-    while not true():
-        assert time.monotonic() < deadline, "waited in vain"
-        time.sleep(0.1)
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])

@@ -6,7 +6,6 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +21,7 @@ from ringrift_core.training.train_state import read_state
 from tests.training_shards import KEY, games, shard, spec, train
 from tests.typed import typed
 from tests.unit.nn.positions import encoded, random_positions
+from tests.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 STEPS = 100
@@ -77,14 +77,6 @@ def journal(run: Path) -> list[dict[str, object]]:
     return [{name: value for name, value in row.items() if name not in {"at", "rows_per_s"}} for row in rows]
 
 
-def wait_until(true: Callable[[], bool], run: "subprocess.Popen[str]") -> None:
-    deadline = time.monotonic() + 120
-    while not true():
-        assert run.poll() is None, run.communicate()
-        assert time.monotonic() < deadline, "waited in vain"
-        time.sleep(0.02)
-
-
 def killed_once(asked: TrainingSpec, path: Path, wait_s: float) -> None:
     """A job that is killed so long after its first saved state."""
     path.write_text(asked.model_dump_json())
@@ -127,7 +119,7 @@ def started(data: Path, out: Path, *options: str) -> "subprocess.Popen[str]":
 def interrupted(data: Path, out: Path, *options: str) -> dict[str, object]:
     """The report of a run that gets Ctrl-C, with all its processes, after its first state."""
     with started(data, out, *options) as run:
-        wait_until((out / "state.pt").exists, run)
+        wait_until((out / "state.pt").exists, lambda: run.poll() is None or run.communicate(), poll_s=0.02, process=run)
         os.killpg(run.pid, signal.SIGINT)
         stdout, stderr = run.communicate(timeout=120)
     assert run.returncode == 130, stderr

@@ -17,6 +17,7 @@ import psutil
 import pytest
 
 from tests.ports import free_port
+from tests.waiting import wait_until
 
 COMMAND = [sys.executable, "-P", "-m", "p2p", "up"]
 SETTINGS = (
@@ -53,11 +54,7 @@ class Running:
 
     def until(self, what: Callable[[], bool]) -> None:
         """Wait for something that the lines tell."""
-        deadline = time.monotonic() + WAIT_S
-        while not what():
-            assert time.monotonic() < deadline, (self.nodes, self.said)
-            assert self.process.poll() is None, self.said
-            time.sleep(POLL_S)
+        wait_until(what, lambda: (self.nodes, self.said), limit_s=WAIT_S, poll_s=POLL_S, process=self.process)
 
     def pids(self) -> list[int]:
         """Of the nodes that run."""

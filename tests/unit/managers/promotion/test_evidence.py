@@ -23,6 +23,7 @@ from tests.unit.managers.deciding import GAME, A, settings_of
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.unit.managers.splitting import Splitting
 from tests.unit.managers.verdicts import STRONG, WEAK, played, told
+from tests.waiting import until
 
 GUEST = "guest.12345678"
 FAULT = "9 of 100 decisions differ from what the named players would choose"
@@ -83,15 +84,6 @@ class Desk:
 @pytest.fixture(autouse=True)
 def quick_looks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(evidence, "LOOK_S", 0.01)
-
-
-async def until(true: Callable[[], bool]) -> None:
-    """Wait for a thread and the service."""
-    for _ in range(6000):
-        if true():
-            return
-        await asyncio.sleep(0.01)
-    pytest.fail("it has not come true")
 
 
 def test_what_ones_own_machines_have_played_is_believed_without_a_process(tmp_path: Path):

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
 from managers.events.event import Event
 from managers.events.event_router import EventRouter
@@ -16,6 +17,7 @@ from p2p.membership.event_seal import EventSeal
 from p2p.membership.event_spread import EventSpread
 from p2p.membership.gossip_service import GossipService, dial_chance
 from p2p.net.member_keys import MemberKeys
+from tests import waiting
 from tests.mesh_nodes import CLUSTER, Mesh, key_of
 
 QUICK = replace(LAN, probe_interval_s=0.1, timeout_min_s=0.3, timeout_max_s=0.3, indirect_s=0.1, gossip_interval_s=0.01)
@@ -64,11 +66,7 @@ class Node:
         return {node for node, it in self.gossip.observations().items() if it.is_heard}
 
 
-async def until(true: Callable[[], bool]) -> None:
-    """Wait for something that nobody announces."""
-    async with asyncio.timeout(20.0):
-        while not true():  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
+until = partial(waiting.until, limit_s=20.0)
 
 
 def run(test: Callable[[Node, list[Node]], Awaitable[None]]) -> None:

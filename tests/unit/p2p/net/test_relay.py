@@ -3,8 +3,9 @@
 import asyncio
 import json
 import socket
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -26,6 +27,7 @@ from p2p.net.peer import ConnectionKind
 from p2p.net.relay import PARKED_PER_NODE_MAX, READY, STREAMS_PER_NODE_MAX, Relay, relays_of
 from p2p.net.relays import PARKED_EACH, Relays
 from p2p.net.tls import NodeTrust, client_context, server_context
+from tests import waiting
 from tests.certificates import write_certificate
 from tests.mesh_nodes import CLUSTER, Mesh, key_of
 
@@ -103,11 +105,7 @@ async def who(request: web.Request) -> web.StreamResponse:
 HANDLERS: Mapping[str, Handler] = {"GET /jobs": who, "POST /admin/halt": who}
 
 
-async def until(what: Callable[[], object]) -> None:
-    """Wait for something that nobody tells."""
-    async with asyncio.timeout(WAIT_S):
-        while not what():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+until = partial(waiting.until, limit_s=WAIT_S)
 
 
 @asynccontextmanager

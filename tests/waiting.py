@@ -1,0 +1,34 @@
+"""Waiting for a condition that nothing announces, with a deadline: `wait_until` blocks, `until` is awaited."""
+
+import asyncio
+import subprocess
+import time
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+def wait_until(
+    holds: Callable[[], T],
+    what: str | Callable[[], object] = "the condition",
+    *,
+    limit_s: float = 120.0,
+    poll_s: float = 0.1,
+    process: "subprocess.Popen[Any] | None" = None,
+) -> T:
+    """The first true result of `holds`. Fails with `what` at the deadline, or as soon as `process` has ended."""
+    deadline = time.monotonic() + limit_s
+    while not (found := holds()):
+        assert process is None or process.poll() is None, f"the process has ended: {what() if callable(what) else what}"
+        assert time.monotonic() < deadline, f"timed out after {limit_s:g} s: {what() if callable(what) else what}"
+        time.sleep(poll_s)
+    return found
+
+
+async def until(holds: Callable[[], T], *, limit_s: float = 120.0, poll_s: float = 0.01) -> T:
+    """The first true result of `holds`; TimeoutError at the deadline."""
+    async with asyncio.timeout(limit_s):
+        while not (found := holds()):  # noqa: ASYNC110 - there is no event to wait for
+            await asyncio.sleep(poll_s)
+        return found
