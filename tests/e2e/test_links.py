@@ -138,12 +138,17 @@ async def dial(links: Links, to: End) -> module.Link:
     return link
 
 
+def same_dialler(a: End, b: End) -> bool:
+    return a.links._live[b.node].dialler == b.links._live[a.node].dialler
+
+
 def test_a_peer_that_goes_is_told_of_and_comes_back_by_itself():
     async def run() -> None:
         async with ends(A, B) as (a, b):
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.peer()])
-            await until(lambda: a.links.connected and b.links.connected)
+            # both dial, so for a moment each may hold a different connection
+            await until(lambda: B in a.links._live and A in b.links._live and same_dialler(a, b))
             before = len(a.told.heard)
             b.links.drop(A, "for the test")
             assert b.told.last(A) == "-"
