@@ -65,7 +65,7 @@ def addresses_of(texts: Iterable[str]) -> tuple[str, ...]:
 def as_host(text: str) -> str:
     """The text if it is a host name or an IP address, else ValueError."""
     if text.count(":") == 1:
-        raise ValueError(f"{for_message(text)} is not a host; set the host alone, and its port as a separate setting")
+        raise ValueError(f"{for_message(text)} is not a host; give only the host here, and set the port separately")
     if ":" in text:
         if not _is_ipv6(text):
             raise ValueError(f"{for_message(text)} is not an IPv6 address; use one such as ::1")

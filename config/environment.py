@@ -132,7 +132,7 @@ class Variable:
 VARIABLES = {
     "RINGRIFT_NODE_ID": Variable("name of this node", NAME, "node.node_id"),
     "RINGRIFT_P2P_PORT": Variable("port of this node", PORT, "node.port"),
-    "RINGRIFT_P2P_HOST": Variable("address on which this node listens", ADDRESS, "node.host"),
+    "RINGRIFT_P2P_HOST": Variable("address that this node listens on", ADDRESS, "node.host"),
     "RINGRIFT_P2P_PEERS": Variable("nodes to contact first", ADDRESSES, "node.peers"),
     "RINGRIFT_IS_COORDINATOR": Variable(
         "run no jobs on this node, and prefer it as a voter", BOOLEAN, "node.coordinator"
@@ -144,7 +144,7 @@ VARIABLES = {
         "use Raft for consensus; false is allowed only for a node without peers", BOOLEAN, "node.raft_enabled"
     ),
     "RINGRIFT_EXTRACTED_LOOPS": Variable(
-        "only true is accepted, because every loop is a supervised service", ONLY_TRUE, default="true"
+        "only true is accepted, because every loop always runs as a supervised service", ONLY_TRUE, default="true"
     ),
     "USE_P2P_ORCHESTRATOR": Variable(
         "accepted and ignored: a node coordinates with its peers if `node.peers` is set", BOOLEAN, default="not set"
@@ -158,7 +158,7 @@ VARIABLES = {
         "promotion.distribution_timeout_seconds",
     ),
     "RINGRIFT_DISABLE_LOCAL_TASKS": Variable(
-        "make decisions and monitor, but start no jobs on this machine", BOOLEAN, "node.disable_local_tasks"
+        "coordinate and monitor, but start no jobs on this machine", BOOLEAN, "node.disable_local_tasks"
     ),
     "RINGRIFT_AUTO_PROMOTE": Variable(
         "promote nets that pass the gauntlet; false: wait for manual promotion",

@@ -16,7 +16,7 @@ class Hyperparameters(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid")
 
     learning_rate: float = Field(
-        default=2e-3, gt=0, le=1, description="peak learning rate of a first run; later runs use half of it"
+        default=2e-3, gt=0, le=1, description="peak learning rate of the first training run; later runs use half of it"
     )
     weight_decay: float = Field(default=1e-4, ge=0, le=1, description="weight decay")
     root_share: float = Field(
@@ -30,7 +30,9 @@ class Hyperparameters(BaseModel):
     passes: float = Field(
         default=4.0, gt=0, le=1000, description="average number of times a position may be used in training"
     )
-    max_age_hours: float = Field(default=48.0, ge=0, le=1e6, description="maximum age of the newest shard; 0: no limit")
+    max_age_hours: float = Field(
+        default=48.0, ge=0, le=1e6, description="train only if the newest shard is at most this old; 0: no limit"
+    )
 
     @property
     def hyperparameters(self) -> dict[str, Any]:

@@ -143,7 +143,7 @@ def _profile(chosen: Entry | None) -> dict[str, Entry]:
     if not isinstance(name, str) or name not in known:
         source = DEFAULT if chosen is None else chosen.source
         text = "null" if name is None else for_message(name)
-        raise ConfigError(f"{source}: profile is {text}; use {catalog()['profile'].allowed}")
+        raise ConfigError(f"{source}: unknown profile {text}; use {catalog()['profile'].allowed}")
     entries = _named(_leaves(read_yaml(PROFILES / f"{name}.yaml", f"profile {name}"), ""))
     return {path: Entry(entry.value, f"profile {name}") for path, entry in entries.items()}
 

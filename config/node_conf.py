@@ -127,7 +127,9 @@ def _value(text: str, source: str) -> str:
     if at >= len(text):
         raise ConfigError(f"{source}: a quote is not closed; close it on the same line")
     if at != len(text) - 1 and not COMMENT.match(text, at + 1):
-        raise ConfigError(f"{source}: there is text after the closing quote; remove it, or put ` #` before it")
+        raise ConfigError(
+            f"{source}: there is text after the closing quote; remove it, or start it with ` #` to make it a comment"
+        )
     return value
 
 

@@ -14,9 +14,12 @@ class MachineRequest(Section):
     """Machines that may be rented; an entry of `rental.machines`."""
 
     provider: Literal["vast", "runpod"] = Field(description="provider to rent from")
-    gpu: str = Field(default="", max_length=100, description='name of the GPU such as "RTX 4090"; empty: any')
+    gpu: str = Field(default="", max_length=100, description='GPU model, such as "RTX 4090"; empty: any')
     gpus: int = Field(default=1, ge=0, le=64, description="GPUs per machine; 0: none")
-    spot: bool = Field(default=False, description="cheaper machines that the provider may reclaim at any time")
+    spot: bool = Field(
+        default=False,
+        description="rent spot machines, which are cheaper but can be reclaimed by the provider at any time",
+    )
     disk_gb: int = Field(default=20, ge=8, le=100_000, description="disk size per machine")
     max_dollars_per_hour: float = Field(default=1, gt=0, le=1000, description="maximum price per machine")
     max_nodes: int | None = Field(
@@ -48,7 +51,7 @@ class RentalPlan(Section):
     machines: tuple[MachineRequest, ...] = Field(
         default=(),
         max_length=50,
-        description="kinds of machines to choose from; empty: none is rented",
+        description="machine types that may be rented; empty: rent nothing",
         json_schema_extra={"allowed": "a list of entries with `provider`, and with `gpu`, `gpus`, `spot`, `disk_gb`, "
                            "`max_dollars_per_hour`, `max_nodes` as needed"},
     )  # fmt: skip
@@ -83,8 +86,12 @@ class RentalSettings(RentalPlan):
         description="container image for rented machines",
         json_schema_extra={"allowed": "the name of an image"},
     )
-    idle_minutes: float = Field(default=15, gt=0, le=10_000, description="idle time after which a machine is released")
-    start_minutes: float = Field(default=20, gt=0, le=1000, description="time allowed for a machine to start and join")
+    idle_minutes: float = Field(
+        default=15, gt=0, le=10_000, description="how long a rented machine may be idle before it is released"
+    )
+    start_minutes: float = Field(
+        default=20, gt=0, le=1000, description="time allowed for a rented machine to start and join the cluster"
+    )
     drain_minutes: float = Field(
         default=10,
         ge=0,
@@ -95,10 +102,10 @@ class RentalSettings(RentalPlan):
         default=30,
         ge=1,
         le=100_000,
-        description="time without contact to its cluster after which a machine shuts itself down",
+        description="how long a rented machine may be out of contact with its cluster before it shuts itself down",
     )
     check_seconds: float = Field(
-        default=120, ge=1, le=DAY_S, description="interval between checks of whether to rent more"
+        default=120, ge=1, le=DAY_S, description="how often to check whether more machines should be rented"
     )
     nodes_per_check: int = Field(default=2, ge=1, le=1000, description="maximum number of machines rented per check")
     lag_seconds: float = Field(
@@ -114,7 +121,7 @@ class RentalSettings(RentalPlan):
         default=60,
         ge=1,
         le=DAY_S,
-        description="minimum time between the two listings that confirm that a machine is gone",
+        description="minimum time between the two provider listings that confirm a machine is gone",
     )
     vast_url: str = Field(
         default="https://console.vast.ai", description="URL of the Vast.ai API", json_schema_extra={"allowed": "a URL"}

@@ -77,7 +77,9 @@ class Configuration(Section):
 class Settings(Section):
     """All settings."""
 
-    profile: Literal["local", "demo", "production"] = Field(default="local", description="set of defaults to use")
+    profile: Literal["local", "demo", "production"] = Field(
+        default="local", description="profile that provides the default settings"
+    )
     games: Annotated[tuple[GameName, ...], BeforeValidator(as_list), AfterValidator(_each_once)] = Field(
         default=("hex8_2p",),
         min_length=1,
@@ -87,9 +89,7 @@ class Settings(Section):
             "allowed": "a list such as [hex8_2p]; boards are square8, hex8, square19, hexagonal, players 2p, 3p, 4p"
         },
     )
-    seed: int = Field(
-        default=1, ge=0, le=(1 << 63) - 1, description="seed from which the seeds of all jobs are derived"
-    )
+    seed: int = Field(default=1, ge=0, le=(1 << 63) - 1, description="base seed from which every job's seed is derived")
     execution_backend: Annotated[Literal["auto", "local", "slurm"], BeforeValidator(_of_this_version)] = Field(
         default="auto", description="where jobs run: on this machine or through Slurm; auto: follow slurm.enabled"
     )

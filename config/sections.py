@@ -103,13 +103,13 @@ class NodeSettings(Section):
         default=None, ge=1, le=4096, description="cores that jobs may use; null: all that are available to this node"
     )
     disk_floor_gb: float = Field(default=2, ge=0, le=1e6, description="minimum free disk space for starting jobs")
-    disable_local_tasks: bool = Field(default=False, description="make decisions and monitor, but start no jobs here")
+    disable_local_tasks: bool = Field(default=False, description="coordinate and monitor, but start no jobs here")
     coordinator: bool = Field(default=False, description="run no jobs on this node, and prefer it as a voter")
     metrics_port: int = Field(default=9090, ge=0, le=65_535, description="port for metrics and `/health`; 0: none")
     health_port: int = Field(default=8780, ge=0, le=65_535, description="additional port for `/health`; 0: none")
     admin_token_file: File | None = Field(
         default=None,
-        description="file with the token that allows changes; null: `RINGRIFT_ADMIN_TOKEN`, or no token",
+        description="file with the admin token, which authorizes changes; null: `RINGRIFT_ADMIN_TOKEN`, or no token",
         json_schema_extra=FILE_OR_NULL,
     )
     cluster_token_file: File | None = Field(
@@ -140,8 +140,7 @@ class NodeSettings(Section):
         json_schema_extra={"allowed": f"up to {PEERS_MAX} addresses or URLs, such as [10.0.0.1:8770, gpu-2]"},
     )
     advertise: Address | None = Field(
-        default=None,
-        description="address at which other nodes reach this one; null: determined by the node",
+        default=None, description="address at which other nodes reach this one; null: determined by the node"
     )
     public_url: Annotated[str, AfterValidator(as_public_url)] | None = Field(
         default=None,
@@ -154,9 +153,9 @@ class NodeSettings(Section):
         le=PEERS_MAX + 1,
         description="nodes that must agree before a cluster is formed; null: a majority of the peers and this node",
     )
-    spot: bool = Field(default=False, description="this machine may be reclaimed at any time, so it never votes")
+    spot: bool = Field(default=False, description="this machine may be reclaimed, so it votes only as a last resort")
     forget_after_hours: float = Field(
-        default=168, ge=0, le=1e6, description="time without contact after which the leader removes a node; 0: never"
+        default=168, ge=0, le=1e6, description="time out of contact after which the leader removes a node; 0: never"
     )
     forget_spot_after_hours: float = Field(
         default=24, ge=0, le=1e6, description="like `forget_after_hours`, for spot nodes"
@@ -191,20 +190,20 @@ class SelfplaySettings(Section):
         default="heuristic", description="player used before the first net; none: a net with random weights"
     )
     bootstrap_games: int = Field(
-        default=8000, ge=0, le=10_000_000, description="games per configuration before the first net"
+        default=8000, ge=0, le=10_000_000, description="games to play per configuration before the first net is trained"
     )
     bootstrap_sims: int = Field(
-        default=0, ge=0, le=100_000, description="simulations per decision in those games; 0: the heuristic alone"
+        default=0, ge=0, le=100_000, description="simulations per decision before the first net; 0: no search"
     )
     sims: Sims | Literal["auto"] = Field(
         default="auto",
-        description="simulations per decision of a full search; auto: 16, and more where training cannot keep up",
+        description="simulations per decision in a full search; auto: 16, or more if training falls behind",
     )
     cheap_sims: int | None = Field(
-        default=None, ge=0, le=100_000, description="simulations of a cheap search; null: a quarter of `sims`"
+        default=None, ge=0, le=100_000, description="simulations in a fast search; null: a quarter of `sims`"
     )
     full_share: float | None = Field(
-        default=None, gt=0, le=1, description="share of full searches; null: 1 below 32 simulations, else 0.3"
+        default=None, gt=0, le=1, description="share of searches that are full; null: 1 below 32 simulations, else 0.3"
     )
     opening_max: int = Field(
         default=6, ge=0, le=1000, description="maximum number of random decisions at the start of a game"
@@ -213,11 +212,11 @@ class SelfplaySettings(Section):
         default=20,
         ge=0,
         le=100_000,
-        description="decisions per game that are sampled from the search result; after that, the best move is played",
+        description="decisions per game that are sampled from the search result; after those, the best move is played",
     )
     minutes_per_job: float = Field(default=10, gt=0, le=1440, description="length of a job")
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")
-    heuristic_share: float = Field(default=0, ge=0, le=1, description="share of games against the heuristic")
+    heuristic_share: float = Field(default=0, ge=0, le=1, description="share of selfplay against the heuristic")
     minimum_share_of_cores: float = Field(
         default=0.5, ge=0, le=1, description="share of cores reserved for selfplay while training and gauntlets wait"
     )
@@ -233,53 +232,54 @@ class TrainingSettings(Hyperparameters, Section):
     """When a candidate is trained, and how."""
 
     trigger_threshold_games: int = Field(
-        default=600, ge=1, le=100_000_000, description="new games needed before the next run"
+        default=600, ge=1, le=100_000_000, description="new games needed before the next training run"
     )
     min_interval_seconds: float = Field(
-        default=0, ge=0, le=30 * DAY_S, description="minimum time between the starts of two runs"
+        default=0, ge=0, le=30 * DAY_S, description="minimum time between the starts of two training runs"
     )
-    max_concurrent_jobs: int = Field(default=1, ge=1, le=1024, description="maximum number of runs at the same time")
+    max_concurrent_jobs: int = Field(default=1, ge=1, le=1024, description="maximum number of concurrent training runs")
     size: NetSize | Literal["auto"] = Field(
         default="auto",
-        description=(
-            "size that the nets grow to; auto: nano at first, then a larger size when that learns more in the same time"
-        ),
+        description=("net size to grow to; auto: start with nano, and switch to a larger size once that learns faster"),
     )
     distilled_size: NetSize | None = Field(
         default="nano",
-        description="size of a small net for play on slow machines, which learns once a day from the games of a larger "
-        "champion; null: none",
+        description=(
+            "size of a small net for playing on slow machines, distilled once a day from a larger champion's "
+            "games; null: none"
+        ),
     )
     bootstrap_steps: int = Field(
-        default=2500, ge=0, le=10_000_000, description="steps of a first run; 0: as many as the data allows"
+        default=2500, ge=0, le=10_000_000, description="steps in the first training run; 0: as many as the data allows"
     )
     steps: Steps | Literal["auto"] = Field(
         default="auto",
-        description="steps of a later run; auto: each new row is sampled about twice; 0: as many as the data allows",
+        description="steps per later training run; auto: about two samples per new row; 0: as many as the data allows",
     )
     batch_size: BatchSize | Literal["auto"] = Field(
         default="auto", description="samples per step; auto: 256, and up to 4,096 in long runs"
     )
     ema_decay: float = Field(
-        default=0.999, ge=0, lt=1, description="per-step decay of the published moving average of weights"
+        default=0.999, ge=0, lt=1, description="per-step decay of the moving average of weights that gets published"
     )
     save_every: int = Field(default=200, ge=1, le=10_000_000, description="steps between saved states")
     precision: Literal["auto", "fp32", "bf16"] = Field(
-        default="auto", description="auto: the faster one, measured on the node that trains"
+        default="auto", description="precision for training; auto: whichever measures faster on the training node"
     )
     threads: int | None = Field(
         default=None,
         ge=1,
         le=256,
         description=(
-            "maximum threads per run, fewer where that is faster; null: one, or in a first run one per idle core"
+            "maximum threads per training run (fewer are used if that is faster); null: one, or one per idle "
+            "core in the first run"
         ),
     )
     bootstrap_threads: int | None = Field(
         default=None,
         ge=1,
         le=256,
-        description="threads that a first run may use even if it has fewer cores; null: no more than its cores",
+        description="threads that the first run may use, even if that exceeds its cores; null: no more than its cores",
     )
 
 
@@ -291,7 +291,7 @@ class EvaluationSettings(Section):
         default=None, ge=1, le=1_000_000, description="maximum number of games per opponent; null: the gate's own limit"
     )
     anchors_max: int = Field(
-        default=2, ge=0, le=16, description="number of former champions that a candidate plays besides the latest one"
+        default=2, ge=0, le=16, description="former champions that a candidate must play besides the latest one"
     )
     shadow_interval_seconds: float = Field(
         default=300, ge=1, le=30 * DAY_S, description="interval between shadow tournaments"
@@ -304,15 +304,15 @@ class EvaluationSettings(Section):
         gt=0,
         le=1,
         description=(
-            "share of the time that gauntlets may take, at least half until the first champion; 1: every net "
-            "gets a gauntlet, and training waits for it"
+            "share of time that may be spent on gauntlets (at least half until the first champion); 1: test "
+            "every net, and make training wait for the result"
         ),
     )
     split_max: int = Field(
         default=8, ge=0, le=8, description="gauntlet chunks that other nodes may play in advance; 0: none"
     )
     proving_games: int = Field(
-        default=64, ge=0, le=100_000, description="shadow games of a new champion right after its installation"
+        default=64, ge=0, le=100_000, description="shadow games that a new champion plays right after it is installed"
     )
 
     @model_validator(mode="after")
@@ -352,7 +352,7 @@ class PromotionSettings(Section):
     )
     sync_staging: bool = Field(default=False, description="copy each new champion to `staging_dir`")
     staging_dir: Folder | None = Field(
-        default=None, description="the folder for these copies; null: `staging` in the data folder"
+        default=None, description="folder that new champions are copied to; null: `staging` in the data folder"
     )
 
 
@@ -367,13 +367,13 @@ class RollbackSettings(Section):
         description="grace period after a champion is installed, with no automatic rollbacks",
     )
     elo_drop_threshold: float = Field(default=50, ge=0, le=1000, description="largest tolerated Elo drop")
-    elo_drop_window_hours: float = Field(default=24, ge=1, le=720, description="time window for measuring a drop")
+    elo_drop_window_hours: float = Field(default=24, ge=1, le=720, description="time window for measuring an Elo drop")
     win_rate_drop_threshold: Rate = Field(default=0.10, description="largest tolerated drop in win rate")
     error_rate_threshold: Rate = Field(
         default=0.05, description="largest tolerated share of games that end in an error"
     )
     min_games_for_evaluation: int = Field(
-        default=50, ge=1, le=1_000_000, description="minimum number of games before a decision"
+        default=50, ge=1, le=1_000_000, description="minimum number of games before a rollback is decided"
     )
 
 
@@ -385,9 +385,9 @@ class CurriculumSettings(Section):
     )
     weight_max: float = Field(default=1.5, ge=1, le=100, description="largest weight")
     weight_min: float = Field(default=0.7, gt=0, le=1, description="smallest weight")
-    ema_alpha: float = Field(default=0.3, gt=0, le=1, description="share of the new value when a weight is updated")
+    ema_alpha: float = Field(default=0.3, gt=0, le=1, description="smoothing factor for curriculum weight updates")
     rebalance_seconds: float = Field(
-        default=3600, ge=1, le=30 * DAY_S, description="interval between updates of the weights"
+        default=3600, ge=1, le=30 * DAY_S, description="how often the curriculum weights are updated"
     )
 
 
@@ -395,13 +395,13 @@ class ScoreWeights(Section):
     """Parts of a configuration's score; only their proportions count."""
 
     staleness: float = Field(
-        default=0.30, ge=0, le=1000, description="weight of the time since the configuration's last games"
+        default=0.30, ge=0, le=1000, description="priority weight for the time since a configuration's last games"
     )
-    elo_velocity: float = Field(default=0.20, ge=0, le=1000, description="weight of the Elo gain per hour")
-    curriculum: float = Field(default=0.20, ge=0, le=1000, description="influence of the curriculum weight")
-    quality: float = Field(default=0.15, ge=0, le=1000, description="weight of the quality of the configuration's data")
+    elo_velocity: float = Field(default=0.20, ge=0, le=1000, description="priority weight for Elo gain per hour")
+    curriculum: float = Field(default=0.20, ge=0, le=1000, description="priority weight for the curriculum")
+    quality: float = Field(default=0.15, ge=0, le=1000, description="priority weight for data quality")
     data_deficit: float = Field(
-        default=0.15, ge=0, le=1000, description="weight of having fewer games than other configurations"
+        default=0.15, ge=0, le=1000, description="priority weight for having fewer games than other configurations"
     )
 
     @model_validator(mode="after")
@@ -424,7 +424,7 @@ class ScoreWeights(Section):
 class SchedulerSettings(Section):
     """Which configuration plays next."""
 
-    weights: ScoreWeights = Field(default=ScoreWeights(), description="components of a configuration's score")
+    weights: ScoreWeights = Field(default=ScoreWeights(), description="weights of the factors in selfplay priority")
     minimum_share: float = Field(
         default=0.1,
         ge=0,
@@ -458,10 +458,10 @@ class JobSettings(Section):
         default=5, ge=0, le=3600, description="delay before a failed job is retried; doubles each time"
     )
     lease_seconds: float = Field(
-        default=30, ge=1, le=3600, description="time without contact after which a node counts as lost"
+        default=30, ge=1, le=3600, description="how long a node may be out of contact before it counts as lost"
     )
     hang_seconds: float = Field(
-        default=300, ge=1, le=DAY_S, description="time without a report after which a job is stopped"
+        default=300, ge=1, le=DAY_S, description="how long a job may go without reporting progress before it is stopped"
     )
     stop_seconds: float = Field(default=15, ge=0, le=3600, description="time a job gets to exit before it is killed")
     memory_gb_max: MemoryLimits = Field(default=MemoryLimits(), description="memory usage at which a job is stopped")
@@ -470,11 +470,11 @@ class JobSettings(Section):
     )
     trained_by: Trusted = Field(
         default="rented",
-        description="least trusted machines that may train nets: only your own, rented ones too, or also invited ones",
+        description="which machines may train nets: only your own, rented ones too, or invited ones as well",
     )
     judged_by: Trusted = Field(
         default="rented",
-        description="least trusted machines that may run gauntlets and shadow tournaments, which choose the champion",
+        description="which machines may run gauntlets and shadow tournaments, the games that choose the champion",
     )
 
 
@@ -493,16 +493,13 @@ class SafetySettings(Section):
     """When the loop does not start, or queues no more jobs."""
 
     min_memory_gb: float = Field(
-        default=0,
-        ge=0,
-        le=1e6,
-        description="minimum memory of the machine, or its container, for the loop to start",
+        default=0, ge=0, le=1e6, description="minimum memory of the machine, or its container, for the loop to start"
     )
     max_consecutive_failures: int = Field(
         default=3,
         ge=1,
         le=10_000,
-        description="failures in a row, per job kind and configuration, after which no such job is queued for an hour",
+        description="failures in a row, per job kind and configuration, that suspend such jobs for an hour",
     )
 
 
@@ -510,7 +507,7 @@ class ExchangeSettings(Section):
     """How files travel between nodes."""
 
     interval_seconds: float = Field(
-        default=5, ge=0.2, le=3600, description="interval between checks of which files other nodes have"
+        default=5, ge=0.2, le=3600, description="how often to check which files other nodes have"
     )
     shards_gb: float = Field(
         default=20, ge=0, le=1e6, description="space for shards from other nodes; the oldest are deleted first"

@@ -43,6 +43,9 @@ def read_text(content: bytes, name: str) -> str:
 
 def _cause(content: bytes, encoding: str, start: int) -> str:
     if encoding != "utf-8":
-        return f"its byte-order mark says {encoding.removesuffix('-sig').upper()}, but byte {start} does not match that"
+        return (
+            f"its byte-order mark indicates {encoding.removesuffix('-sig').upper()}, but byte {start} is not "
+            "valid in that encoding"
+        )
     line = len(content[: start + 1].splitlines())
     return f"byte {start} (line {line}) is not UTF-8; it may be from a Windows code page"

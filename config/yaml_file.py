@@ -119,7 +119,7 @@ def settings_text(path: Path, name: str, kind: str, bytes_max: int) -> str | Non
         return None
     except (OSError, ValueError) as error:
         reason = (error.strerror if isinstance(error, OSError) else None) or str(error)
-        raise ConfigError(f"{name}: cannot be read ({reason}); make it readable for this user") from None
+        raise ConfigError(f"{name}: cannot be read ({reason}); make it readable by this user") from None
     if len(content) > bytes_max:
         raise ConfigError(f"{name}: larger than {bytes_max >> 10} KiB, which is too large for a settings file")
     try:

@@ -313,7 +313,9 @@ class Pipeline:
 
     def _note_write_problem(self, why: str) -> None:
         if why and not self.local_status.write_problem:
-            logger.error("the state cannot be saved; no new decisions will be made until it can: %s", why)
+            logger.error(
+                "cannot save the cluster state; no new decisions will be made until saving works again: %s", why
+            )
         self.local_status.write_problem = why
 
     # ---- services ----

@@ -20,9 +20,9 @@ BUSY_S = 30.0  # how long a writer waits for another one, which may copy a large
 ADVICE = {
     "SQLITE_BUSY": f"another process has kept it locked for {BUSY_S:.0f} s: try again",
     "SQLITE_FULL": "the disk is full: free some space",
-    "SQLITE_READONLY": "make the file and its folder writable for this user",
-    "SQLITE_CANTOPEN": "make the folder writable for this user",
-    "SQLITE_PERM": "make the file and its folder writable for this user",
+    "SQLITE_READONLY": "make the file and its folder writable by this user",
+    "SQLITE_CANTOPEN": "make the folder writable by this user",
+    "SQLITE_PERM": "make the file and its folder writable by this user",
     "SQLITE_IOERR": "the disk is full or failing: free some space or check it",
 }
 
@@ -97,7 +97,7 @@ class Database:
 
     def _open(self) -> sqlite3.Connection:
         if self.path.stat().st_size == 0:
-            raise StorageError(f"{self.path}: is empty, so it is damaged; {self._form.damaged}")
+            raise StorageError(f"{self.path}: is damaged (the file is empty); {self._form.damaged}")
         uri = f"file:{quote(str(self.path))}?mode=rw"
         connection = connect(uri)
         try:

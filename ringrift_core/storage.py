@@ -22,8 +22,8 @@ TEMPORARY = ".tmp-"  # prefix of the names of unfinished files
 ADVICE = {
     errno.ENOSPC: "the disk is full: free some space",
     errno.EDQUOT: "the disk quota is exceeded: free some space",
-    errno.EACCES: "make the folder writable for this user",
-    errno.EPERM: "make the folder writable for this user",
+    errno.EACCES: "make the folder writable by this user",
+    errno.EPERM: "make the folder writable by this user",
     errno.EROFS: "the file system is read-only: choose another folder",
     errno.EEXIST: "the path is a file, not a folder: choose another folder",
     errno.ENOTDIR: "the path is a file, not a folder: choose another folder",
@@ -105,7 +105,7 @@ def copy_whole(source: Path, path: Path) -> bool:
         temporary.replace(path)
     except FileNotFoundError:
         if source.exists():
-            raise StorageError(f"{path}: its folder no longer exists") from None
+            raise StorageError(f"{path}: the parent folder no longer exists") from None
         return False
     except OSError as error:
         raise _storage_error(path, error) from error

@@ -36,7 +36,7 @@ class Reliance:
         """The same for people."""
         for node, why in self.doubted.items():
             removing = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
-            advice = f"{why}. It gets no training or gauntlet jobs for now; {removing}"
+            advice = f"{why}. The node will not get training or gauntlet jobs for now; {removing}"
             yield Finding("member", f"results from {node} failed verification", advice=advice, node=node)
 
     def unfit(self, at: float) -> Mapping[str, str]:

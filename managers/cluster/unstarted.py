@@ -58,7 +58,7 @@ class UnstartedJobs:
     def unfit(self, at: float) -> Mapping[str, str]:
         """The nodes that get no jobs now because they let some lapse."""
         return {
-            node: f"failed to start {it.count} jobs in a row; it gets the next one in {it.until - at:.0f} s"
+            node: f"failed to start {it.count} jobs in a row; it will get another in {it.until - at:.0f} s"
             for node, it in self._lapses.items()
             if it.until > at
         }

@@ -69,7 +69,7 @@ class FeedbackLoopController:
             if not isinstance(job.task, GauntletTask):
                 continue
             if job.task.champion != learner.champion:
-                yield Cancel(job=job.id, reason="the champion to test against has been replaced")
+                yield Cancel(job=job.id, reason="the champion that the candidate was to play has been replaced")
             elif job.task.form.asked:
                 continue
             elif job.status is JobStatus.QUEUED and newest is not None and job.task.candidate != newest.sha256:

@@ -108,4 +108,4 @@ def _useless(job: Job, parts: tuple[Job, ...], ahead: tuple[AheadChunk, ...] | N
         if part.status in ASSIGNED and part.node == job.node:
             yield Cancel(job=part.id, reason=f"{job.node} is running this gauntlet itself")
         elif part.status in {JobStatus.QUEUED, *ASSIGNED} and ahead is not None and chunk_of(part) not in ahead:
-            yield Cancel(job=part.id, reason="no longer needed by its gauntlet")
+            yield Cancel(job=part.id, reason="this part is no longer needed by its gauntlet")

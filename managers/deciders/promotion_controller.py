@@ -140,7 +140,7 @@ class PromotionController:
             )
         recent = sum(reign.kind == "gate" and now - reign.at < DAY_S for reign in learner.reigns)
         if promotion.max_promotions_per_day is not None and recent >= promotion.max_promotions_per_day:
-            return f"the limit of {recent} promotions in 24 hours is reached (promotion.max_promotions_per_day)"
+            return f"the limit of {recent} promotions in 24 hours has been reached (promotion.max_promotions_per_day)"
         return None
 
 

@@ -29,7 +29,7 @@ SURPLUS_MAX = 64  # waiting jobs that stay although no core is free for them: no
 PASS_MAX = 1000  # jobs that one pass queues, and surplus ones that it ends; the next pass follows at once
 ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for trainings, gauntlets and canaries
 TEAM_WAIT_S = 30.0  # for a team to find room
-BOOTSTRAPPED = "enough games have been played for the first training"
+BOOTSTRAPPED = "enough games have been played for the first training run"
 
 
 class QueuePopulator:
@@ -185,7 +185,7 @@ def _surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:
     if 2 * surplus > len(kept) and surplus > SURPLUS_MAX:
         waiting = [job for job in kept if job.status is JobStatus.QUEUED]
         for job in waiting[-surplus:][:PASS_MAX]:
-            yield Cancel(job=job.id, reason="there are fewer cores than jobs")
+            yield Cancel(job=job.id, reason="there are not enough cores for all jobs")
 
 
 def _finds_no_room(job: Job, now: float) -> bool:

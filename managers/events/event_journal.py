@@ -133,7 +133,7 @@ class EventJournal:
             for event in events_of(before, after, result):
                 self.append(event)
         except (RulesError, ValidationError, LookupError):
-            logger.exception("the events of transition %s cannot be reconstructed", result.seq)
+            logger.exception("cannot reconstruct the events of state transition %s", result.seq)
         self.advance(after.seq)
 
     def begin(self, seq: int) -> None:

@@ -91,7 +91,7 @@ class BaseRouter:
             name = event if isinstance(event, str) else event.type
             return make_event(name, payload or {}, source or self._source, self._wall())
         if payload is not None or source is not None:
-            raise RulesError("an event object already contains its payload and source")
+            raise RulesError("do not pass a payload or source with an event object; it already contains both")
         return event
 
     @overload
@@ -300,14 +300,14 @@ class EventRouter(BaseRouter):
     def _add_subscriber(self, handler: Handler, name: str | None) -> Subscriber:
         """Add a subscriber; RulesError on another thread or when there are too many."""
         if threading.get_ident() != self._thread:
-            raise RulesError("subscribe on the thread that runs the router")
+            raise RulesError("subscribe must be called on the thread that runs the router")
         if len(self._subscribers) >= SUBSCRIBERS_MAX:
             raise RulesError(f"a router can have at most {SUBSCRIBERS_MAX} subscribers")
         module, function = getattr(handler, "__module__", ""), getattr(handler, "__qualname__", type(handler).__name__)
         subscriber = Subscriber(name or f"{module}.{function}", handler, self._handled, trace=self._trace)
         if subscriber.in_thread and sum(it.in_thread for it in self._subscribers.values()) >= THREADS_MAX:
             raise RulesError(
-                f"a router can have at most {THREADS_MAX} plain functions; make {subscriber.name} a coroutine"
+                f"a router can have at most {THREADS_MAX} non-async subscribers; make {subscriber.name} a coroutine"
             )
         self._subscribers[handler] = subscriber
         if self._loop is not None and not self._closed:

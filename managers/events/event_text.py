@@ -134,11 +134,11 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.DAEMON_STOPPED: lambda it: f"{it.daemon}{_on(it)} has stopped.",
         Type.DAEMON_STATUS_CHANGED: _service,
         Type.DISK_SPACE_LOW: lambda it: (
-            f"{it.node_id} gets no jobs: only {it.free_bytes / GB:.1f} GB of disk space is left (minimum "
+            f"{it.node_id} is not getting jobs: only {it.free_bytes / GB:.1f} GB of disk space is left (minimum "
             f"{it.threshold_bytes / GB:.1f} GB)."
         ),
         Type.MEMORY_PRESSURE: lambda it: (
-            f"{it.node_id} gets no jobs: only {it.available_bytes / GB:.1f} GB of memory is free."
+            f"{it.node_id} is not getting jobs: only {it.available_bytes / GB:.1f} GB of memory is free."
         ),
         Type.CANONICAL_DAMAGED: lambda it: f"{it.config_key}: the champion's file on {it.node_id} is damaged.",
         Type.DATA_SYNC_COMPLETED: lambda it: (

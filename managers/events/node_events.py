@@ -40,7 +40,7 @@ class NodeEvents:
             for event in events_of(before, after, result):
                 self._router.publish_here(event)
         except (RulesError, ValidationError, LookupError):
-            logger.exception("the events of transition %s cannot be published", result.seq)
+            logger.exception("cannot publish the events of state transition %s", result.seq)
 
     def publish_progress(self, job: Job, report: Report) -> None:
         """Publish a job's progress report, at most one every PROGRESS_S."""

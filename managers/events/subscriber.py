@@ -129,8 +129,8 @@ class Subscriber:
             self._window_began, self._published = now, 0
         if self._published >= PUBLISHES_MAX:
             raise RulesError(
-                f"{self.name} publishes more than {PUBLISHES_MAX} events in {PUBLISHES_WINDOW_S:g} s; a handler "
-                "that publishes what it subscribes to loops forever"
+                f"{self.name} published more than {PUBLISHES_MAX} events in {PUBLISHES_WINDOW_S:g} s; check for a "
+                "handler that publishes the event it subscribes to, which loops forever"
             )
         self._published += 1
 

@@ -147,7 +147,7 @@ class DataCounter:
         if count.games < known.games:
             why = (
                 f"the index has {count.games} games, but {known.games} were counted before: new games will be "
-                "added to that count"
+                "added to the earlier count"
             )
             return Decision(waits=(Wait(learner.game, "data", why),))
         if count.games == known.games:

@@ -127,7 +127,7 @@ class Distillation:
         finally:
             self._jobs.gpus.give_back(job.id)
         if done is None:
-            logger.info("%s was stopped; another one will start later", job.id)
+            logger.info("%s was stopped; it will be retried later", job.id)
             return
         outcome = outcome_of(job, done)
         assert isinstance(outcome, TrainingOutcome), "a training ends with the outcome of one"

@@ -145,8 +145,8 @@ def device_trouble(granted: str, device: str) -> str:
         return f"it is running on {device}, which it was not granted: something changed CUDA_VISIBLE_DEVICES"
     if device == CPU:
         return (
-            f"it was granted {granted} but is running on CPU cores: install a PyTorch that is built for CUDA and "
-            "for this machine's driver; `python -c 'import torch; torch.cuda.init()'` shows what is missing"
+            f"it was granted {granted} but is running on CPU cores: install a CUDA build of PyTorch that supports "
+            "this machine's driver; `python -c 'import torch; torch.cuda.init()'` shows what is missing"
         )
     # CUDA may give a slice the UUID of its card
     return f"it was granted {granted} but is running on {device}" if granted.startswith(CARD) else ""

@@ -376,7 +376,7 @@ class JobManager:
         if process.id == running.job.id:
             running.gpu_name = names_of(granted)
         for gpu in granted:
-            logger.info("job %s gets GPU %d (%s, %s)", process.id, gpu.index, gpu.name, name_of(gpu))
+            logger.info("job %s was assigned GPU %d (%s, %s)", process.id, gpu.index, gpu.name, name_of(gpu))
         order = await self.host.order(process, process.cores, names_of(granted))
         if (given := given_net(process, self._folder)) is not None:
             running.given += (given,)
@@ -417,7 +417,12 @@ class JobManager:
         try:
             body = Qualify.model_validate(fields, strict=True)
         except ValidationError:
-            logger.warning("job %s reports malformed first games: %r, wins %r", job.id, fields["games"], fields["wins"])
+            logger.warning(
+                "job %s reported a malformed result for its first games: %r, wins %r",
+                job.id,
+                fields["games"],
+                fields["wins"],
+            )
             return
         answer = await proposer.propose(body)
         if not answer.accepted:

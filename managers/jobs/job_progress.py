@@ -53,7 +53,7 @@ def progress_of(
     compiled = None if gauge is None else gauge.compiled
     parts = [progress_text(kind, report) if compiled is None else compiling_text(compiled)]
     if silent_s is not None and silent_s > QUIET_SHARE * hang_s:
-        parts.append(f"no activity for {silent_s:.0f} s; the job is stopped after {hang_s:.0f} s")
+        parts.append(f"no activity for {silent_s:.0f} s; the job will be stopped after {hang_s:.0f} s")
     text = one_line("; ".join(part for part in parts if part), WORDS_MAX)
     silent_s = None if silent_s is None else min(max(0.0, silent_s), SILENT_S_MAX)
     return JobProgress(progress=text, silent_s=silent_s, gauge=gauge)

@@ -30,7 +30,7 @@ LONGEST_S = 6 * 3600.0  # without a writable state, before it ends
 FAILED_S = 60.0  # after a process that failed, before another one is started
 NAME = f"{OWN}selfplay"  # before node, session and number in a job's name, which seeds its games and so must be unique
 ENDED_S = 5.0  # to remove the folders of processes that have ended
-TOO_LONG = "the state could not be saved for six hours, so the nets are too old to keep playing"
+TOO_LONG = "the cluster state has not been saved for six hours, so this node's nets are too old to keep playing"
 
 logger = logging.getLogger(__name__)
 

@@ -59,7 +59,7 @@ def ending_of(
 
 def _cause_of_exit(code: int | None, number: int | None, error: str, *, starved: bool) -> tuple[EndCause, str]:
     if number is None:
-        return EndCause.FAILED, error or f"the process ended with exit code {code}"
+        return EndCause.FAILED, error or f"the process exited with code {code}"
     name = signal_name(number)
     if name in CRASHES:
         return EndCause.FAILED, f"the process crashed ({name}){f': {error}' if error else ''}"

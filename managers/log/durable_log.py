@@ -93,7 +93,9 @@ class DurableLog:
         segment = self._open_segment()
         frame = encode_frame(segment.salt, segment.end, self._last + 1, bodies)
         if segment.end + len(frame) > LOG_BYTES_MAX:
-            raise StorageError(f"{self._files.where}: the log is full because no snapshot could be written")
+            raise StorageError(
+                f"{self._files.where}: the log is full because no snapshot could be written; check the disk"
+            )
         with self._as_storage_errors():
             try:
                 segment.file.write(segment.end, frame)

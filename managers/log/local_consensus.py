@@ -129,7 +129,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
                 async with asyncio.timeout(self._settings.close_timeout_s):
                     await self._tasks.__aexit__(*((kind, error, trace) if cancelled else (None, None, None)))
         finally:
-            _refuse(self._waiting, "the log was closed before this could be written")
+            _refuse(self._waiting, "the log was closed before the change could be written")
             self._waiting.clear()
             await self._close()
 
@@ -180,7 +180,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
                 if not proposal.result.done():
                     proposal.result.set_result(result)
         finally:
-            _refuse(batch, "the change was saved, but a listener failed")
+            _refuse(batch, "the change was saved, but a listener failed to process it")
             self._wake()
 
     def _wants_compaction(self) -> bool:

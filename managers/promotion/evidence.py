@@ -42,7 +42,7 @@ LOOKS_S = 4 * CHECK_S  # for all that wait
 AGAIN_S = 60.0  # before a check that could not be made is tried again
 KNOWN_MAX = 1000  # gauntlets whose findings are remembered
 BLOCKS_MAX = 1 << 30  # beyond the last block of any row
-UNDER_WAY = Objection("the games that other machines played for it are being verified")
+UNDER_WAY = Objection("verifying the gauntlet games that other machines played")
 
 Blocks = tuple[int, int, int]  # index of a row, its first block, and the one after the last
 logger = logging.getLogger(__name__)
@@ -205,7 +205,7 @@ class Evidence:
             await child.stop(0)
             await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
         if fault is None:
-            raise StorageError((await child.wait()).error or "the check ended without a result")
+            raise StorageError((await child.wait()).error or "the verification ended without a result")
         return fault
 
 

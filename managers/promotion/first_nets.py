@@ -75,4 +75,4 @@ class FirstNets:
             logger.warning("%s cannot start from the champion of %s: %s", game, other, error)
             return
         self._ready[game] = Request.of(key, version_path(net.sha256))
-        logger.info("%s will start from the champion of %s if that passes its gauntlet", game, other)
+        logger.info("%s will start from the champion of %s, provided that net passes its gauntlet", game, other)

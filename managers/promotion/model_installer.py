@@ -90,7 +90,7 @@ class ModelInstaller:
 
     def _missing(self, game: str, sha256: str, now: float, *, is_alone: bool) -> Finding:
         """The finding about a champion's net that is not here: "awaited" from other nodes at first, then "missing"."""
-        text = "this node does not have the champion's net"
+        text = "this node does not have the champion's net yet"
         if is_alone:
             return Finding("missing", text, game, sha256)
         if now - self._missing_since.setdefault(game, now) < self._settings.promotion.distribution_timeout_seconds:

@@ -47,9 +47,9 @@ class AutoScaling:
         elif cluster.obstacle:
             why = cluster.obstacle
         elif not cluster.work:
-            why = "more machines would be idle"
+            why = "additional machines would be idle"
         elif not had_work and count:
-            why = "more machines would have been idle at the last check"
+            why = "additional machines would have been idle at the last check"
         elif now < ledger.trusted_from:
             why = (
                 "another node may have rented machines; the providers will list them within "
@@ -109,7 +109,7 @@ class AutoScaling:
         if bad is not None and now - bad.at < BAD_S[min(bad.failures, len(BAD_S)) - 1]:
             return "its machines failed to start, or cost more than advertised"
         if plan.budget_dollars and money_lasts_s(ledger, offer.dollars_per_hour) < self._least_s:
-            return "the remaining budget is too small"
+            return "the remaining budget is too small for another machine"
         return ""
 
     @property

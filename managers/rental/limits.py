@@ -27,7 +27,7 @@ def limited(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
     for rental in away:
         if _is_too_expensive(rental) and rental.phase in ALIVE:  # or else the same offer would be rented again
             ledger = failed_to_start(ledger, rental, now)
-    return _send_away(ledger, away, now, "there are more machines, or more expensive ones, than the plan allows")
+    return _send_away(ledger, away, now, "the rented machines exceed the plan's limit on number or price")
 
 
 def money_lasts_s(ledger: Ledger, more: float = 0.0) -> float:

@@ -80,8 +80,8 @@ def _idle(node: str, idle: list[GpuRow], beside: Job | None, queued: Job | None)
         )
     elif job is beside:
         why = (
-            "the GPU had failed or was in use when the job started, so the next job will use it; the node's log "
-            "shows what failed"
+            "the GPU had failed or was in use when the job started; the next job will use it. See the node's log "
+            "for the failure"
         )
     else:
         why = f"`ringrift-p2p jobs {job.id}` shows what it is waiting for"

@@ -127,11 +127,13 @@ def after_cancelling(job: Job) -> str:
     """What the cluster keeps of a job that a person has ended, and what it does next."""
     match job.task:
         case SelfplayTask():
-            return "its finished games are kept; the cluster may start other selfplay on the free core right away"
+            return (
+                "its finished games are kept; the cluster may start another selfplay job on the freed core right away"
+            )
         case TrainingTask():
             return "its progress is lost; the cluster may start another training run right away"
         case GauntletTask():
-            return "the cluster may start another gauntlet of the newest candidate right away"
+            return "the cluster may start another gauntlet for the newest candidate right away"
         case _:
             return "the cluster may start another one"
 

@@ -60,7 +60,7 @@ class GpuLacks:
             return
         broken = [gpu for gpu in gpus.devices if gpu.trouble]
         for gpu in broken:
-            text = f"GPU {gpu.index} cannot be used ({gpu.trouble}); see dmesg, and restart the machine"
+            text = f"GPU {gpu.index} cannot be used ({gpu.trouble}); check dmesg and restart the machine"
             yield Lack(kind=KIND, text=text, value=gpu.index)
         if self._known is not None and not broken:
             gone = self._known.missing(gpus.devices, self._clock())

@@ -85,6 +85,6 @@ def missing_text(gone: Sequence[KnownGpu]) -> str:
     names = ", ".join(f"{it.name} ({it.uuid[:12]})" for it in gone[:2])
     more = f" and {len(gone) - 2} more" if len(gone) > 2 else ""
     return (
-        f"{'a GPU' if len(gone) == 1 else f'{len(gone)} GPUs'} of this machine disappeared: {names}{more}; see "
-        "dmesg, and restart the machine: a card that does not come back is loose, has no power or is broken"
+        f"{'a GPU' if len(gone) == 1 else f'{len(gone)} GPUs'} of this machine disappeared: {names}{more}; check "
+        "dmesg and restart the machine; a card that is still missing after that is loose, unpowered or broken"
     )

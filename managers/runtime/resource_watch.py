@@ -113,6 +113,6 @@ def memory_refusal(settings: Settings, memory_bytes: int | None = None) -> str |
         return None
     return (
         f"this machine has {total / GB:.0f} GB of memory, but the profile {settings.profile} requires {wanted:g}: "
-        "use the profile local, set safety.min_memory_gb, or set RINGRIFT_DISABLE_LOCAL_TASKS=true to coordinate "
+        "use the local profile, set safety.min_memory_gb, or set RINGRIFT_DISABLE_LOCAL_TASKS=true to coordinate "
         "without computing"
     )

@@ -186,7 +186,7 @@ class StateManager:
             async with asyncio.timeout(ANSWER_S):
                 return await call.answer
         except TimeoutError:
-            raise StorageError(f"{self._store.path}: no answer in {ANSWER_S:g} s; check the disk") from None
+            raise StorageError(f"{self._store.path}: no response within {ANSWER_S:g} s; check the disk") from None
 
     def _end(self) -> None:
         with self._turn:

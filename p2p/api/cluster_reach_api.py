@@ -19,7 +19,7 @@ def cluster_reach_handlers(key: NodeKey, trials: ReachTrials) -> Handlers:
     async def proof(request: web.Request) -> web.Response:
         form = await body_of(request, ProofForm)
         if form.nonce.startswith(SELF):
-            raise RequestError("the request came from this process itself", 409, code="itself")
+            raise RequestError("this node received its own request: the address points back to it", 409, code="itself")
         return json_answer(proof_of(key, form))
 
     async def reach(request: web.Request) -> web.Response:

@@ -81,4 +81,4 @@ def number_of(request: web.Request, name: str, usual: int = 0) -> int:
 
 def _must_vote(context: VoterContext) -> None:
     if not context.serves():
-        raise RequestError("this node is not a voter: ask a voter", 409, code="not_voter")
+        raise RequestError("this node is not a voter: send the request to a voter", 409, code="not_voter")

@@ -188,7 +188,7 @@ async def _grant(gate: Gate, request: web.Request, route: Route, page: PageOrigi
     if cookie is None or route.principals == EVERYBODY:
         return None
     if page is PageOrigin.FOREIGN:
-        raise _refused("foreign_page", 401, "the session is valid only for this node's own pages", CHALLENGE)
+        raise _refused("foreign_page", 401, "the session is valid only for pages served by this node", CHALLENGE)
     grant = gate.sessions.grant_of(cookie, gate.monotonic())
     if grant is None:
         refusal = Refusal("session_over", 401, "the session has ended; start a new one with POST /session")
@@ -228,7 +228,7 @@ async def by_token(gate: Gate, token: str | None) -> Grant:
     principal = None if token is None else gate.credentials.principal_of(token)
     grant = None if token is None else await gate.cluster.grant_of(token) if principal is None else Grant(principal)
     if grant is None:
-        raise _refused("wrong_token", 401, "this node does not accept the token", CHALLENGE)
+        raise _refused("wrong_token", 401, "invalid token: this node does not accept it", CHALLENGE)
     return grant
 
 

@@ -92,7 +92,7 @@ class NodeCollector:
 
     def _of_models(self) -> Iterator[Metric]:
         ratings = GaugeMetricFamily(
-            "ringrift_elo_rating", "Latest Elo of nets and players.", labels=("model", "config")
+            "ringrift_elo_rating", "Current Elo of each net and player.", labels=("model", "config")
         )
         best = []
         for game, learner in self._state.learners.items():
@@ -102,10 +102,10 @@ class NodeCollector:
                     ratings.add_metric([sha256[:DIGEST_CHARS], game], rating.elo)
             best.append((game, max((it.elo for it in known.values() if it is not None), default=None)))
         yield ratings
-        yield gauge("best_elo", "Highest latest Elo of a net or player.", "config", best)
+        yield gauge("best_elo", "Highest current Elo of any net or player.", "config", best)
         champions = [(it.game, it.champion) for it in self._status.games if it.champion is not None]
         now = ((game, champion.elo) for game, champion in champions)
-        yield gauge("production_model_elo", "Latest Elo of the champion.", "model_id", now)
+        yield gauge("production_model_elo", "Current Elo of the champion.", "model_id", now)
         margins = ((game, champion.elo_margin) for game, champion in champions)
         yield gauge("production_model_elo_margin", "95 % margin of the champion's Elo.", "model_id", margins)
         then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
@@ -122,7 +122,7 @@ class NodeCollector:
     def _of_jobs(self) -> Iterator[Metric]:
         jobs = self._state.jobs.active.values()
         found = Counter((job.kind, job.status) for job in jobs)
-        by_stage = GaugeMetricFamily("ringrift_jobs", "Jobs that have not ended.", labels=("kind", "stage"))
+        by_stage = GaugeMetricFamily("ringrift_jobs", "Jobs that have not finished.", labels=("kind", "stage"))
         for kind, (status, stage) in product(JOB_KINDS, JOB_STAGES.items()):
             by_stage.add_metric([kind, stage], found[kind, status])
         yield by_stage

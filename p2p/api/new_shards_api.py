@@ -15,7 +15,7 @@ def new_shards_handlers(shards: ShardKeeper) -> Handlers:
     async def copy(request: web.Request) -> web.Response:
         ref = await body_of(request, Ref)
         if ref.kind != "shard" or not await shards.copy(ref, request[SENDER]):
-            raise RequestError("the shard cannot be copied", 409, code="not_copied")
+            raise RequestError("this node cannot copy the shard", 409, code="not_copied")
         return web.Response(status=204)
 
     return {"POST /cluster/shards": copy}

@@ -140,5 +140,5 @@ def selection_of(request: web.Request) -> Selection:
         raise RequestError(f"unknown field {unknown[0][:40]!r}; choose from {', '.join(sorted(FIELDS))}")
     limit = number_of(request, "limit", 1) if "limit" in request.query else None
     if cursor and limit is None:
-        raise RequestError("a cursor needs a limit, such as the one used for the previous page")
+        raise RequestError("cursor requires limit; use the same limit as for the previous page")
     return Selection(one_of(request, "cause", CAUSES), cursor, limit, fields)

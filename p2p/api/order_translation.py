@@ -29,8 +29,8 @@ from ringrift_core.game.config_key import ConfigKey
 INSTALL_S = 3.0  # for a champion to be installed here after the leader has it
 NOT_HERE_YET = "champion; this node has not installed its file yet"
 EARLIER = (
-    "the leader runs an earlier version, which knows only its own files and versions: update it, or send the "
-    "request to it directly (`ringrift-p2p status` shows the leader)"
+    "the leader runs an earlier version, which can only look up its own files and versions: update it, or send "
+    "the request to it directly (`ringrift-p2p status` shows the leader)"
 )
 SIGNS_OF_EARLIER = (b".pth: there is no such file", b"to_sha256")  # in refusals of a leader that knows no digests
 Form = TypeVar("Form", bound=BaseModel)

@@ -54,5 +54,5 @@ class RollbackSection(StateRecord):
         """The configuration; RequestError unless either `model_id` or both other fields are given."""
         named = self.board_type is not None and self.num_players is not None
         if (self.model_id is None) != named:
-            raise RequestError("give model_id, or board_type and num_players")
+            raise RequestError("specify either model_id, or board_type and num_players")
         return self.model_id if self.model_id is not None else f"{self.board_type}_{self.num_players}p"

@@ -44,7 +44,9 @@ def relay_handlers(relay: Relay) -> Handlers:
 
 def _check(request: web.Request) -> None:
     if request.headers.get("Upgrade") != "tcp" or request.secure:
-        raise RequestError("send `Upgrade: tcp` over plain HTTP", 426, code="upgrade_required")
+        raise RequestError(
+            "this route requires the header `Upgrade: tcp` over plain HTTP", 426, code="upgrade_required"
+        )
 
 
 def _taken_over(request: web.Request) -> socket.socket:

@@ -117,14 +117,14 @@ JOBS = (
     Query("status", "`active`, `ended`, or a status such as `queued`"),
     Query("game", "a configuration"),
     Query("kind", "selfplay, training, gauntlet, part or canary"),
-    Query("node", "the node that has the job, or had it last"),
-    Query("model", "8 or more digest digits of the net that the job trained, tests or started playing with"),
+    Query("node", "only jobs that are assigned to this node, or were last assigned to it"),
+    Query("model", "only jobs that trained, test or started playing with this net (8 or more digits of its digest)"),
     Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
 )
 MACHINES = (
     Query("limit", "maximum results, 1 to 1000, ordered by name; default: all", number=True),
-    Query("cursor", "`next` from an earlier response"),
-    Query("cause", "only machines with this cause, such as `heat`; `any`: with any cause"),
+    Query("cursor", "cursor for the next page: `next` from an earlier response"),
+    Query("cause", "only machines slowed down by this cause, such as `heat`; `any`: by any cause"),
     Query("fields", "names of fields, separated by commas; `node_id` is always included"),
 )
 BYTE = (Query("from", "byte offset, or `next` from an earlier response; default: the earliest available", number=True),)
@@ -132,7 +132,7 @@ GAME = (Query("game", "a configuration"),)
 HELD = (
     Query("kind", "net, shard, match or gauntlet"),
     Query("game", "a configuration"),
-    Query("cursor", "`next` from an earlier response"),
+    Query("cursor", "cursor for the next page: `next` from an earlier response"),
     Query("unless", "`root` from an earlier response; if nothing has changed since, no references are returned"),
     Query(
         "since",
@@ -142,10 +142,10 @@ HELD = (
 )
 CHUNKS = (Query("bytes", "chunk size: a power of two from 65536 to 1048576 (the default)", number=True),)
 WATCH = (
-    Query("since", "the latest version that the caller has; 0: none", number=True),
+    Query("since", "the latest state version that the caller has; 0: none", number=True),
     Query("wait", "seconds to wait for a change, at most 30", number=True),
     Query("dump", "version of a snapshot that the caller has partly downloaded", number=True),
-    Query("offset", "bytes of that snapshot that the caller has", number=True),
+    Query("offset", "number of bytes of that snapshot that the caller already has", number=True),
     Query("copied", "version of the copy of the state on the caller's disk; 0: none", number=True),
 )
 FROM = (Query("from", "the calling node's address as it appears in the peer lists"),)
@@ -155,19 +155,25 @@ GAMES = (
     Query("kind", "selfplay, gauntlet or person"),
     Query("model", "8 or more digits of a net's digest: only games in which it played"),
     Query("result", "won or lost (by `model`), or what decided the game: ring, territory or other"),
-    Query("plies_min", "only games of at least this length", number=True),
-    Query("plies_max", "only games of at most this length", number=True),
-    Query("cursor", "`next` from an earlier response"),
+    Query("plies_min", "only games at least this long", number=True),
+    Query("plies_max", "only games at most this long", number=True),
+    Query("cursor", "cursor for the next page: `next` from an earlier response"),
     Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
 )
 PLIES = (Query("from", "number of the first ply to return, counting from 0", number=True),)
-BEHIND = (Query("version", "state version on which the command is based; the voter waits for it", number=True),)
+BEHIND = (
+    Query(
+        "version",
+        "state version that the command is based on; the voter waits until it has reached that version",
+        number=True,
+    ),
+)
 
 GAME_ROUTES = (
     get("/games", "recorded games of the cluster, newest first", play.GamesAnswer, queries=GAMES),
     get("/games/live", "the live games: one from each running selfplay and gauntlet job", play.LiveAnswer),
     get("/games/live/{id}", "one live game; after it has ended, the recorded game", play.Recording, queries=PLIES),
-    get("/games/{id}", "a game with what each ply changed and what the search saw; from any node that has it",
+    get("/games/{id}", "a game with each ply's changes and search statistics, from any node that has it",
         play.Recording, queries=PLIES),
     get("/models/{sha256}/against/{other}", "positions that decided a net's gauntlet against another net",
         play.AgainstAnswer),
@@ -179,11 +185,11 @@ GAME_ROUTES = (
     get("/play/{id}", "a game in progress; repeat the request while `thinking` is true", play.PlayState, READERS,
         PLIES),
     Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyForm),
-    Route("POST", "/play/{id}/undo", READERS, "undo the last choice, until the turn ends", play.PlayState,
+    Route("POST", "/play/{id}/undo", READERS, "undo the last choice in the current turn", play.PlayState,
           forms.EmptyForm),
     Route("POST", "/play/{id}/takeback", READERS, "undo a person's latest turn, and the replies to it", play.PlayState,
           forms.EmptyForm),
-    Route("POST", "/play/{id}/resign", READERS, "end the game as a loss for the person to move", play.PlayState,
+    Route("POST", "/play/{id}/resign", READERS, "resign the game for the person whose turn it is", play.PlayState,
           forms.EmptyForm),
     Route("POST", "/play/{id}/hint", READERS, "search the current position for the best plies", play.HintAnswer,
           forms.EmptyForm),
@@ -201,7 +207,7 @@ GAME_ROUTES = (
 )  # fmt: skip
 
 MOVE_ROUTES = (  # `ringrift serve` has them too
-    Route("POST", "/move", READERS, "the ply that a level or a player chooses in a position", serving.MoveAnswer,
+    Route("POST", "/move", READERS, "the ply that a given level or player chooses in a position", serving.MoveAnswer,
           serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
     Route("POST", "/analysis", READERS, "like /move, but with a longer search and with all plies that were considered",
           serving.MoveAnswer, serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
@@ -212,12 +218,12 @@ MOVE_ROUTES = (  # `ringrift serve` has them too
 
 ROUTES = (
     get("/health", "whether the node is healthy; 503 if not", answers.HealthAnswer, EVERYBODY, aliased=True),
-    get("/health/", "/health, for monitors that add a slash", answers.HealthAnswer, EVERYBODY, aliased=True),
+    get("/health/", "/health, for monitors that add a trailing slash", answers.HealthAnswer, EVERYBODY, aliased=True),
     get("/status", "the status of the node, updated once a second", Status, queries=FULL, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
     get("/events", "events; a stream for `Accept: text/event-stream`", answers.EventsAnswer, queries=EVENTS),
     # machines, jobs and models
-    get("/nodes", "the members of the cluster, the expected speed of each, and why it is slower", answers.NodesAnswer,
+    get("/nodes", "cluster members, with their expected speed and the reasons for any slowdown", answers.NodesAnswer,
         queries=MACHINES),
     get("/jobs", "jobs: running ones first, then waiting ones, then the most recently finished", answers.JobsAnswer,
         queries=JOBS),
@@ -242,22 +248,21 @@ ROUTES = (
     get("/dashboard/vendor/{file}", "a library used by the dashboard", None, EVERYBODY),
     get("/dashboard/{version}/{file}", "a dashboard file that browsers can cache", None, EVERYBODY),
     get("/dashboard/{version}/vendor/{file}", "a dashboard file that browsers can cache", None, EVERYBODY),
-    get("/manifest", "the files that this node holds for others, newest first, 500 at a time; the champions installed "
-        "here",
+    get("/manifest", "the files that this node shares, newest first, 500 per page, and the champions installed on it",
         ManifestPage, FETCHERS, HELD),
     get("/blobs/{sha256}", "a file that this node holds; accepts a byte Range (206, 416). With `Prefer: wait=5`, also "
         "one that is still being fetched: each chunk is sent as soon as it arrives, if that takes at most 5 s", None,
         FETCHERS),
     get("/blobs/{sha256}/chunks", "the digests of a file's chunks", ChunkList, FETCHERS, CHUNKS),
-    Route("POST", "/blobs/{sha256}/parent", NODES, "the node from which the caller should fetch a file that many nodes "
-          "are fetching", ParentAnswer, ParentForm),
+    Route("POST", "/blobs/{sha256}/parent", NODES,
+          "which node the caller should download a file from when many nodes are fetching it", ParentAnswer, ParentForm),
     Route("POST", "/session", EVERYBODY, "exchange a token for a session cookie", answers.SessionAnswer,
           forms.SessionForm),
     Route("DELETE", "/session", EVERYBODY, "end the session", answers.SessionEndAnswer),
-    get("/session", "who the caller is and what it may do", answers.CallerAnswer, EVERYBODY),
+    get("/session", "the caller's identity and permissions", answers.CallerAnswer, EVERYBODY),
     get("/curves", "games, loss and win rate against the heuristic over time", Curves,
         queries=(Query("game", "a configuration; default: the first one"),)),
-    get("/advice", "a one-sentence summary of the cluster; its problems, what they cost and what to do, most costly "
+    get("/advice", "a one-sentence cluster summary, and the current problems with their cost and remedy, most costly "
         "first", Advice),
     post("/events", "publish an event on all nodes", forms.EventForm, answers.PublishedAnswer, status=202,
          forwarded=False),
@@ -276,17 +281,17 @@ ROUTES = (
          answers.BaselineAnswer, forwarded=False),
     post("/admin/train", "train a configuration's net now, or grow it to a larger `size`", forms.TrainForm,
          answers.QueuedAnswer, status=202),
-    get("/admin/sync", "what this node will fetch from other nodes", answers.SyncPlanAnswer, WATCHERS),
+    get("/admin/sync", "the files that this node plans to fetch from other nodes", answers.SyncPlanAnswer, WATCHERS),
     post("/admin/sync", "fetch this node's missing files from other nodes now: `games`, `models` or `all`",
          forms.SyncForm, answers.SyncAnswer, forwarded=False),
     get("/admin/state", "the replicated state as it is stored, for backups; not for other programs", None, WATCHERS),
     post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.OrderAnswer),
     post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.OrderAnswer),
-    post("/admin/nodes/{node}/drain", "give a node no new jobs, let its jobs finish, and copy the files that only it "
-        "has to other nodes; repeat until `done`, then the machine can be switched off", forms.EmptyForm, MemberAnswer),
+    post("/admin/nodes/{node}/drain", "drain a node: assign it no new jobs, let its jobs finish, and copy the files "
+         "that exist nowhere else to other nodes; repeat until `done`, then the machine can be switched off", forms.EmptyForm, MemberAnswer),
     post("/admin/nodes/{node}/pause", "free the GPUs and cores of a node for its owner; a node can pause itself "
         "without a leader", PauseForm, MemberAnswer),
-    post("/admin/nodes/{node}/resume", "end a drain and a pause", forms.EmptyForm, MemberAnswer),
+    post("/admin/nodes/{node}/resume", "resume a drained or paused node", forms.EmptyForm, MemberAnswer),
     post("/admin/nodes/{node}/remove", "remove a node and its key; a voter first hands its vote to another node; "
         "repeat until `done`", forms.EmptyForm, MemberAnswer),
     get("/admin/tokens", "tokens of nodes that have not joined yet, and view-only tokens", TokensAnswer, WATCHERS,
@@ -294,18 +299,18 @@ ROUTES = (
     post("/admin/tokens", "create tokens that each let one guest machine join, or, with `look`, view-only dashboard "
         "tokens; to revoke one, remove its node", TokenForm, TokensAnswer),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
-    get("/costs", "what the cluster rents, what it costs, and the results per dollar", Costs),
+    get("/costs", "rented machines, their cost, and their output per dollar", Costs),
     post("/admin/budget", "the budget for rented machines, and which ones to rent; `end_all` destroys them all",
          BudgetForm, Costs, forwarded=False),
-    get("/admin/daemons", "the services of the node", answers.DaemonsAnswer, WATCHERS),
+    get("/admin/daemons", "the services running on this node", answers.DaemonsAnswer, WATCHERS),
     post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyForm, answers.DaemonAnswer,
          forwarded=False),
-    get("/cluster/who", "the node's identity, and the cluster that it is in or is waiting for", Card, READERS),
+    get("/cluster/who", "the node's identity, and the cluster it belongs to or is waiting to join", Card, READERS),
     Route("POST", "/cluster/adopt", WATCHERS, "accept the id of a new cluster, if this node has accepted none yet",
           Card, Adoption, queries=FROM),
     Route("POST", "/cluster/join", WATCHERS, "join the cluster, with a record that is signed by the new node's key",
           Admitted, JoinForm),
-    Route("POST", "/cluster/reach", READERS, "the addresses at which this node can reach the caller, tested now",
+    Route("POST", "/cluster/reach", READERS, "test which addresses this node can reach the caller at",
           Reached, ReachForm),
     Route("POST", "/cluster/proof", EVERYBODY, "a nonce signed with the node's key", Proof, ProofForm),
     Route("POST", "/cluster/heartbeat", NODES, "send a node's status to the leader; the response summarizes the "
@@ -316,20 +321,20 @@ ROUTES = (
           SharedEvent, body_bytes_max=EVENT_BYTES_MAX),
     Route("POST", "/cluster/games/{sha256}", NODES, "fetch the unfinished selfplay games of the caller, whose machine "
           "is being reclaimed, and continue them", None),
-    Route("POST", "/cluster/shards", NODES, "copy a shard that the caller, a spot machine, has just written", None,
+    Route("POST", "/cluster/shards", NODES, "copy a shard that the calling spot machine has just written", None,
           Ref),
     Route("POST", "/cluster/runs/{job}", NODES, "copy the saved state of the caller's current or latest training run",
           None, RunRef),
-    get("/cluster/runs/{job}", "this node's newest copy of a training run, from which another node continues it",
+    get("/cluster/runs/{job}", "this node's newest copy of a training run, for another node to resume from",
         RunRef, NODES),
-    Route("POST", "/cluster/pause", frozenset({Principal.VOTER}), "the leader's order to pause this node, or to end "
-          "its pause", MemberAnswer, MachineOrder),
-    get("/cluster/voters", "the voters and their leader, which are missing, and what a voter change is waiting for; "
-        "queries the other voters", VotersAnswer, READERS),
-    get("/cluster/standing", "whether this node votes, and what it knows of the voters", VoterReport, NODES),
+    Route("POST", "/cluster/pause", frozenset({Principal.VOTER}), "pause or resume this node, on the leader's order",
+          MemberAnswer, MachineOrder),
+    get("/cluster/voters", "the voters, their leader, any missing voters, and what a pending voter change is "
+        "waiting for; queries the other voters", VotersAnswer, READERS),
+    get("/cluster/standing", "whether this node is a voter, and its view of the other voters", VoterReport, NODES),
     get("/cluster/digests", "digests of this node's replicated state at selected versions, which nodes compare to "
         "detect differences", StateDigests, NODES),
-    get("/cluster/rental", "the ledger of rented machines, for other nodes with keys", Ledger, NODES),
+    get("/cluster/rental", "the ledger of rented machines, for other nodes that have provider API keys", Ledger, NODES),
     get("/cluster/watch", "changes to the replicated state, for non-voting nodes; msgpack", None, NODES, WATCH),
     Route("GET", "/cluster/relay", NODES, "take over this connection (`Upgrade: tcp`) to relay calls to the node that "
           "opened it", None, status=101),

@@ -127,7 +127,7 @@ async def _own_port(
         if must_listen:
             raise StorageError(
                 f"{why}: another node or `ringrift loop` may be using it (check with `ringrift-p2p status`); stop "
-                "it, or choose --port (node.port)"
+                "it, or choose another --port (node.port)"
             ) from error
         note(f"{why}: set node.port; the loop works without it")
         return None

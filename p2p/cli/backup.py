@@ -20,10 +20,10 @@ def backup(
     target: Annotated[
         Path, typer.Argument(metavar="FOLDER", help="Backup folder: a new one, or one that holds an earlier backup.")
     ],
-    data_dir: Annotated[Path, typer.Option(help="Data folder of a node of the cluster, on this machine.")] = Path(),
+    data_dir: Annotated[Path, typer.Option(help="Data folder of any cluster node on this machine.")] = Path(),
     games_gb: Annotated[
         float | None,
-        typer.Option(min=0, help="Only the newest games, up to this many GB (default: all games on the node)."),
+        typer.Option(min=0, help="Back up only the newest games, up to this many GB (default: all games on the node)."),
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -44,7 +44,7 @@ def backup(
             f"copied {done.copied} files ({done.copied_bytes / 1e6:.1f} MB); {done.present} were already in the backup"
         )
     for sha256 in done.missing:
-        typer.echo(f"the net {sha256[:DIGITS]} is not on this node yet: repeat the backup later", err=True)
+        typer.echo(f"the net {sha256[:DIGITS]} is not on this node yet: run the backup again later", err=True)
 
 
 def restore(

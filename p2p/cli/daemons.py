@@ -34,7 +34,9 @@ def daemons(
     if name is not None and (status or every or syncs or trains):
         raise typer.BadParameter("--all, --status, --sync and --training-only apply to several daemons; omit the name")
     if (name is None) != (action is None):
-        raise typer.BadParameter("give a daemon and an action (start, stop or restart), or nothing to list all daemons")
+        raise typer.BadParameter(
+            "specify a daemon and an action (start, stop or restart), or no arguments to list all daemons"
+        )
     node = choose_node(url, data_dir)
     if every or syncs or trains:
         _start(node, () if every else (*(SYNC if syncs else ()), *(TRAINING if trains else ())), as_json=as_json)

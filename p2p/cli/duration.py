@@ -17,5 +17,5 @@ def seconds_of(text: str) -> float:
         else sum(int(count or 0) * unit_s for count, unit_s in zip(found.groups(), UNITS_S, strict=True))
     )
     if not seconds:
-        raise typer.BadParameter(f"{text[:40]!r} is not a duration; use for example 90m, 2h or 1h30m")
+        raise typer.BadParameter(f"{text[:40]!r} is not a duration; use a value such as 90m, 2h or 1h30m")
     return float(seconds)

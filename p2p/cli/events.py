@@ -60,7 +60,7 @@ def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bo
         page = read(EventsAnswer, content)
         if page.gap and cursor is not None:
             typer.echo(
-                f"note: events right after {cursor} are missing; they are no longer kept, or belong to another folder",
+                f"note: some events after {cursor} are missing; they are no longer kept, or belong to another folder",
                 err=True,
             )
         for line in map(json.dumps, json.loads(content)["events"]) if as_json else map(event_line, page.events):

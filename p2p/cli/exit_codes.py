@@ -25,7 +25,7 @@ def run_and_exit(app: Callable[[], object]) -> NoReturn:
         typer.echo(f"error: {error}", err=True)
         sys.exit(BAD_INPUT)
     except MemoryError:
-        typer.echo("error: not enough memory for a task of this size", err=True)
+        typer.echo("error: not enough memory for a task of this size; try a smaller one, or free some memory", err=True)
         sys.exit(BAD_INPUT)
     except (OSError, UnicodeError) as error:
         typer.echo(f"error: {str(error).encode('ascii', 'backslashreplace').decode()}", err=True)

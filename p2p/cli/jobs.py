@@ -76,7 +76,7 @@ def log(
 @jobs.command()
 def cancel(
     job_id: IdArgument,
-    reason: Annotated[str, typer.Option(help="Reason; shown to everyone who views the job.")] = "",
+    reason: Annotated[str, typer.Option(help="Reason for cancelling; shown to everyone who views the job.")] = "",
     url: UrlOption = None,
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,

@@ -41,19 +41,19 @@ def loop(
     cores: Annotated[int | None, typer.Option(min=1, help="Cores that jobs may use (default: all).")] = None,
     minutes: Annotated[float | None, typer.Option(min=0, help="Stop after this many minutes.")] = None,
     champions: Annotated[
-        int | None, typer.Option(min=1, help="Stop when every game has had this many champions.")
+        int | None, typer.Option(min=1, help="Stop once every game has had this many champions.")
     ] = None,
     watch: Annotated[
         bool, typer.Option("--watch", help="Watch the loop that is running in the folder, without starting one.")
     ] = False,
     status: Annotated[bool, typer.Option("--status", help="Print the status of the loop in the folder.")] = False,
     halt: Annotated[bool, typer.Option("--halt", help="Stop all jobs and start no new ones until --resume.")] = False,
-    resume: Annotated[bool, typer.Option("--resume", help="End a halt, so that jobs are started again.")] = False,
+    resume: Annotated[bool, typer.Option("--resume", help="Resume jobs after a --halt.")] = False,
     reason: Annotated[str, typer.Option(help="Reason for --halt, shown in the status.")] = "no reason given",
     url: Annotated[
         str | None, typer.Option("--url", help="URL of a remote node to send --halt or --resume to.")
     ] = None,
-    plain: Annotated[bool, typer.Option("--plain", help="Print lines instead of a live display.")] = False,
+    plain: Annotated[bool, typer.Option("--plain", help="Print plain lines instead of a live display.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
 ) -> None:
     """Play, train, test and promote nets until you stop it; continues where it left off."""
@@ -225,7 +225,7 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
     try:
         show_live(node, lambda content: view_of(read(Status, content)), pause_s, as_json=as_json, plain=plain)
     except NodeUnreachable as error:
-        typer.echo(f"{error}; to see its last state, run: ringrift loop --status", err=True)
+        typer.echo(f"{error}; to see the last known state, run: ringrift loop --status", err=True)
         return NO_NODE
     return 0
 
@@ -307,7 +307,7 @@ def refuse_stranger(settings: "Settings") -> None:
 
     folder = settings.node.data_dir.absolute()
     if not NodeFolder(folder).log.exists():
-        raise RingriftError(f"{folder}: no loop has run there; use --data-dir to name another folder")
+        raise RingriftError(f"{folder}: no loop has run there; use --data-dir to specify another folder")
 
 
 def answer_of(work: Coroutine[None, None, T]) -> T:

@@ -80,7 +80,7 @@ def play(
         ),
     ] = None,
     seed: Annotated[int, typer.Option(min=0, help="Seed for the computer players.")] = 0,
-    swap: Annotated[bool, typer.Option(help="Offer seat 2 the swap (two players only).")] = True,
+    swap: Annotated[bool, typer.Option(help="Let seat 2 swap sides on its first turn (two players only).")] = True,
     record: Annotated[Path | None, typer.Option(help="Write the game record to this file.")] = None,
 ) -> None:
     """Play a game in the terminal; ? explains every phase."""
@@ -187,7 +187,7 @@ def selfplay(
         typer.Option(help="Share of full searches (default: 0.3 with 32 simulations or more, otherwise 1)."),
     ] = None,
     cheap_sims: Annotated[
-        int | None, typer.Option(min=0, help="Simulations of the other searches (default: a quarter of --sims).")
+        int | None, typer.Option(min=0, help="Simulations per fast search (default: a quarter of --sims).")
     ] = None,
     opening_max: Annotated[int, typer.Option(min=0, help="Each game starts with 0 to this many random decisions.")] = 6,
     opponent: Annotated[
@@ -205,7 +205,7 @@ def selfplay(
     deterministic: Annotated[
         bool,
         typer.Option(
-            help="Write the same shards each time: fp32, a fixed number of games per shard, one process by default."
+            help="Make the shards reproducible: fp32, a fixed number of games per shard, one process by default."
         ),
     ] = False,
     as_json: JsonOption = False,
@@ -247,7 +247,7 @@ def train(
     ] = 0,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
     learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,
-    passes: Annotated[float, typer.Option(help="How often each position may be used in training, on average.")] = 4.0,
+    passes: Annotated[float, typer.Option(help="Average number of times a position may be used in training.")] = 4.0,
     max_age_hours: Annotated[float, typer.Option(help="Maximum age of the newest shard (0: no limit).")] = 48.0,
     save_every: Annotated[int, typer.Option(min=1, help="Steps between saved states.")] = 500,
     precision: Annotated[
@@ -319,7 +319,7 @@ def gauntlet(
             help="The player to test: a net (.pth), or any agent such as heuristic:64 (see play).",
         ),
     ] = None,
-    model: Annotated[Path | None, typer.Option(help="The candidate, as the path of a net.")] = None,
+    model: Annotated[Path | None, typer.Option(help="Path of the candidate net.")] = None,
     game: GameOption = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
@@ -350,7 +350,7 @@ def gauntlet(
     from ringrift_core.commands.gauntlet import gauntlet as run
 
     if (candidate is None) == (model is None):
-        raise typer.BadParameter("give one candidate, as an argument or as --model")
+        raise typer.BadParameter("specify exactly one candidate, as an argument or with --model")
     prepare()
     arguments = GauntletArguments(
         game=config_key(game, board_type, num_players),
@@ -370,7 +370,9 @@ def gauntlet(
 
 @app.command()
 def gate(
-    mode: Annotated[str, typer.Option(help="ci: a minute on one core; nightly: more games and more boards.")] = "ci",
+    mode: Annotated[
+        str, typer.Option(help="ci takes a minute on one core; nightly plays more games on more boards.")
+    ] = "ci",
     game: Annotated[
         str | None, typer.Option("--game", help="The game that the net plays; without a net, check only this game.")
     ] = None,

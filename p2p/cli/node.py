@@ -38,10 +38,11 @@ app.add_typer(voters, name="voters")
 
 BootstrapExpectOption = Annotated[
     int | None,
-    typer.Option(help="Nodes that must agree before a cluster is founded (default: a majority of peers and this one)."),
+    typer.Option(help="Nodes that must agree before a cluster is formed (default: a majority of peers and this one)."),
 ]
 SpotOption = Annotated[
-    bool | None, typer.Option("--spot", help="The machine may disappear at any time, so the node never votes.")
+    bool | None,
+    typer.Option("--spot", help="The machine may be reclaimed at any time, so the node is the last choice as a voter."),
 ]
 
 
@@ -78,7 +79,7 @@ def ringrift_p2p(
     admin_token_file: Annotated[
         Path | None, typer.Option(help="File with the admin token, which is needed to make changes.")
     ] = None,
-    as_json: Annotated[bool, typer.Option("--json", help="Print what happens, one JSON object per line.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print events as JSON, one object per line.")] = False,
     version: VersionOption = False,  # noqa: ARG001 - its callback prints it
 ) -> None:
     """Run a RingRift node until SIGTERM or Ctrl-C, or one of the commands below."""

@@ -69,7 +69,7 @@ def models(
     node = choose_node(url, data_dir)
     if grow is not None:
         if game is None:
-            raise typer.BadParameter("--grow needs a --game, such as hex8_2p")
+            raise typer.BadParameter("--grow requires --game, such as --game hex8_2p")
         key = ConfigKey.parse(game)
         form = {"board_type": key.board_type, "num_players": key.players, "size": grow}
         content = answer(node, "/admin/train", "POST", form)

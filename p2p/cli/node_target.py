@@ -64,7 +64,7 @@ def _over_http(url: str, variables: Mapping[str, str]) -> NodeTarget:
     """The node at a URL; prints a warning if others could read the admin token on its way there."""
     from p2p.client.node_http import NodeHttp
 
-    elsewhere = "name a running node with --url or --data-dir" if url == DEFAULT_URL else "use another --url"
+    elsewhere = "specify a running node with --url or --data-dir" if url == DEFAULT_URL else "use another --url"
     http = NodeHttp(url, secret_of(TOKEN, variables), url_advice=elsewhere)
     if http.token_warning:
         typer.echo(f"warning: {http.token_warning}", err=True)
@@ -108,8 +108,8 @@ def read(form: type[Form], content: bytes) -> Form:
     except ValidationError as error:
         where = ".".join(map(str, error.errors(include_input=False)[0]["loc"])) or "form"
         raise RingriftError(
-            f"the node runs another version of RingRift (its response differs in {where}); --json shows the "
-            "response unchanged"
+            f"the node is running a different version of RingRift (its response differs in {where}); --json shows "
+            "the response unchanged"
         ) from None
 
 
@@ -120,7 +120,9 @@ def as_object(content: bytes) -> dict[str, object]:
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, dict):
-        raise RingriftError("the node runs another version of RingRift (its response is not a JSON object); restart it")
+        raise RingriftError(
+            "the node is running a different version of RingRift (its response is not a JSON object); restart it"
+        )
     return found
 
 

@@ -83,7 +83,9 @@ def members_view(nodes: Sequence[NodeRow]) -> list[Table | str]:
     odd = [it for it in nodes if not it.alive or it.draining or it.unfit or any(gpu.trouble for gpu in it.gpu_devices)]
     shown = odd[:LISTED_MAX]
     tables = (nodes_table(shown) if shown else None, gpus_table(shown), causes_table(nodes), groups_table(nodes))
-    summary = f"{len(nodes)} nodes; silent, draining or unable to work: {len(odd)}. Use --json for every node."
+    summary = (
+        f"{len(nodes)} nodes; unresponsive, draining or unable to work: {len(odd)}. Use --json to list every node."
+    )
     return [summary, *(it for it in tables if it is not None)]
 
 

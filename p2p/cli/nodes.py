@@ -26,9 +26,7 @@ ForOption = Annotated[
     typer.Option("--for", metavar="TIME", help="Resume automatically after this time, such as 90m, 2h or 1h30m."),
 ]
 
-ResultsOption = Annotated[
-    bool, typer.Option("--with-results", help="Also delete the games that a guest has played, on all nodes.")
-]
+ResultsOption = Annotated[bool, typer.Option("--with-results", help="Also delete the guest's games from all nodes.")]
 
 
 @nodes.callback()

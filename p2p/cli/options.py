@@ -11,7 +11,9 @@ PlayersOption = Annotated[int | None, typer.Option("--num-players", help="2, 3 o
 JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 SEED_MAX = (1 << 63) - 1
 PathsArgument = Annotated[list[Path], typer.Argument(help="Files, or folders to search.", show_default=False)]
-ProfileOption = Annotated[str | None, typer.Option(help="Set of default settings: local, demo or production.")]
+ProfileOption = Annotated[
+    str | None, typer.Option(help="Profile with the default settings: local, demo or production.")
+]
 SetOption = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="PATH=VALUE", help="Change a setting, such as node.cores=4 (repeatable)."),

@@ -63,9 +63,9 @@ def promote(
     if sum((model is not None, candidate is not None, rollback, daemon)) != 1:
         raise typer.BadParameter("use only one of --model, --candidate, --rollback and --daemon")
     if force and (model is None or gauntlet or dry_run):
-        raise typer.BadParameter("--force needs --model, and plays no games")
+        raise typer.BadParameter("--force requires --model, and cannot be combined with --gauntlet or --dry-run")
     if (gauntlet or dry_run) and (rollback or daemon):
-        raise typer.BadParameter("--gauntlet and --dry-run need --model or --candidate")
+        raise typer.BadParameter("--gauntlet and --dry-run require --model or --candidate")
     if to_version is not None and not rollback:
         raise typer.BadParameter("--to-version needs --rollback")
     if url is not None and (data_dir is not None or dry_run):
@@ -95,6 +95,6 @@ def promote(
             request = Request.of(key, net_named(path, key, http), gauntlet_games=games, force=force, reason=reason)
             code = promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
     except KeyboardInterrupt:
-        typer.echo("stopped; an unfinished gauntlet continues the next time this command or a loop runs", err=True)
+        typer.echo("stopped; the unfinished gauntlet will resume the next time this command or a loop runs", err=True)
         raise typer.Exit(INTERRUPTED) from None
     raise typer.Exit(code)

@@ -57,7 +57,7 @@ def door_of(node: NodeTarget) -> Callable[[str], bytes]:
         from p2p.cli.report_stored import stored_node
 
         stored = stored_node(node.data_dir)
-        typer.echo("no node is running there, so machines, events and logs are missing", err=True)
+        typer.echo("no node is running in that folder, so the report has no machines, events or logs", err=True)
         return stored.ask
     return lambda path: answer(node, path)
 
@@ -76,4 +76,4 @@ def refuse_file(file: Path, *, force: bool) -> None:
     if file.exists() and not force:
         with file.open("rb") as found:
             if MARK not in found.read(HEAD_BYTES):
-                raise RingriftError(f"{file} exists and is not a report; --force overwrites it")
+                raise RingriftError(f"{file} exists and is not a report; use --force to overwrite it")

@@ -33,7 +33,7 @@ def tournament(
         ),
     ] = None,
     baselines: Annotated[
-        bool, typer.Option("--include-baselines/--no-baselines", help="Let random and heuristic play too.")
+        bool, typer.Option("--include-baselines/--no-baselines", help="Include the random and heuristic players.")
     ] = True,
     leaderboard_only: Annotated[
         bool, typer.Option("--leaderboard-only", help="Rate the stored games without playing new ones.")

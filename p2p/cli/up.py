@@ -25,7 +25,7 @@ PLAY_SIMS = 64  # simulations of the gate
 
 
 def up(
-    nodes: Annotated[int, typer.Option(min=1, max=64, help="Number of nodes; they share the cores.")] = 3,
+    nodes: Annotated[int, typer.Option(min=1, max=64, help="Number of nodes; they share this machine's cores.")] = 3,
     profile: ProfileOption = None,
     until_champion: Annotated[
         bool, typer.Option("--until-champion", help="Stop when every node has installed a champion of every game.")
@@ -48,7 +48,7 @@ def up(
     ] = None,
     config: Annotated[Path | None, typer.Option(help="Settings file, such as config/unified_loop.yaml.")] = None,
     assignments: SetOption = None,
-    plain: Annotated[bool, typer.Option("--plain", help="Print lines instead of a live display.")] = False,
+    plain: Annotated[bool, typer.Option("--plain", help="Print plain lines instead of a live display.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
 ) -> None:
     """Run a cluster of several nodes on this machine until Ctrl-C; continues where it left off."""
@@ -74,7 +74,7 @@ def up(
         prepare_tls(plans[0])
         for stranger in left_over(plans):
             typer.echo(
-                f"note: {stranger} is left over from a larger cluster and is not started; use --nodes to start it",
+                f"note: {stranger} is left over from a larger cluster and was not started; use --nodes to start it",
                 err=True,
             )
         order = order_of(loaded, plans, shared, minutes, until_champion=until_champion)

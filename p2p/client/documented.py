@@ -13,8 +13,8 @@ EVENTS = "p2p.client.events"
 SYNC = "`ringrift sync`"
 ROUTER = "`managers.events.event_router.EventRouter`: one router for all events"
 SAME = "unchanged, in a RingRift checkout"
-SERVICE = "the service of this name, from `deploy/install-services.sh`"
-IDLE_SHUTDOWN = "the daemon IDLE_SHUTDOWN of a node that rents machines"
+SERVICE = "the service with the same name, installed by `deploy/install-services.sh`"
+IDLE_SHUTDOWN = "the daemon IDLE_SHUTDOWN, on a node that rents machines"
 NO_SHUTDOWN = "stop a node with Ctrl-C or SIGTERM; its jobs go back into the queue"
 
 
@@ -395,9 +395,9 @@ CLASSES = (  # which the documents describe, but do not import; loops, services 
         "unretire",
         "not needed: a machine that comes back rejoins automatically; `ringrift-p2p nodes resume` ends a drain",
     ),
-    Documented("AutoScalingLoop", "the daemon AUTO_SCALING of a node that rents machines"),
+    Documented("AutoScalingLoop", "the daemon AUTO_SCALING, on a node that rents machines"),
     Documented("UnifiedIdleShutdownDaemon", IDLE_SHUTDOWN),
-    Documented("DATA_SYNC_COMPLETED", "the event of this name"),
+    Documented("DATA_SYNC_COMPLETED", "the event with the same name"),
 )
 
 EXPORTS = {row.name: row.target for row in IMPORTS if row.target} | {

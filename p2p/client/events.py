@@ -96,7 +96,7 @@ class RemoteRouter(BaseRouter):
         """The first events of state transitions after `seq`, oldest first; RulesError if some are no longer kept."""
         page = self._http.get(STREAM, EventPage, {"since": seq, "limit": limit})
         if page.gap:
-            raise RulesError(f"events after {seq} are no longer kept; read the state, then continue from there")
+            raise RulesError(f"events after {seq} are no longer kept; read the current state, then resume from there")
         return [event for event in known_events(page.events) if event.seq is not None]
 
     def dead_letters(self) -> list[DeadLetter]:

@@ -60,7 +60,7 @@ def _seen(row: NodeRow) -> NodeHealth:
         )
     if row.health is None:
         return NodeHealth(
-            node=row.node_id, status="unknown", reasons=("alive; ask that node directly about its health",)
+            node=row.node_id, status="unknown", reasons=("alive; query that node directly for its health",)
         )
     word, _, cause = row.health.partition(": ")
     status = WORDS.get(word, "degraded")

@@ -27,6 +27,8 @@ from ringrift_core.errors import RingriftError, RulesError
 TIMEOUT_S = 15.0  # for a whole response
 SILENCE_S = 45.0  # longest pause in a stream of events: three heartbeats
 LINE_BYTES_MAX = 1 << 20  # of a stream
+UNKNOWN_FIELD = "Extra inputs are not permitted"  # pydantic's words, which nodes of every version pass on
+OLDER_NODE = "if the node runs an older version of RingRift, update it"
 WORDS_MAX = 1000  # characters of an error message
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
 
@@ -149,7 +151,7 @@ class NodeHttp:
             return self._not_a_node(status)
         words = one_line(fault.text, WORDS_MAX)
         if status == 400:
-            return RulesError(words)
+            return RulesError(f"{words}; {OLDER_NODE}" if UNKNOWN_FIELD in words else words)
         if status == 401:
             words += f"; {f'set {TOKEN} to' if self.token is None else f'{TOKEN} is not'} the node's token"
         elif status == 403:

@@ -43,10 +43,10 @@ def base_of(values: object) -> Base:
     """Build a base from plain values; ValueError when they are invalid."""
     form, version, dump, before, last, voters = listed(values, 6)
     if form != FORMAT:
-        raise ValueError("the base has an unknown format")
+        raise ValueError("the Raft log's base snapshot has an unknown format")
     first, second = entry(before), entry(last)
     if second[1] != first[1] + 1 or second[2] < first[2]:
-        raise ValueError("the base's entries are not consecutive")
+        raise ValueError("the entries in the Raft log's base snapshot are not consecutive")
     return Base(integer(version), octets(dump, DUMP_BYTES_MAX), first, second, node_ids(voters))
 
 

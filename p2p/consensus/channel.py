@@ -108,7 +108,7 @@ class Sealer:
         try:
             return self._cipher.decrypt(self._next(), sealed, None)
         except InvalidTag:
-            raise ChannelError("the message was not sealed by the other side, or is out of order") from None
+            raise ChannelError("the message failed authentication, or arrived out of order") from None
 
     def _next(self) -> bytes:
         self._count += 1

@@ -169,7 +169,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         A command that this node has no right to is returned as refused.
         """
         if not self._serving:
-            raise StorageError("this node no longer follows the voters")
+            raise StorageError("this node has stopped following the voters")
         if len(body) > COMMAND_BYTES_MAX:
             raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {COMMAND_BYTES_MAX}")
         if self._waiting >= WAITING_MAX:

@@ -18,7 +18,7 @@ REASONS: dict[int, tuple[str, bool]] = {
     FAIL_REASON.DISCARDED: ("the leader changed before the command was committed; try again", False),
     FAIL_REASON.NOT_LEADER: ("the leader changed; try again", False),
     FAIL_REASON.LEADER_CHANGED: ("the leader stopped responding; the change may or may not have been saved", True),
-    FAIL_REASON.UNKNOWN_OUTCOME: ("the answer came too late; the change may or may not have been saved", True),
+    FAIL_REASON.UNKNOWN_OUTCOME: ("the response came too late; the change may or may not have been saved", True),
 }
 UNKNOWN = ("the change may or may not have been saved", True)
 OnOutcome = Callable[[object, int], None]

@@ -59,7 +59,7 @@ class RaftChild:
         except OSError as error:
             mine.close()
             dialled.close()
-            raise StorageError(f"the raft process cannot be started: {error.strerror}; free some memory") from error
+            raise StorageError(f"cannot start the raft process: {error.strerror}; free some memory") from error
         finally:
             theirs.close()
             handed.close()

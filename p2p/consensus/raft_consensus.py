@@ -400,7 +400,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         try:
             dump = await asyncio.to_thread(self._machine.dump, state)
         except (StorageError, RulesError):
-            logger.exception("the snapshot could not be made; the voters' log will keep growing")
+            logger.exception("could not create a snapshot; the voters' log will keep growing")
             child.send(NoSnapshot(version))
             return
         if len(dump) > DUMP_BYTES_MAX:

@@ -103,10 +103,10 @@ function Fleet({ nodes, isOld }) {
 
 const ORDERS = [
   ['drain', 'Drain',
-    'The node gets no new jobs. Its running jobs finish, and its files are copied to other nodes. After that you can switch it off.'],
+    'The node will get no new jobs. Its running jobs will finish, and its files will be copied to other nodes. After that you can switch it off.'],
   ['pause', 'Pause',
     'Frees the GPUs and cores of this machine until you resume it. Its running jobs restart on other machines.'],
-  ['resume', 'Resume', 'The node gets jobs again.'],
+  ['resume', 'Resume', 'The node will get jobs again.'],
   ['remove', 'Remove',
     'Removes the node and its key from the cluster. Its running jobs restart on other machines. Games that were copied to other nodes are kept.'],
 ];

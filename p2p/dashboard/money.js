@@ -11,7 +11,7 @@ const dollars = (amount) => DOLLARS.format(amount);
 /** The request that changes the budget. */
 const budget = (plan) => ({
   title: 'Change the budget',
-  text: 'The budget covers everything this cluster has ever rented. When it is used up, all machines are returned.',
+  text: 'The budget covers everything this cluster has ever rented. When it is used up, all machines are released.',
   verb: 'Change budget',
   path: 'admin/budget',
   amount: { name: 'budget_dollars', label: 'Total budget in dollars', value: plan.budget_dollars },

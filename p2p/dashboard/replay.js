@@ -192,7 +192,7 @@ export function Replay({ game: recording, first = null, isLive = false, say }) {
     ' ': () => setRunning(!isRunning),
     h: () => setShowsSearch(!showsSearch),
     v: () => say(values ? names.map((name, seat) => `${name}: ${percent(values[seat])}`).join('. ')
-      : 'The chances of winning are not known.'),
+      : 'Win chances are not available.'),
   };
   useEffect(() => {
     const press = (event) => {

@@ -50,7 +50,7 @@ export function useReview(recording) {
 function Mistakes({ game, mistakes, names, number, onShow }) {
   if (mistakes.length === 0) return html`<p class="s">The search found no serious mistakes.</p>`;
   const shown = mistakes.find((it) => it.ply === number);
-  return html`<p class="s">The moves that cost the most, with the chance to win that was possible and what was left:</p>
+  return html`<p class="s">The costliest moves, with the chance of winning after the best move and after the one played:</p>
     <ol class="mistakes">${mistakes.map((it) => html`<li key=${it.ply}><button class="b" aria-pressed=${it === shown}
       onClick=${() => onShow(it.ply)}><${SeatSign} seat=${it.seat} />${names[it.seat - 1]}, turn ${game.plies[it.ply].turn}
       <b>${percent(it.better_chance)} → ${percent(it.chance)}</b></button></li>`)}</ol>

@@ -55,11 +55,11 @@ def check_disk(facts: DiskFacts) -> CheckResult:
         return fail(
             "disk",
             f"{text}, but only {facts.inodes_free} inodes",
-            "remove some small files: no new files can be created",
+            "the disk is out of inodes, so no new files can be created: delete some small files",
         )
     if facts.sync_ms is not None and facts.sync_ms > SYNC_WARN_MS:
         text = f"{text}; a disk sync takes {facts.sync_ms:.0f} ms"
-        return warn("disk", text, "choose a local disk: every decision waits for a sync")
+        return warn("disk", text, "use a local disk: every state change waits for a disk sync")
     if free < 2 * floor:
         return warn("disk", f"{text}, but jobs need at least {floor / GB:g}", "free some space soon")
     if share < INODES_WARN:
@@ -73,7 +73,7 @@ def check_cores(facts: CoreFacts) -> CheckResult:
     """Whether `node.cores` fits the machine or the container."""
     if facts.chosen is not None and facts.chosen > facts.usable:
         text = f"node.cores is {facts.chosen}, but this process may use {facts.usable}"
-        return warn("cores", text, "lower or remove it: jobs that share a core run slower")
+        return warn("cores", text, "lower or remove node.cores: jobs that share a core run slower")
     return ok("cores", f"{facts.chosen or facts.usable} for jobs")
 
 

@@ -103,7 +103,7 @@ def check_running(facts: RunningFacts | None) -> CheckResult:
     name = f"{facts.node_id or 'a node'} (process {facts.pid})"
     if facts.trouble:
         return fail(
-            "node", f"{name} is not responding: {facts.trouble}", "see logs/coordination.log, then restart the node"
+            "node", f"{name} is not responding: {facts.trouble}", "check logs/coordination.log, then restart the node"
         )
     if facts.health == "failing":
         return fail("node", f"{name} is failing: {'; '.join(facts.reasons)}", "see logs/coordination.log")
@@ -125,7 +125,7 @@ def check_running(facts: RunningFacts | None) -> CheckResult:
 def check_log(facts: FolderFacts) -> CheckResult:
     """Whether the replicated state can be read back."""
     if facts.trouble:
-        return fail("log", f"the folder cannot be read: {facts.trouble}", "make it readable by this user")
+        return fail("log", f"the folder cannot be read: {facts.trouble}", "make the folder readable by this user")
     if facts.log_trouble:
         return fail("log", facts.log_trouble, "restore raft/ from a backup; otherwise saved changes will be lost")
     if facts.damaged:
@@ -143,7 +143,7 @@ def check_log(facts: FolderFacts) -> CheckResult:
 def check_models(facts: FolderFacts) -> CheckResult:
     """Whether the files of the nets match their digests, and the champions are installed."""
     if facts.trouble:
-        return fail("models", f"the folder cannot be read: {facts.trouble}", "make it readable by this user")
+        return fail("models", f"the folder cannot be read: {facts.trouble}", "make the folder readable by this user")
     if facts.faults:
         worst = next((it for it in facts.faults if it.level is Level.FAIL), facts.faults[0])
         more = f", and {len(facts.faults) - 1} more like it" if len(facts.faults) > 1 else ""
@@ -161,7 +161,9 @@ def check_peer(facts: PeerFacts) -> CheckResult:
     if facts.loss is not None:
         return warn(name, facts.loss.text("this machine", facts.address), facts.loss.advice)
     if not facts.connects:
-        return fail(name, f"cannot be reached: {facts.trouble}", "start it, open its port, or correct the address")
+        return fail(
+            name, f"cannot be reached: {facts.trouble}", "start that node, open its port, or correct the address"
+        )
     if facts.trouble:
         return fail(
             name,

@@ -185,7 +185,7 @@ class Admission:
             text = f"the clocks differ by {at - now:+.0f} s; synchronize both with a time server"
             return Refusal("clock_off", 401, text, {"server_time": now})
         if form.nonce in self._nonces:
-            return Refusal("replayed", 401, "this request was already received")
+            return Refusal("replayed", 401, "this request was already received and is rejected as a replay")
         if len(self._nonces) >= NONCES_MAX:
             return Refusal("too_many_wishes", 503, "too many join requests; try again later")
         self._nonces[form.nonce] = at + SKEW_S  # by the sender's clock it is valid for this long

@@ -199,7 +199,9 @@ class GossipService:
             case IsolationChanged(isolated):
                 logger.warning(
                     "this node %s",
-                    "has lost contact with many members at once" if isolated else "is in contact with the others again",
+                    "has lost contact with many members at once"
+                    if isolated
+                    else "is in contact with the other members again",
                 )
             case Superseded(epoch):
                 self.remark = (

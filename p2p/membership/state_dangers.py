@@ -23,14 +23,14 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
         return
     voters = [members[it] for it in state.voters if it in members] or [leader]
     if len(voters) == 1 and not copies & members.keys():
-        advice = "start a node on another machine, or update the others; each of them then keeps a copy"
+        advice = "start a node on another machine, or update the other nodes, so that each keeps a copy of the state"
         if len(members) == 1:
             advice = f"start the node at {peers[0]} too, and let it join"
         yield Finding("copies", f"the cluster state is stored only on {node}", advice=advice)
     spot = [it.node for it in voters if it.spot]
     if 2 * len(spot) >= len(voters):
         text = f"the cluster will stop when its spot instances are reclaimed ({', '.join(spot)})"
-        advice = "start a node without --spot on a permanent machine; it takes over after a minute"
+        advice = "start a node without --spot on a permanent machine; it will take over after a minute"
         yield Finding("spot", text, advice=advice)
     if not leader.addresses and len(members) > 1:
         text = f"{node} is the leader, but no other node can reach it directly"
@@ -47,7 +47,7 @@ def near_limits(state: ClusterState) -> Iterator[Finding]:
     """What the state will soon have no room for."""
     if (count := len(state.members)) > NEAR * MEMBERS_MAX:
         text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
-        yield Finding("members", text, advice="remove those that are gone (ringrift-p2p nodes remove)")
+        yield Finding("members", text, advice="remove nodes that no longer exist (ringrift-p2p nodes remove)")
     for game, learner in state.learners.items():
         if (count := len(learner.data)) > NEAR * COUNTED_MAX:
             text = (

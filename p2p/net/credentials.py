@@ -60,7 +60,7 @@ class Token:
         return "Token(hidden)"
 
     def __reduce__(self) -> str:
-        raise TypeError("a token cannot be copied to another process")
+        raise TypeError("a token cannot be passed to another process")
 
 
 @dataclass(frozen=True, slots=True)

@@ -256,7 +256,7 @@ class _SeenNonces:
             if calls is None:
                 return Refusal("too_many_senders", 503, "too many nodes have called in the last two minutes; try again")
         if envelope.nonce in calls.nonces:
-            return Refusal("replayed", 401, "this call was already received")
+            return Refusal("replayed", 401, "this call was already received and is rejected as a replay")
         if len(calls.nonces) >= self._limits.each or not self._fits(calls, now):
             return Refusal("too_many_calls", 503, "too many calls in the last two minutes; try again later")
         self._shared += len(calls.nonces) >= self._limits.own

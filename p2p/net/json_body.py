@@ -24,18 +24,18 @@ async def read_body(request: web.Request, limit_s: float, bytes_max: int) -> byt
     if request.headers.get("Content-Encoding", "identity").strip().lower() != "identity":
         raise RequestError("send the body uncompressed, without Content-Encoding", 415)
     if (request.content_length or 0) > bytes_max:
-        raise RequestError("the body is too long", 413)
+        raise RequestError("the request body is too long", 413)
     try:
         async with asyncio.timeout(limit_s):
             content = await request.read()
     except TimeoutError:
-        raise RequestError(f"the body did not arrive within {limit_s:g} s", 408) from None
+        raise RequestError(f"the request body did not arrive within {limit_s:g} s", 408) from None
     except web.HTTPRequestEntityTooLarge:
-        raise RequestError("the body is too long", 413) from None
+        raise RequestError("the request body is too long", 413) from None
     except (web.RequestPayloadError, web.HTTPException, ConnectionError) as error:
-        raise RequestError("the body is incomplete or malformed") from error
+        raise RequestError("the request body is incomplete or malformed") from error
     if len(content) > bytes_max:
-        raise RequestError("the body is too long", 413)
+        raise RequestError("the request body is too long", 413)
     return content
 
 
@@ -44,7 +44,7 @@ def check_json(content: bytes) -> None:
     if not content:
         return
     if too_deep(content, DEPTH_MAX):
-        raise RequestError(f"the body is nested more than {DEPTH_MAX} levels deep")
+        raise RequestError(f"the request body is nested more than {DEPTH_MAX} levels deep")
     try:
         json.loads(content.decode())
     except (ValueError, RecursionError):

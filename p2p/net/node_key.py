@@ -45,7 +45,7 @@ class NodeKey:
         return f"NodeKey({self.text})"
 
     def __reduce__(self) -> str:
-        raise TypeError("a key cannot be copied to another process")
+        raise TypeError("a node key cannot be passed to another process")
 
 
 def verify(public: bytes, content: bytes, signature: bytes) -> bool:

@@ -39,7 +39,7 @@ from p2p.node.data_folder import opened_state
 from p2p.node.orchestrator import whole_node
 from p2p.node.running import log
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import EXPERT, expert_net, player_name
+from ringrift_core.players.names import EXPERT, existing_net, expert_net, player_name
 from ringrift_core.registry.admission import admit, admit_read
 from ringrift_core.storage import make_folder
 
@@ -179,7 +179,7 @@ def _logged(_before: ClusterState, after: ClusterState, result: Result) -> None:
 def _registered(settings: Settings, request: Request) -> Request:
     """Register the net of a request, which may be any file, in the node's folder; the request then names its digest."""
     folder = NodeFolder(settings.node.data_dir.absolute())
-    arguments = folder.models, Path(request.model_path), request.key, datetime.now(UTC)
+    arguments = folder.models, existing_net(Path(request.model_path)), request.key, datetime.now(UTC)
     net = admit_read(*arguments) or admit(*arguments)
     return request.model_copy(update={"model_path": version_path(net.sha256)})
 

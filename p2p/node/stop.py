@@ -39,7 +39,7 @@ class Stop:
             return
         self._number, self.code = number, 130 if number is signal.SIGINT else 0
         self.requested.set()
-        screen.show_message("stopping: jobs return to the queue; a second signal stops immediately")
+        screen.show_message("stopping: jobs are returning to the queue; send the signal again to stop immediately")
 
     def taken_away(self, *, spot: bool) -> bool:
         """Whether the signal means that the machine will soon be gone; on a spot machine SIGTERM means that."""

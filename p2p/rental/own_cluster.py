@@ -117,7 +117,7 @@ class OwnCluster:
             known = ", ".join(it.address for it in self._tools.contacts())
             return f"no rented machine could reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
         if not self.source:
-            return NO_SOURCE.format(why="it has no public address" if self._package else "see its log")
+            return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")
         return ""
 
     async def _do(self, body: Body) -> None:

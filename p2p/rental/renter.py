@@ -176,14 +176,14 @@ class Renter:
         """Store the intent, then send the order; returns the id of the machine."""
         await self.store()
         if not self._cluster.may_rent():
-            raise OrderRefusedError("another node may be renting machines now")
+            raise OrderRefusedError("another node may have taken over renting machines")
         return await self._providers[choice.offer.provider].rent(choice.offer, order)
 
     async def _return(self, rental: Rental) -> None:
         try:
             await self._cluster.resume(rental.node)
         except RingriftError as error:
-            logger.warning("%s is not getting work yet: %s", rental.node, error)
+            logger.warning("rented machine %s is not getting work yet: %s", rental.node, error)
         else:
             self.ledger = returned(self.ledger, rental, self._clock())
 
@@ -243,7 +243,7 @@ class Renter:
         try:
             await self._providers[rental.provider].destroy(rental.machine_id)
         except ProviderError as error:
-            logger.warning("%s has not been destroyed yet: %s", rental.name, error)
+            logger.warning("rented machine %s has not been destroyed yet: %s", rental.name, error)
 
     async def drain(self) -> None:
         """Have the nodes of machines that drain give away their work and their files.
@@ -255,7 +255,7 @@ class Renter:
                 if self._cluster.may_rent() and await self._cluster.drain(rental.node):
                     self.ledger = drained(self.ledger, rental, self._clock())
             except RingriftError as error:
-                logger.warning("%s is not draining yet: %s", rental.node, error)
+                logger.warning("rented machine %s is not draining yet: %s", rental.node, error)
 
     async def _keep_until(self, rental: Rental, until: float) -> None:
         try:
@@ -269,7 +269,7 @@ class Renter:
         try:
             await self._cluster.forget(node)
         except RingriftError as error:  # the leader forgets it later, because it is silent
-            logger.info("%s has not been removed yet: %s", node, error)
+            logger.info("rented machine %s has not been removed from the cluster yet: %s", node, error)
 
     def _log_changes(self, before: Ledger) -> None:
         """Log which machines are in another phase."""

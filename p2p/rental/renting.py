@@ -191,7 +191,7 @@ class Renting:
             content = await self._calls.ask(node, "GET", LEDGER, timeout_s=COPY_S, bytes_max=BYTES_MAX)
             ledger = Ledger.model_validate_json(content, extra="ignore")
         except (CallError, ValidationError) as error:
-            logger.info("the ledger of %s was not copied: %s", node, error)
+            logger.info("could not copy the rental ledger from %s: %s", node, error)
             return
         if ledger != self._kept:
             await self._keep(ledger)
@@ -203,7 +203,9 @@ class Renting:
         if self.renter is None:
             await self._rent()
         if self.renter is None:
-            raise StorageError("this node cannot rent right now: the cluster has not given that role to any node")
+            raise StorageError(
+                "this node cannot rent machines right now: the cluster has not assigned the renter role to any node"
+            )
         self.renter.ledger = ordered(self.renter.ledger, form, self._tools.clock())
         await self.renter.store()
         self._wake()
@@ -223,6 +225,6 @@ class Renting:
         ledger, renter = self.ledger, self.renter
         is_empty = renter is not None and is_proven_empty(ledger, self._providers, self._settings.proof_seconds)
         waits, would_rent = (
-            ("no node is renting right now", ()) if renter is None else (renter.waits, renter.would_rent)
+            ("no node is renting machines right now", ()) if renter is None else (renter.waits, renter.would_rent)
         )
         return costs_of(ledger, waits, would_rent, self._tools.clock(), nothing_left=is_empty)

@@ -59,7 +59,9 @@ async def end_all(
     """Return when no machine is left. RingriftError if this folder does not say which belong to its cluster."""
     ledger, clock = await file.read(), SteadyClock()
     if ledger is None:
-        raise RingriftError("no node is running in this folder, and none has rented anything: use --data-dir or --url")
+        raise RingriftError(
+            "no node is running in this folder, and no machines were rented from it: use --data-dir or --url"
+        )
     urls = {"vast": settings.vast_url, "runpod": settings.runpod_url}
     async with AsyncExitStack() as stack:
         providers = {

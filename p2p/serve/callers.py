@@ -68,7 +68,7 @@ class CallerLimits:
                 f"you have reached the limit of {self._open_max} concurrent requests; wait for them to finish"
             )
         if self._per_s is not None and not self._bucket(caller, self._per_s, now).take(now):
-            raise _too_many(f"you may send {self._per_s:g} requests per second; slow down")
+            raise _too_many(f"rate limit exceeded: you may send {self._per_s:g} requests per second")
         self._open[caller] += 1
         try:
             yield

@@ -89,7 +89,7 @@ class ChampionFolder:
         self.problems.pop(game, None)
 
     def _refuse(self, game: str, error: Exception) -> None:
-        self.problems[game] = f"the new champion of {game} is not used: {error}"
+        self.problems[game] = f"cannot use the new champion of {game}: {error}"
         logger.warning("%s", self.problems[game])
 
 

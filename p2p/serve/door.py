@@ -89,6 +89,6 @@ class Door:
             raise RequestError(NEEDS_TOKEN, 401, code=NO_CREDENTIAL)
         name = self.tokens.name_of(bearer_of(header) or "")
         if name is None:
-            raise RequestError("this server does not accept the token", 401, code="wrong_token")
+            raise RequestError("invalid token: this server does not accept it", 401, code="wrong_token")
         request[CALLER] = name
         return name

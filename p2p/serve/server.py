@@ -101,7 +101,7 @@ class MoveServer:
         async with Supervisor([self._workers.service], np.random.default_rng()):
             while not self._workers.pids:
                 if self._workers.failures >= self._workers.count:
-                    raise StorageError("the workers cannot start; the lines above say why")
+                    raise StorageError("the workers failed to start; see the errors above")
                 await asyncio.sleep(POLL_S)
             await self._follow()
             await self._read_files()

@@ -42,7 +42,7 @@ def report(result: MatchResult, names: list[str]) -> dict[str, object]:
 
 def text_report(result: MatchResult, names: list[str]) -> str:
     """One line per player."""
-    lines = [f"{result.key}, {len(result.games)} games; every opening is played in each rotation of the seats"]
+    lines = [f"{result.key}, {len(result.games)} games; each opening is played once per seat rotation"]
     for number, name in enumerate(names):
         share, low, high = result.share(number)
         lines.append(f"{name:24} wins {result.wins[number]:5}  {share:6.1%}  [{low:.1%}, {high:.1%}]")

@@ -157,4 +157,4 @@ def ended_by_signal(code: int, errors: str) -> bool:
 def failure_reason(errors: str, code: int) -> str:
     """Why a worker failed: its first error line, else all that it wrote to standard error, else its exit code."""
     lines = [line.removeprefix("error: ") for line in errors.splitlines() if line.startswith("error: ")]
-    return lines[0] if lines else errors.strip() or f"the process ended with exit code {code}"
+    return lines[0] if lines else errors.strip() or f"the process exited with code {code}"

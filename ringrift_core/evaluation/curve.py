@@ -107,7 +107,7 @@ def learning_curve(tally: Tally) -> Curve:
     ratings = rate(tally)
     nets = _nets(tally)
     if not nets:
-        raise RulesError(f"no net has played {tally.key}: a learning curve needs matches of nets")
+        raise RulesError(f"no net has played {tally.key}: a learning curve needs matches played by nets")
     axis, places = _places(nets)
     rows = {row.agent: row for row in ratings.ratings()}
     points = [

@@ -56,9 +56,9 @@ class GauntletRow(FrozenModel):
         games_of_block = len(self.blocks) - 1
         won = sum(wins * blocks for wins, blocks in enumerate(self.blocks))
         if (sum(self.blocks) * games_of_block, won, self.games - won) != (self.games, self.wins, self.losses):
-            raise ValueError("games, wins, losses and blocks do not add up")
+            raise ValueError("the result's counts of games, wins, losses and blocks do not add up")
         if not isclose(self.share, self.wins / self.games):
-            raise ValueError("the win rate does not match the games")
+            raise ValueError("the recorded win rate does not match the game counts")
         return self
 
 
@@ -99,9 +99,9 @@ class GauntletResult(ResultFile):
         if len({row.match for row in self.rows}) < len(self.rows):
             raise ValueError("a match can count for only one opponent")
         if any(not row.passes for row in self.rows[:-1]):
-            raise ValueError("a gauntlet must end at the first opponent that is not beaten")
+            raise ValueError("a gauntlet must stop at the first opponent that the candidate fails to beat")
         if self.verdict is not verdict_of(self.rows):
-            raise ValueError("the verdict does not match the results")
+            raise ValueError("the recorded verdict does not follow from the results")
         return self
 
 

@@ -19,7 +19,7 @@ ALARM = 0.01  # if the p value of the fit is below it, the table warns that the 
 MEANINGS = {
     Connection.MEASURED: "",
     Connection.ONE_SIDED: (
-        "one-sided: a group that only won or only lost; its distance from the others cannot be estimated"
+        "one-sided: this group won all or lost all its games, so its rating gap to the others cannot be estimated"
     ),
     Connection.UNCONNECTED: "unconnected: no games against the others; the rating is a guess",
 }

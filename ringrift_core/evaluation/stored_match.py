@@ -80,7 +80,7 @@ class StoredMatch(ResultFile):
         if len(self.agents) != players:
             raise ValueError(f"{self.config_key} has {players} agents, not {len(self.agents)}")
         if len(self.games) % players:
-            raise ValueError("the games are not a whole number of blocks")
+            raise ValueError("the number of games is not a whole number of blocks")
         for number, game in enumerate(self.games):
             first = self.games[number - number % players]
             if game.rotation != number % players or game.opening != first.opening:

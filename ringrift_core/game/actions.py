@@ -126,7 +126,7 @@ class ActionTable:
         kind, cell, number = action.kind, action.cell, action.number
         if kind is ActionKind.RAY:
             if (cell, number) not in self._ray_number:
-                raise RulesError(f"no ray leads from cell {cell} to cell {number}")
+                raise RulesError(f"no ray leads from cell {cell} to cell {number}: they are not in a straight line")
             rest = self._ray_number[cell, number]
         elif kind is ActionKind.SPECIAL:
             rest = number

@@ -221,7 +221,9 @@ class GameBatch:
         which = self._rows(rows)
         chosen = _integers("decisions", actions)
         if chosen.shape != which.shape:
-            raise RulesError(f"{len(which)} games need one decision each, not an array of shape {chosen.shape}")
+            raise RulesError(
+                f"expected one decision for each of the {len(which)} games, not an array of shape {chosen.shape}"
+            )
         self._list_legal(which)
         arrays = (self._scratch, self._out, chosen, self._lists, self._counts)
         with kernel_threads(len(which)):
@@ -315,7 +317,9 @@ class GameBatch:
         """
         which = self._rows(rows)
         if len(lists) != len(which) or not lists.is_valid():
-            raise RulesError(f"{len(which)} games need one list of ids each, as returned by `legal(rows)`")
+            raise RulesError(
+                f"expected one list of ids for each of the {len(which)} games, as returned by `legal(rows)`"
+            )
         ids = lists.ids.copy()
         with kernel_threads(len(which)):
             drivers.map_actions(

@@ -19,7 +19,7 @@ class ConfigKey:
         if self.board_type not in BOARD_TYPES:
             raise RulesError(f"unknown board type {self.board_type!r}; choose one of {', '.join(BOARD_TYPES)}")
         if self.players not in PLAYER_COUNTS:
-            raise RulesError(f"RingRift has 2, 3 or 4 players, not {self.players}")
+            raise RulesError(f"a game must have 2, 3 or 4 players, not {self.players}")
 
     @staticmethod
     def parse(text: str) -> "ConfigKey":

@@ -69,7 +69,7 @@ def main() -> int:
 def arguments() -> argparse.Namespace:
     """The arguments of this process."""
     parser = argparse.ArgumentParser(prog="python -m ringrift_core.jobs")
-    parser.add_argument("spec", type=Path, help="the job as a JSON file")
+    parser.add_argument("spec", type=Path, help="JSON file that describes the job")
     parser.add_argument("--processes", type=int, default=0, help="number of training processes (default: one per GPU)")
     return parser.parse_args()
 

@@ -246,7 +246,7 @@ class Tables:
         if table.end is not None:
             raise ConflictError("the game is over")
         if table.is_for_computer:
-            raise ConflictError(f"it is the turn of {table.to_move.row.name}")
+            raise ConflictError(f"it is {table.to_move.row.name}'s turn")
         return table
 
     def _make_room(self) -> None:

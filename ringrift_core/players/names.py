@@ -8,6 +8,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
+from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import PREFIX
 from ringrift_core.typed_text import keyword
@@ -67,6 +68,18 @@ def player_name(text: str) -> str:
     """
     name = re.sub(" ?: ?", ":", keyword(text))
     return text if NAMED.fullmatch(name) is None or Path(text.partition(":")[0]).is_file() else name
+
+
+def existing_net(path: Path) -> Path:
+    """The path of a net that a user typed; StorageError with advice if no such file exists."""
+    try:
+        path.stat()
+    except FileNotFoundError:
+        advice = f"check the path, or use {EXPERT} for the net that comes with RingRift"
+        raise StorageError(f"{path}: this file does not exist; {advice}") from None
+    except (OSError, ValueError):
+        pass  # whoever reads the file reports this
+    return path
 
 
 def expert_net(key: ConfigKey) -> Path:

@@ -27,6 +27,7 @@ from ringrift_core.players.names import (
     HEURISTIC_V1_DIGEST,
     NET_SIMS,
     UNIFORM_DIGEST,
+    existing_net,
     expert_net,
     player_name,
 )
@@ -99,6 +100,8 @@ def judge_of(name: str, key: ConfigKey, *, device: str = "auto", deterministic: 
             f"unknown player {name!r}; choose random, heuristic, expert or the path of a net (.pth); "
             "greedy, beginner, casual and human cannot be used here"
         )
+    if name != EXPERT:
+        existing_net(path)
     from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.nn.tuning import choose_device, make_evaluator  # noqa: PLC0415
 

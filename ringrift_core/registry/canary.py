@@ -75,7 +75,7 @@ class Observations:
                     f"the baseline for {baseline.opponent[:80]!r} has no valid block counts for {self.key}"
                 )
         if any(not 0 <= job.failed <= job.games or not job.games for job in self.jobs):
-            raise RulesError("a job must have at least one game, and no more failed games than games")
+            raise RulesError("a job must report at least one game, and no more failed games than games played")
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ def find_faults(files: ModelFiles, index: RegistryIndex) -> tuple[Finding, ...]:
     with index.read() as rows:
         versions, pending = rows.versions(), rows.pending()
     found = [
-        Finding(Fault.UNFINISHED_INSTALL, files.canonical(install.key), "install it again or call repair()")
+        Finding(Fault.UNFINISHED_INSTALL, files.canonical(install.key), "reinstall the version, or call repair()")
         for install in pending
     ]
     found += _of_blobs(files, {version.sha256 for version in versions})
@@ -36,7 +36,7 @@ def _of_blobs(files: ModelFiles, known: set[str]) -> Iterator[Finding]:
             yield Finding(Fault.DAMAGED_BLOB, path, "delete it and register the net again from another copy")
     for path in files.blobs():
         if path.stem not in known:
-            yield Finding(Fault.UNKNOWN_BLOB, path, "repair() registers it if it is intact")
+            yield Finding(Fault.UNKNOWN_BLOB, path, "call repair() to register the file if it is intact")
 
 
 def _of_canonical(files: ModelFiles, key: ConfigKey, production: str | None) -> Iterator[Finding]:

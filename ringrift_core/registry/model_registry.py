@@ -456,4 +456,4 @@ def _promote(rows: IndexRows, install: PendingInstall) -> None:
 
 def _refuse_reason(reason: str) -> None:
     if not reason.strip() or len(reason) > REASON_MAX:
-        raise RulesError(f"give a reason of 1 to {REASON_MAX} characters")
+        raise RulesError(f"provide a reason of 1 to {REASON_MAX} characters")

@@ -76,7 +76,7 @@ class RollbackThresholds:
         if not 0 <= self.settling_seconds <= DAY.total_seconds():
             raise RulesError("settling_seconds must be between 0 and 86400")
         if self.min_games_for_evaluation < 1:
-            raise RulesError("min_games_for_evaluation must be at least 1: nothing is decided without games")
+            raise RulesError("min_games_for_evaluation must be at least 1: a rollback cannot be decided without games")
 
     def claimed_share(self, expected: FloatArray) -> FloatArray:
         """The lowest share [n] at which no threshold is exceeded, for baseline shares [n]."""
@@ -206,7 +206,7 @@ class RollbackPolicy:
         least = self.thresholds.min_games_for_evaluation
         if found.games < least and found.error_games < least:
             return f"{found.games} canary games and {found.error_games} games from jobs so far; {least} are needed"
-        return "no threshold is significantly exceeded"
+        return "no rollback threshold is significantly exceeded"
 
 
 @dataclass(frozen=True, slots=True)

@@ -248,7 +248,7 @@ class GumbelSearch:
         self._check_slots(slots)
         k = len(slots)
         if states.shape != (k, self._states.shape[1]) or budgets.shape != (k,) or seeds.shape != (k,):
-            raise RulesError(f"{k} slots each need a state of this game, a budget and a seed")
+            raise RulesError(f"each of the {k} slots needs a game state, a budget and a seed")
         if len(np.unique(slots)) != k:
             raise RulesError("a slot can run only one search at a time")
         if k and (budgets.min() < 0 or seeds.min() < 1 or seeds.max() >= LEHMER_MODULUS):
@@ -257,7 +257,10 @@ class GumbelSearch:
         counts = np.zeros(k, np.int64)
         arrays = (jit.for_kernel(array) for array in (rows, self._w, self._out, counts))
         if simulate.least_choice(self._g, *arrays) < 2:
-            raise RulesError("a search needs a position with a choice: play forced decisions first, stop at the end")
+            raise RulesError(
+                "a search needs a position with a choice: play forced decisions first, and do not search a "
+                "finished game"
+            )
         return int(counts.max(initial=1))
 
     def _check_begun(self, slots: IntArray) -> None:
@@ -280,7 +283,7 @@ class GumbelSearch:
         left = np.arange(nodes - 1)  # simulations after the one that makes a node
         choices = min(nodes, self.settings.considered) + int(np.minimum(KEPT_SHARE * left, kept_max).sum())
         if self.slots * choices >= NUMBER_MAX:
-            raise RulesError(f"{self.slots} parallel searches of that size are too many; use fewer")
+            raise RulesError(f"too many parallel searches ({self.slots}) for searches of this size; use fewer")
         if decisions > self._decisions:
             self._decisions = 1 << (decisions - 1).bit_length()
         self._nodes, self._choices = nodes, choices

@@ -140,7 +140,10 @@ class Selfplay:
         `watch` keeps the games in slot 0, one after the other.
         """
         if len(judges) != 1 + len(settings.opponent_shares):
-            raise RulesError(f"{len(settings.opponent_shares)} shares need one opponent each, not {len(judges) - 1}")
+            raise RulesError(
+                f"each opponent share needs one opponent; got {len(settings.opponent_shares)} shares and "
+                f"{len(judges) - 1} opponents"
+            )
         self.playing_max = slots
         self.tally = SelfplayCounts()
         self._key = key

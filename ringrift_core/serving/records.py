@@ -32,10 +32,12 @@ class PositionForm(BaseModel):
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
-    game: Annotated[str | None, Field(max_length=32, description="board and players, such as hex8_2p")] = None
+    game: Annotated[str | None, Field(max_length=32, description="board and number of players, such as hex8_2p")] = None
     plies: Annotated[
         list[Annotated[str, Field(max_length=PLY_CHARS_MAX)]],
-        Field(max_length=PLIES_MAX, fail_fast=True, description="all plies so far in text notation, forced ones too"),
+        Field(
+            max_length=PLIES_MAX, fail_fast=True, description="all plies so far in text notation, including forced ones"
+        ),
     ] = []
     position: Annotated[
         dict[str, Any] | None, Field(description="the starting state for the plies; must be at the start of a turn")
@@ -70,9 +72,9 @@ class MoveForm(PositionForm):
     player: Literal["champion", "expert", "heuristic"] | None = None
     sims: Annotated[int | None, Field(ge=0, le=SIMS_MAX, description="simulations of the search")] = None
     ms: Annotated[int | None, Field(ge=1, le=MS_MAX, description="search time limit in milliseconds")] = None
-    seed: Annotated[int | None, Field(ge=0, lt=1 << 53, description="makes a level's choice of move reproducible")] = (
-        None
-    )
+    seed: Annotated[
+        int | None, Field(ge=0, lt=1 << 53, description="seed that makes a level's choice of move reproducible")
+    ] = None
 
     @model_validator(mode="after")
     def _has_one_player(self) -> Self:

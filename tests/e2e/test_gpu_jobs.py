@@ -107,7 +107,9 @@ def test_a_grant_that_is_dropped_on_the_way_is_found(tmp_path: Path, monkeypatch
         async with node_with_net(tmp_path, 2) as (pipeline, _):
             await until(lambda: len(computing(pipeline, "selfplay")) == 2)
             found: dict[Any, str] = {it.gpu: it.device_trouble for it in computing(pipeline, "selfplay")}
-            assert found[0].startswith(f"it was granted {A} but is running on CPU cores: install a PyTorch")
+            assert found[0].startswith(
+                f"it was granted {A} but is running on CPU cores: install a CUDA build of PyTorch"
+            )
             assert found[1] == f"it was granted {B} but is running on {A}"
 
     asyncio.run(run())

@@ -122,7 +122,7 @@ sys.stdout.write('{"event": "cut')
     ("program", "cause", "code", "number", "error"),
     [
         ("sys.exit('noise\\nerror: no disk\\nnoise')", EndCause.FAILED, 1, None, "no disk"),
-        ("sys.exit(3)", EndCause.FAILED, 3, None, "the process ended with exit code 3"),
+        ("sys.exit(3)", EndCause.FAILED, 3, None, "the process exited with code 3"),
         ("os.kill(os.getpid(), 11)", EndCause.FAILED, None, 11, "the process crashed (SIGSEGV)"),
         ("os.kill(os.getpid(), 15)", EndCause.KILLED, None, 15, "the process was killed with SIGTERM"),
         ("os.kill(os.getpid(), 9)", EndCause.KILLED, None, 9, "the process was killed with SIGKILL"),

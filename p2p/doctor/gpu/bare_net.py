@@ -106,7 +106,7 @@ def refusal(error: str) -> str:
         return f"{said}; upgrade the NVIDIA driver, or install a PyTorch build for an older CUDA version"
     if "out of memory" in error:
         return f"{said}; stop other programs that use GPU memory (nvidia-smi lists them)"
-    return f"{said}; see dmesg, and restart the machine"
+    return f"{said}; check dmesg and restart the machine"
 
 
 def differences(key: ConfigKey, net: Net, device: torch.device) -> dict[str, float]:

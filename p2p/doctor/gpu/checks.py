@@ -109,7 +109,7 @@ def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured
         return fail(name, text, "rerun the test with --json, and include the output in a bug report")
     needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
     text = f"{possible} cores are not enough for this GPU: a {found.size} net needs about {needed}"
-    return fail(name, text, "use more cores for each GPU, or a larger net: `ringrift net new` makes one from your net")
+    return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
 
 
 def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> CheckResult:

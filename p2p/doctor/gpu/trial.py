@@ -189,7 +189,7 @@ class Trial:
             child = await nets.start(self._net_order(f"net-{gpu.index}", gpu, sha256))
             report = await self._done(child, limit_s)
         except TrialError as error:
-            return BareNet(trouble=f"the net does not run on this GPU: {error}; see dmesg, and restart the machine")
+            return BareNet(trouble=f"the net does not run on this GPU: {error}; check dmesg and restart the machine")
         return BareNet.model_validate(report["net"])
 
     async def _done(self, child: Child, limit_s: float) -> Report:
@@ -335,7 +335,7 @@ def described(gpu: Gpu, before: Sequence[Gpus], after: Gpus, found: Mapping[str,
 
 def broken_net(gpu: Gpu) -> BareNet:
     """What is known of a net on a GPU that the driver reports as broken."""
-    return BareNet(trouble=f"it cannot be used ({gpu.trouble}); see dmesg, and restart the machine")
+    return BareNet(trouble=f"it cannot be used ({gpu.trouble}); check dmesg and restart the machine")
 
 
 def running_jobs() -> int:

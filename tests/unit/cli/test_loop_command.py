@@ -19,8 +19,8 @@ from tests.loop_states import NODE
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["--status"], "no loop has run there; use --data-dir to name another folder"),
-        (["--halt"], "no loop has run there; use --data-dir to name another folder"),
+        (["--status"], "no loop has run there; use --data-dir to specify another folder"),
+        (["--halt"], "no loop has run there; use --data-dir to specify another folder"),
         (["--watch"], "no node is running in"),
         (["--game", "hex9_2p"], "hex9_2p"),
         (["--set", "training.step=3"], "training.steps"),

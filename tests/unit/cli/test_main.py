@@ -37,7 +37,7 @@ def test_a_session_ends_when_the_input_does():
         (["verify-traces"], "Missing argument"),
         (["verify-vectors", str(PARITY)], "no files ending in .vectors.json"),
         (["bench", "engine", "--games", "0"], "should be greater than or equal to 1"),
-        (["gauntlet"], "give one candidate, as an argument or as --model"),
+        (["gauntlet"], "specify exactly one candidate, as an argument or with --model"),
         (["gauntlet", "random", "--max-games", "3000"], "the book of hex8_2p has 1024 openings"),
         (["gate", "--mode", "weekly"], "error: unknown mode 'weekly'"),
         (["results", "check", "nowhere"], "error: nowhere: this file or folder does not exist"),

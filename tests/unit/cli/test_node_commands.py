@@ -148,7 +148,12 @@ def test_options_of_the_list_of_voters_stand_behind_what_they_are_for():
         (["voters", "list"], "/cluster/voters", VOTERS, ["as seen by a"]),
         (["models"], "/models", MODELS, ["ababababab", "champion", "1432", "2001-09-09"]),
         (["config"], "/config", CONFIG, ["seed: 7 (command line)", "later.new: null (x): unknown to this version"]),
-        (["config", "training"], "/config", CONFIG, ["training.steps: 1500 (node.yaml:3): steps of a later run"]),
+        (
+            ["config", "training"],
+            "/config",
+            CONFIG,
+            ["training.steps: 1500 (node.yaml:3): steps per later training run"],
+        ),
         (
             ["events"],
             "/events",
@@ -195,7 +200,7 @@ def test_a_node_of_another_version_is_said_to_be_one(command: list[str], answer:
     with RecordedNode({f"GET /{command[0]}": answer}) as node:
         done = CliRunner().invoke(app, [*command, "--url", node.url])
         assert isinstance(done.exception, RingriftError)
-        assert "runs another version" in str(done.exception)
+        assert "is running a different version" in str(done.exception)
 
 
 def test_what_a_node_says_does_not_steer_the_terminal():
@@ -237,7 +242,7 @@ def test_events_are_asked_page_by_page_from_where_the_last_one_ended():
             app, ["events", "--since", "2", "--type", "A", "--type", "B", "--json", "--url", node.url]
         )
         assert [json.loads(line)["seq"] for line in done.stdout.splitlines()] == [3, 4, 5]
-        assert "events right after 2 are missing" in done.stderr
+        assert "some events after 2 are missing" in done.stderr
         assert [asked.query["since"] for asked in node.asked] == ["2", "4", "5"]
         assert {asked.query["types"] for asked in node.asked} == {"A,B"}
 
@@ -259,7 +264,7 @@ def test_daemons_are_shown_and_told():
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["STATUS_BOARD"], "give a daemon and an action"),
+        (["STATUS_BOARD"], "specify a daemon and an action"),
         (["STATUS_BOARD", "kill"], "use start, stop or restart"),
         (["../halt", "stop"], "unknown daemon"),
         (["STATUS_BOARD", "stop", "--status"], "omit the name"),
@@ -278,7 +283,7 @@ def test_a_net_is_told_to_grow():
         )
         assert node.asked[-1].body == {"board_type": "hex8", "num_players": 3, "size": "micro"}
         done = CliRunner().invoke(app, ["models", "--grow", "micro", "--url", node.url])
-        assert (done.exit_code, "--grow needs a --game" in done.output) == (2, True)
+        assert (done.exit_code, "--grow requires --game" in done.output) == (2, True)
 
 
 @pytest.mark.parametrize("command", ["status", "jobs", "nodes", "models", "config", "events"])

@@ -37,7 +37,7 @@ def test_only_a_report_is_replaced_unless_it_is_forced(tmp_path: Path):
     file.write_bytes(page_of(1.0, {}))
     refuse_file(file, force=False)
     file.write_text("<!doctype html> my thesis")
-    with pytest.raises(RingriftError, match="is not a report; --force overwrites it"):
+    with pytest.raises(RingriftError, match="is not a report; use --force to overwrite it"):
         refuse_file(file, force=False)
     refuse_file(file, force=True)
 
@@ -109,7 +109,7 @@ def test_a_folder_at_rest_is_shown_and_what_is_missing_is_said(tmp_path: Path, c
     asyncio.run(begin())
     file = tmp_path / "run.html"
     report(file, data_dir=data)
-    assert "machines, events and logs are missing" in capsys.readouterr().err
+    assert "has no machines, events or logs" in capsys.readouterr().err
     record = json.loads(file.read_text().split('id="record">')[1].split("</script>")[0])
     assert record["answers"]["status"]["running"] is False
     assert record["answers"].keys() >= {"advice", "models", "jobs"}

@@ -112,7 +112,7 @@ def test_computers_play_a_whole_game_and_the_record_replays(tmp_path: Path):
         (["random"] * 3, r"too many agents \(3\) for a game with 2"),
         (["greedy:16"], "greedy has no search"),
         (["heuristic:9999999"], "limited to 100000"),
-        (["missing.pth"], "this file does not exist"),
+        (["missing.pth"], "this file does not exist; check the path, or use expert"),
     ],
 )
 def test_agents_are_checked(names, message):

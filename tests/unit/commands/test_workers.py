@@ -56,10 +56,10 @@ def test_reports_arrive_in_order_and_what_libraries_print_is_passed_over():
     [
         ("import sys; sys.exit('error: no disk')", "no disk"),
         ("import sys; sys.stderr.write('noise\\nerror: no disk\\nmore noise'); sys.exit(2)", "no disk"),
-        ("import os; os._exit(3)", "the process ended with exit code 3"),
+        ("import os; os._exit(3)", "the process exited with code 3"),
         ("raise KeyError('x')", "KeyError: 'x'"),
-        ("import os; os.kill(os.getpid(), 9)", "the process ended with exit code -9"),
-        ("import os; os.kill(os.getpid(), 15)", "the process ended with exit code -15"),  # that we did not send
+        ("import os; os.kill(os.getpid(), 9)", "the process exited with code -9"),
+        ("import os; os.kill(os.getpid(), 15)", "the process exited with code -15"),  # that we did not send
     ],
 )
 def test_a_worker_that_fails_is_an_error_in_its_own_words(program, message):
@@ -98,7 +98,7 @@ def test_what_ended_by_a_signal():
 def test_the_first_error_line_is_what_a_worker_said():
     assert failure_reason("warning\nerror: first\nerror: second\n", 2) == "first"
     assert failure_reason(" all of it ", 2) == "all of it"
-    assert failure_reason("", 7) == "the process ended with exit code 7"
+    assert failure_reason("", 7) == "the process exited with code 7"
 
 
 def test_one_of_several_workers_is_named():

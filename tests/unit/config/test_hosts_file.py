@@ -39,7 +39,7 @@ def test_a_file_with_more_than_is_needed_is_read_and_the_rest_is_named(tmp_path:
         ("hosts: {a b: {}}", "'a b' is not a valid node name"),
         ("hosts:\n  a:\n    ssh_port: 70000\n", "yaml:3: hosts.a.ssh_port: .* less than or equal to 65535"),
         ("hosts:\n  a: {ssh_host: -oProxyCommand=x}\n", "hosts.a.ssh_host"),
-        ("hosts:\n  a: {status: retired}\n", "a `status` other than ready"),
+        ("hosts:\n  a: {status: retired}\n", "no machine has the `status` ready"),
     ],
 )
 def test_a_mistake_is_named_with_its_line(tmp_path: Path, text: str, message: str):

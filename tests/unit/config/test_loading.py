@@ -145,8 +145,8 @@ def test_numbers_and_folders_as_people_write_them(said):
         ("batch_size: 3", "loop.yaml:1: unknown setting 'batch_size'; did you mean training.batch_size?"),
         ("safety: {zzz: 3}", "loop.yaml:1: unknown setting 'safety.zzz'; safety has min_memory_gb, "
          "max_consecutive_failures"),
-        ("seed: 1\nssh: {enabled: true}", "loop.yaml:2: remove ssh: machines that are reached over SSH are in "
-         "config/distributed_hosts.yaml, for deploy/deploy_cluster_resilience.py"),
+        ("seed: 1\nssh: {enabled: true}", "loop.yaml:2: remove ssh: list SSH machines in "
+         "config/distributed_hosts.yaml, which deploy/deploy_cluster_resilience.py reads"),
         ("slurm: {options: [a b]}", "loop.yaml:1: slurm.options is ['a b']; use a list such as "
          "['--partition=gpu', '--gres=gpu:1', '--time=60']"),
         ("data_ingestion:", "loop.yaml:1: remove data_ingestion: nodes exchange games, nets and ratings "
@@ -156,8 +156,8 @@ def test_numbers_and_folders_as_people_write_them(said):
         ("execution_backend: p2p", "loop.yaml:1: execution_backend is 'p2p'; jobs always run in the node's own "
          "cluster; use auto"),
         ("execution_backend: moon", "loop.yaml:1: execution_backend is 'moon'; use auto, local or slurm"),
-        ("profile: prod", "loop.yaml:1: profile is 'prod'; use local, demo or production"),
-        ("profile: [demo]", "loop.yaml:1: profile is ('demo',); use local, demo or production"),
+        ("profile: prod", "loop.yaml:1: unknown profile 'prod'; use local, demo or production"),
+        ("profile: [demo]", "loop.yaml:1: unknown profile ('demo',); use local, demo or production"),
         ("training: 3", "loop.yaml:1: training is a section; put its settings under it, each as NAME: VALUE"),
         ("training:\n  batch_size: many", "loop.yaml:2: training.batch_size is 'many'; use a whole number from 2 to "
          "65536 or auto"),
@@ -310,8 +310,8 @@ def test_an_override_that_says_nothing_is_refused(text):
     ("path", "message"),
     [("training", "command line: training is a section; put its settings under it, each as NAME: VALUE"),
      ("training.stepz", "command line: unknown setting 'training.stepz'; did you mean training.steps?"),
-     ("pbt.size", "command line: remove pbt: RingRift does not need it; training.size chooses among nets of "
-      "fixed sizes")],
+     ("pbt.size", "command line: remove pbt: RingRift does not need this section; choose a net size with "
+      "training.size")],
 )  # fmt: skip
 def test_overrides_are_settings(path, message):
     with pytest.raises(ConfigError) as raised:
@@ -325,7 +325,7 @@ def test_a_setting_is_explained_with_its_source(said, tmp_path: Path):
         f"training.batch_size: 512 ({tmp_path}/loop.yaml:2; default auto): "
         "samples per step; auto: 256, and up to 4,096 in long runs"
     )
-    assert loaded.explain("seed") == "seed: 1 (default): seed from which the seeds of all jobs are derived"
+    assert loaded.explain("seed") == "seed: 1 (default): base seed from which every job's seed is derived"
     assert len(loaded.explain("scheduler").splitlines()) == 6
     with pytest.raises(ConfigError, match=r"did you mean training\.steps"):
         loaded.explain("training.stepz")

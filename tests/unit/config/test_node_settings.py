@@ -76,7 +76,7 @@ def test_the_refusal_says_what_to_write():
 def test_a_node_listens_at_an_address_or_a_name(host):
     assert NodeSettings(host=host).host == host
     assert NodeSettings(host="[::]").host == "::"
-    with pytest.raises(ValidationError, match="set the host alone, and its port as a separate setting"):
+    with pytest.raises(ValidationError, match="give only the host here, and set the port separately"):
         NodeSettings(host=f"{host.replace(':', '')}:8770")
 
 

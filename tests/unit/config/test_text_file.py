@@ -36,9 +36,9 @@ def test_a_text_is_the_same_in_every_encoding_that_it_names_and_with_every_line_
         ("a: 1".encode("utf-16-le"), "f: not a text file, or UTF-16 without a byte-order mark; save the file as UTF-8"),
         (
             "a: 1".encode("utf-16")[:-1],
-            "f: its byte-order mark says UTF-16, but byte 8 does not match that; save the file",
+            "f: its byte-order mark indicates UTF-16, but byte 8 is not valid in that encoding; save the file",
         ),
-        (b"\xef\xbb\xbf\xff", "f: its byte-order mark says UTF-8, but byte"),
+        (b"\xef\xbb\xbf\xff", "f: its byte-order mark indicates UTF-8, but byte"),
     ],
 )
 def test_an_encoding_that_is_not_certain_is_refused_with_its_cause(content, message):

@@ -206,11 +206,14 @@ def test_results_that_cannot_be_are_refused(tmp_path: Path):
     lost = {**first, "outcome": "failed"}
     lies: list[tuple[dict[str, Any], str]] = [
         ({"rows": []}, "at least 1 item"),
-        ({"verdict": "failed"}, "the verdict does not match the results"),
-        ({"rows": [lost, second], "verdict": "passed"}, "must end at the first opponent that is not beaten"),
+        ({"verdict": "failed"}, "the recorded verdict does not follow from the results"),
+        (
+            {"rows": [lost, second], "verdict": "passed"},
+            "must stop at the first opponent that the candidate fails to beat",
+        ),
         ({"rows": [{**first, "games": 0}]}, "greater than or equal to 1"),
         ({"rows": [{**first, "wins": first["wins"] - 1}]}, "do not add up"),
-        ({"rows": [{**first, "share": first["share"] / 2}]}, "the win rate does not match the games"),
+        ({"rows": [{**first, "share": first["share"] / 2}]}, "the recorded win rate does not match the game counts"),
         ({"rows": [first, {**second, "match": first["match"]}]}, "a match can count for only one opponent"),
         ({"rows": [{**first, "llr": float("nan")}]}, "finite number"),
         ({"config_key": "hex8_3p"}, "do not match hex8_3p"),

@@ -93,7 +93,7 @@ def test_the_text_says_what_it_does_not_know():
     assert "heuristic-v1 has 1200 Elo" in lines[0]
     assert [line for line in lines if "net v1" in line and line.endswith("one-sided")]
     assert [line for line in lines if "net v3" in line and line.endswith("unconnected")]
-    assert "a group that only won or only lost" in text
+    assert "this group won all or lost all its games" in text
     assert "too few games to test the fit" in text
     without = text_table(leaderboard(read_tally_of(stored([net(2), net(3)], [0, 1]))))
     assert "the mean rating is 1200 Elo" in without

@@ -146,7 +146,7 @@ def test_lists_that_do_not_fit_the_games_are_refused(games):
         (legal.ids[:5], offsets),
         (legal.ids.astype(np.int64), offsets),
     ):
-        with pytest.raises(RulesError, match="one list of ids each"):
+        with pytest.raises(RulesError, match="one list of ids for each"):
             games.map_ids(symmetries, batch.Ragged(ids, bad_offsets))
 
 

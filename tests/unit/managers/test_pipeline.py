@@ -63,7 +63,7 @@ def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_o
     damaged, doubted = pipeline.findings
     assert (damaged.game, damaged.what, damaged.text) == (GAME, "damaged", "it is strange")
     assert (doubted.node, doubted.what) == ("guest.12345678", "member")
-    assert doubted.advice.startswith("its games: invented. It gets no training or gauntlet jobs for now; ")
+    assert doubted.advice.startswith("its games: invented. The node will not get training or gauntlet jobs for now; ")
 
 
 def test_controllers_look_at_once_when_an_election_is_won_though_the_state_is_the_same(tmp_path: Path):

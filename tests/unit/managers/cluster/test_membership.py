@@ -89,5 +89,5 @@ def test_the_longest_word_fits_an_answer():
 def test_people_are_told_of_a_silence_before_the_job_is_ended():
     assert progress_of("selfplay", {"games": 3}, 10.0, 60.0) == JobProgress(progress="3 games", silent_s=10.0)
     told = progress_of("selfplay", {"games": 3}, 31.0, 60.0)
-    assert told.progress == "3 games; no activity for 31 s; the job is stopped after 60 s"
+    assert told.progress == "3 games; no activity for 31 s; the job will be stopped after 60 s"
     assert progress_of("training", {}, None, 60.0) == JobProgress()

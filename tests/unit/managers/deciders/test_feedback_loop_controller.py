@@ -143,7 +143,7 @@ def test_a_gauntlet_against_a_former_champion_ends(cluster: Cluster):
     job = cluster.gauntlet()
     cluster.leased(job.id)
     forced(cluster, C)
-    assert decide(cluster)[0] == f"cancel {job.id}: the champion to test against has been replaced"
+    assert decide(cluster)[0] == f"cancel {job.id}: the champion that the candidate was to play has been replaced"
     cluster.follow(FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now))
     assert decide(cluster) == ["judge b"]
 

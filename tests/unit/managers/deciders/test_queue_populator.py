@@ -65,7 +65,7 @@ def test_jobs_for_cores_that_are_gone_end_and_leave_room_for_others(cluster: Clu
     cluster.follow(populator().decide(cluster.state, cluster.now))
     assert ends(cluster, populator()) == {}
     cluster.do(Leave(node="b"))
-    assert {*ends(cluster, populator()).values()} == {"there are fewer cores than jobs"}
+    assert {*ends(cluster, populator()).values()} == {"there are not enough cores for all jobs"}
     cluster.follow(populator().decide(cluster.state, cluster.now))
     assert len(cluster.state.jobs.active) == 4
 

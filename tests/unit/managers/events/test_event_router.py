@@ -285,7 +285,7 @@ def test_a_handler_that_publishes_what_it_gets_is_stopped_and_the_others_get_the
     ours = run(body)
     assert len(seen) == 52
     assert seen[-1] == "7.0"
-    assert "echo publishes more than 50 events in 60 s" in ours.dead_letters()[0].error
+    assert "echo published more than 50 events in 60 s" in ours.dead_letters()[0].error
 
 
 def test_a_handler_that_publishes_without_end_is_stopped():
@@ -562,7 +562,7 @@ def test_unknown_kinds_and_too_many_subscribers_are_refused(monkeypatch: pytest.
         with pytest.raises(RulesError, match="unknown event"):
             ours.subscribe("TRAINING", reader([]))
         ours.subscribe("*", lambda _: None)
-        with pytest.raises(RulesError, match="at most 1 plain function"):
+        with pytest.raises(RulesError, match="at most 1 non-async subscriber"):
             ours.subscribe("*", lambda _: None)
         ours.subscribe("*", reader([]))
         with pytest.raises(RulesError, match="at most 2 subscribers"):

@@ -87,7 +87,7 @@ def test_a_transition_that_cannot_be_told_is_logged_and_left_out(caplog: pytest.
     with caplog.at_level(logging.ERROR):
         node.events.publish_transitions(before, cluster.state, result)
     assert node.told() == []
-    assert f"transition {result.seq} cannot be published" in caplog.text
+    assert f"cannot publish the events of state transition {result.seq}" in caplog.text
     before = cluster.state
     result = cluster.do(asked.HaltAll(by="me", reason="smoke"))
     node.events.publish_transitions(before, cluster.state, result)

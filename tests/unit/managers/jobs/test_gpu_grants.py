@@ -94,7 +94,7 @@ def test_a_device_on_which_a_job_failed_rests_for_a_while():
         ("GPU-a,GPU-b", "GPU-b", ""),
         ("MIG-a", "GPU-of-its-card", ""),
         ("0", "GPU-a", ""),
-        ("GPU-a", "cpu", "install a PyTorch that is built for CUDA"),
+        ("GPU-a", "cpu", "install a CUDA build of PyTorch"),
         ("MIG-a", "cpu", "is running on CPU cores"),
         ("GPU-a", "GPU-b", "was granted GPU-a but is running on GPU-b"),
         ("", "GPU-b", "which it was not granted"),

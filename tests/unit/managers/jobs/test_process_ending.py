@@ -21,7 +21,7 @@ def tail_of(*chunks: bytes) -> ErrorTail:
         (0, b"a warning", EndCause.DONE, ""),
         (2, b"noise\nerror: no disk\nmore\n", EndCause.FAILED, "no disk"),
         (1, b"Traceback\n  x\nKeyError: 'x'", EndCause.FAILED, "Traceback\n  x\nKeyError: 'x'"),
-        (3, b"", EndCause.FAILED, "the process ended with exit code 3"),
+        (3, b"", EndCause.FAILED, "the process exited with code 3"),
         (-signal.SIGSEGV, b"", EndCause.FAILED, "the process crashed (SIGSEGV)"),
         (-signal.SIGABRT, b"out of cheese", EndCause.FAILED, "the process crashed (SIGABRT): out of cheese"),
         (-signal.SIGTERM, b"", EndCause.KILLED, "the process was killed with SIGTERM"),

@@ -96,7 +96,7 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
     desk = Desk(tmp_path, judge, helper)
 
     async def story() -> None:
-        assert "are being verified" in desk.decided
+        assert "verifying the gauntlet games" in desk.decided
         await asyncio.sleep(0.1)
         assert not desk.launcher.children, "its files are not here yet"
         desk.bring_files()
@@ -104,7 +104,7 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
         (child,) = desk.launcher.children
         blocks = json.loads(child.order.spec)["blocks"]
         assert blocks == ([[row, 0, 1 << 30] for row in range(3)] if judge == GUEST else [[0, 25, 57]])
-        assert "are being verified" in desk.decided
+        assert "verifying the gauntlet games" in desk.decided
         child.say({"event": "done", "fault": "", "decisions": 100})
         child.end()
         await until(lambda: desk.decided == "promote")
@@ -120,7 +120,7 @@ def test_who_lies_is_named_and_the_net_is_judged_again(tmp_path: Path, judge: st
 
     async def story() -> None:
         desk.bring_files()
-        assert "are being verified" in desk.decided
+        assert "verifying the gauntlet games" in desk.decided
         assert not again.decide(desk.cluster.state, desk.cluster.now).bodies
         await until(lambda: bool(desk.launcher.children))
         faults = [FAULT, "" if judge == GUEST else FAULT]  # the second check finds out who it was
@@ -161,10 +161,10 @@ def test_a_check_that_cannot_be_made_is_tried_again_and_blames_nobody(tmp_path: 
 
     async def story() -> None:
         desk.bring_files()
-        assert "are being verified" in desk.decided
+        assert "verifying the gauntlet games" in desk.decided
         await until(lambda: desk.cluster.now + AGAIN_S in desk.evidence._asked_at.values())
         desk.launcher.full = False
-        assert "are being verified" in desk.decided
+        assert "verifying the gauntlet games" in desk.decided
         desk.cluster.later(AGAIN_S)
         await until(lambda: bool(desk.launcher.children))
         assert not desk.doubts.present(desk.cluster.now)
@@ -176,7 +176,7 @@ def test_games_that_no_node_has_count_as_never_played(tmp_path: Path):
     desk = Desk(tmp_path, GUEST)
 
     async def story() -> None:
-        assert "are being verified" in desk.decided
+        assert "verifying the gauntlet games" in desk.decided
         await until(lambda: bool(desk.evidence._asked_at))
         desk.cluster.later(MISSING_S + 1)
         await until(lambda: "its games are only on nodes that are not responding" in desk.decided)
@@ -203,7 +203,7 @@ def test_matches_of_a_refuted_gauntlet_leave_the_ratings_for_good(tmp_path: Path
     desk.bring_files()
 
     async def story() -> None:
-        assert "are being verified" in desk.decided
+        assert "verifying the gauntlet games" in desk.decided
         for number in range(2):  # the check, and who is to blame
             await until(lambda number=number: len(desk.launcher.children) > number)
             desk.launcher.children[number].say({"event": "done", "fault": FAULT, "decisions": 100})

@@ -19,7 +19,7 @@ def scaling(it: Renting) -> AutoScaling:
 def test_the_first_machines_come_at_once_and_others_when_there_was_work_twice():
     it = Renting()
     decider = scaling(it)
-    assert decider.growth(it.ledger, NONE, it.now) == (0, "more machines would be idle")
+    assert decider.growth(it.ledger, NONE, it.now) == (0, "additional machines would be idle")
     assert decider.growth(it.ledger, WORK, it.now) == (2, "")
     it.rent("aa")
     decider.growth(it.ledger, NONE, it.now)

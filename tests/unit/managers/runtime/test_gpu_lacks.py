@@ -97,7 +97,7 @@ def test_a_gpu_that_disappears_is_reported_for_a_week(tmp_path: Path):
     clock = Clock()
     lacks = GpuLacks(KnownGpus(path, None), clock, clock)  # after a restart of the node
     (lack,) = lacks.find(Gpus((one,)))
-    assert lack.text.startswith("a GPU of this machine disappeared: H100 (GPU-bbbbbbbb); see dmesg")
+    assert lack.text.startswith("a GPU of this machine disappeared: H100 (GPU-bbbbbbbb); check dmesg")
     assert len(KnownGpus(path, "0").missing([one], clock.now)) == 0, "the user has hidden the other one"
     assert [*lacks.find(Gpus((one, two)))] == []
     assert len([*lacks.find(Gpus((one,)))]) == 1
@@ -113,7 +113,7 @@ def test_a_damaged_list_of_gpus_is_begun_anew(tmp_path: Path):
 
 def test_a_broken_gpu_is_named():
     (lack,) = GpuLacks().find(Gpus((Gpu(0, trouble="NVML: GPU is lost"),)))
-    assert lack.text == "GPU 0 cannot be used (NVML: GPU is lost); see dmesg, and restart the machine"
+    assert lack.text == "GPU 0 cannot be used (NVML: GPU is lost); check dmesg and restart the machine"
 
 
 @pytest.mark.parametrize(

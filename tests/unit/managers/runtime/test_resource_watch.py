@@ -58,7 +58,7 @@ def test_too_little_memory_is_refused_with_what_to_do(wanted, memory, disabled, 
     assert (reason is not None) is refused
     if reason:
         assert reason.startswith(
-            "this machine has 63 GB of memory, but the profile local requires 64: use the profile local"
+            "this machine has 63 GB of memory, but the profile local requires 64: use the local profile"
         )
 
 

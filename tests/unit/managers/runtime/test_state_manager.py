@@ -422,7 +422,7 @@ def test_a_disk_that_hangs_is_waited_for_only_so_long(path: Path, monkeypatch: p
     hang = Hang(monkeypatch)
 
     async def work(state: StateManager) -> None:
-        with pytest.raises(StorageError, match=r"no answer in 0\.02 s; check the disk"):
+        with pytest.raises(StorageError, match=r"no response within 0\.02 s; check the disk"):
             await state.count_refusal("a")
         hang.go.set()
 

@@ -205,7 +205,7 @@ def test_at_a_node_without_an_admin_token_the_users_own_one_counts(tmp_path: Pat
             with pytest.raises(RequestError, match=r"l is the leader, at .*; f has no token for the leader"):
                 await request(tmp_path, "POST", "/admin/halt")
             monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "x" * 24)
-            with pytest.raises(RequestError, match="this node does not accept the token"):
+            with pytest.raises(RequestError, match="invalid token: this node does not accept it"):
                 await request(tmp_path, "POST", "/admin/halt")
             assert second.done == []
             monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", ADMIN)

@@ -207,8 +207,8 @@ def test_a_rollback_is_carried_out_and_becomes_history(tmp_path, nets, body):
         ({"model_id": GAME, "to_version": 9}, 400, "hex8_2p has no former champion with version 9"),
         ({"model_id": GAME, "reason": " "}, 400, "needs a reason"),
         ({"model_id": "hex9_2p"}, 400, "unknown game"),
-        ({}, 400, "give model_id, or board_type and num_players"),
-        ({"model_id": GAME, **HEX8}, 400, "give model_id, or board_type and num_players"),
+        ({}, 400, "specify either model_id, or board_type and num_players"),
+        ({"model_id": GAME, **HEX8}, 400, "specify either model_id, or board_type and num_players"),
         ({"model_id": GAME, "to_version": -1}, 400, "to_version"),
     ],
 )

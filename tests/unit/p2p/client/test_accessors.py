@@ -314,7 +314,7 @@ def test_of_other_nodes_it_is_known_what_gossip_tells(node: RecordedNode):
     checks = get_health_check_orchestrator()
     found = {name: asyncio.run(checks.check_node_health(name)) for name in ("n2", "n3", "n5", "n6", "n7")}
     assert {name: (it.status, it.reasons) for name, it in found.items()} == {
-        "n2": ("unknown", ("alive; ask that node directly about its health",)),
+        "n2": ("unknown", ("alive; query that node directly for its health",)),
         "n3": ("unhealthy", ("not alive", "silent for 60 s")),
         "n5": ("healthy", ()),
         "n6": ("degraded", ("paused",)),

@@ -116,6 +116,12 @@ def test_a_refusal_has_the_words_of_the_node(status: int, error: type[RingriftEr
         NodeHttp(node.url).post("/x", NodeAnswer, {"a": 1})
 
 
+def test_a_field_that_the_node_does_not_know_points_to_its_version():
+    fault = {"error": {"code": "bad", "message": "it is wrong", "details": ["look: Extra inputs are not permitted"]}}
+    with RecordedNode({"POST /x": (400, fault)}) as node, pytest.raises(RulesError, match=r"look: .*older version"):
+        NodeHttp(node.url).post("/x", NodeAnswer, {"look": True})
+
+
 def test_details_may_have_names_and_a_refusal_need_not_be_json():
     fault = {"error": {"code": "bad_clock", "message": "no", "details": {"server_time": 5}}}
     with RecordedNode({"GET /x": (401, fault), "GET /y": (502, "gone")}) as node:

@@ -95,7 +95,7 @@ def test_any_bit_changed_in_frames_ends_the_connection(bit: int):
         if place >= first:
             assert other.receive(bytes(damaged[:first])).frames == (b"first",)
             damaged = damaged[first:]
-        with pytest.raises(ChannelError, match="not sealed by the other side"):
+        with pytest.raises(ChannelError, match="failed authentication"):
             other.receive(bytes(damaged))
 
 

@@ -65,7 +65,7 @@ def test_a_machine_without_a_gpu_is_told_why(spec: NetSpec, monkeypatch: pytest.
         ),
         ("The NVIDIA driver on your system is too old (found version 12080).", "upgrade the NVIDIA driver"),
         ("CUDA out of memory. Tried to allocate 2 GiB", "stop other programs that use GPU memory"),
-        ("CUDA error: unspecified launch failure", "see dmesg, and restart the machine"),
+        ("CUDA error: unspecified launch failure", "check dmesg and restart the machine"),
     ],
 )
 def test_what_cuda_refuses_comes_with_what_to_do(error: str, advice: str):

@@ -69,7 +69,7 @@ def test_a_healthy_gpu_passes():
         ),
         (
             {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 15.0}}, {"size": "nano"}, "cause",
-            "16 cores are not enough for this GPU: a nano net needs about 43", "use more cores for each GPU",
+            "16 cores are not enough for this GPU: a nano net needs about 43", "use more cores per GPU",
         ),
         (
             {"selfplay": {"jobs": 16, "busy_share": 0.34, "cores_busy": 3.0}}, {}, "cause",

@@ -37,8 +37,8 @@ def with_lies() -> Cluster:
         (cluster_of("a"), "", (), []),
         (cluster_of("a", spot="a", hidden="a"), "", (), []),
         (cluster_of("a"), "", ("b:1",), ["start the node at b:1 too"]),
-        (cluster_of("ab"), "", (), ["start a node on another machine, or update the others"]),
-        (cluster_of("ab"), "x", (), ["start a node on another machine, or update the others"]),
+        (cluster_of("ab"), "", (), ["start a node on another machine, or update the other nodes"]),
+        (cluster_of("ab"), "x", (), ["start a node on another machine, or update the other nodes"]),
         (cluster_of("ab"), "b", (), []),
         (with_lies(), "b", (), ["b has reported implausible data, games is beyond 100,000,000,000: remove it"]),
         (cluster_of("abc", voters="abc"), "", (), []),
@@ -69,5 +69,5 @@ def test_people_learn_early_that_there_will_be_no_room(monkeypatch):
     cluster.do(Join(node="j", session=1, cores=1))
     cluster.do(CountData(game=GAME, node="j", count=DataCount(games=1)))
     members, played = near_limits(cluster.state)
-    assert "the maximum is 10: remove those that are gone" in members.sentence
+    assert "the maximum is 10: remove nodes that no longer exist" in members.sentence
     assert f"10 machines have played {GAME}" in played.text

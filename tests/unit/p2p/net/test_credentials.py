@@ -121,7 +121,7 @@ def test_a_token_never_shows_itself():
     for text in (repr(token), str(token), f"{token}", f"{token!r:>30}", repr(credentials), repr([token])):
         assert ADMIN not in text
         assert "hidden" in text
-    with pytest.raises(TypeError, match="cannot be copied to another process"):
+    with pytest.raises(TypeError, match="cannot be passed to another process"):
         pickle.dumps(token)
     assert token.reveal() == ADMIN
 

@@ -60,7 +60,7 @@ def test_the_signature_is_that_of_the_standard():
 def test_a_key_does_not_show_itself(tmp_path: Path):
     key = NodeKey(PRIVATE)
     assert encode_base64url(PRIVATE) not in f"{key!r}{key}"
-    with pytest.raises(TypeError, match="cannot be copied to another process"):
+    with pytest.raises(TypeError, match="cannot be passed to another process"):
         pickle.dumps(key)
 
 

@@ -43,7 +43,7 @@ def test_the_first_signal_asks_for_the_end_and_the_second_one_hurries(number: si
         stop.signalled(signal.SIGTERM, screen)
         assert (stop.code, hurried) == (code, [True])
         assert screen.said == [
-            "stopping: jobs return to the queue; a second signal stops immediately",
+            "stopping: jobs are returning to the queue; send the signal again to stop immediately",
             "stopping immediately",
         ]
 
