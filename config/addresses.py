@@ -46,7 +46,7 @@ def as_public_url(text: str) -> str:
 
 
 def parts_of(text: str) -> tuple[str, ...]:
-    """Split a text at commas, semicolons and white space, and drop quotes."""
+    """Split a string at commas, semicolons and white space, and drop quotes."""
     return tuple(part for part in re.split(r"""[\s,;"'\ufeff]+""", text) if part)
 
 

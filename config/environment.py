@@ -46,7 +46,7 @@ class ValueType:
     """A type of values for variables."""
 
     write: str  # allowed values in words, to follow "use ..."
-    read: Callable[[str], Value]  # parses a text; ValueError when it is invalid
+    read: Callable[[str], Value]  # parses a string; ValueError when it is invalid
 
 
 def _boolean(text: str) -> bool:
@@ -245,7 +245,7 @@ def without_decoration(text: str) -> str:
 
 
 def unquoted(text: str) -> str:
-    """A text without its surrounding pair of quotes, if any."""
+    """A string without its surrounding pair of quotes, if any."""
     return text[1:-1] if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'" else text
 
 
@@ -332,7 +332,7 @@ def ensure_temporary_folder(data_dir: Path) -> None:
         tempfile.gettempdir()
     except FileNotFoundError:
         folder = data_dir.absolute() / "tmp"
-        with suppress(OSError):  # whoever needs the data folder says what is wrong with it
+        with suppress(OSError):  # the code that needs the data folder reports what is wrong with it
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             os.environ["TMPDIR"] = str(folder)
 

@@ -76,7 +76,7 @@ def load(
 
 
 def parse_override(text: str) -> tuple[str, Plain]:
-    """Split a text such as `training.steps=1500` into path and YAML value; ConfigError when it has another form."""
+    """Split a string such as `training.steps=1500` into path and YAML value; ConfigError when it has another form."""
     path, equals, value = text.partition("=")
     if not equals or not path.strip():
         raise ConfigError(

@@ -12,7 +12,7 @@ TYPOGRAPHIC_QUOTES = "\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb"
 
 
 def as_folder(value: object) -> object:
-    """Convert a text to the path of a folder; other values are returned unchanged, for pydantic to refuse."""
+    """Convert a string to the path of a folder; other values are returned unchanged, for pydantic to refuse."""
     return _as_path(value, "a folder")
 
 

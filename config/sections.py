@@ -84,7 +84,7 @@ SlurmOption = Annotated[str, Field(pattern=r"^-[A-Za-z-][^\s]*$", max_length=100
 
 
 class Section(BaseModel):
-    """Base of all sections: immutable; unknown names are errors, and so is a text in place of a number."""
+    """Base of all sections: immutable; unknown names are errors, and so is a string in place of a number."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True, allow_inf_nan=False, validate_default=True)
 

@@ -42,7 +42,7 @@ def _choice(value: Plain, choices: tuple[str, ...]) -> Plain:
 
 
 def _refuse_unquoted(entry: Entry, setting: Setting) -> None:
-    """ConfigError when a text has no quotes and YAML reads it as another type."""
+    """ConfigError when a string has no quotes and YAML reads it as another type."""
     is_home = entry.written == "~" and "null" not in setting.types
     kind = "null" if is_home else KINDS.get(type(entry.value))
     if kind is not None and entry.written:
@@ -66,7 +66,7 @@ def _refuse_unclear(written: str, entry: Entry, setting: Setting) -> None:
 
 
 def _without_quotes(written: str, entry: Entry) -> Plain:
-    """Parse a text in quotes as a number or boolean; if it is neither, return it unchanged."""
+    """Parse a string in quotes as a number or boolean; if it is neither, return it unchanged."""
     try:
         read = parse_yaml(written, entry.source)
     except ConfigError:

@@ -16,7 +16,7 @@ MARKS = {  # UTF-32 first: its little-endian mark begins with that of UTF-16
 }
 NO_BREAK_SPACES = "\u00a0\u2007\u202f"
 QUOTED = r'"(?:[^"\\\n]|\\.)*+"?' + r"|(?<!\w)'[^'\n]*'?"  # an unclosed quote ends with its line
-# No-break spaces at either end of a line, beside other white space, or beside a character that separates values
+# No-break spaces at either end of a line, next to other white space, or next to a character that separates values
 BETWEEN_VALUES = rf"(?:^|(?<=[\s:=,\[{{}}\]]))[{NO_BREAK_SPACES}]+|[{NO_BREAK_SPACES}]+(?=[\s:=,}}\]]|$)"
 QUOTED_OR_BETWEEN = re.compile(f"({QUOTED})|{BETWEEN_VALUES}", re.MULTILINE)
 

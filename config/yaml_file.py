@@ -1,8 +1,8 @@
 """Reads YAML files into entries with their line numbers; every fault in a file is a ConfigError with its line.
 
 Plain data only: mappings, lists, texts, numbers, true, false, null. No anchors, aliases, tags or duplicate keys; size
-and depth are limited. `1e-3` is a number here (in YAML 1.1 it is a text), a date is a text, and a tab is accepted in
-place of a space, except in the indent of a block.
+and depth are limited. `1e-3` is a number here (in YAML 1.1 it is a string), a date is a string, and a tab is accepted
+in place of a space, except in the indent of a block.
 """
 
 import re
@@ -89,7 +89,7 @@ def read_yaml(path: Path, name: str) -> dict[str, Entry]:
 
 
 def parse_yaml(text: str, name: str) -> Entry | None:
-    """Parse a text, None when it is empty; ConfigError when it is not YAML."""
+    """Parse a string, None when it is empty; ConfigError when it is not YAML."""
     loader = None
     try:
         loader = BoundedLoader(text)

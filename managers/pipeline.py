@@ -250,7 +250,7 @@ class Pipeline:
 
     @property
     def silent(self) -> Mapping[str, str]:
-        """Other nodes that were not heard for a whole lease, and a text that says for how long."""
+        """Other nodes that have been silent for a full lease period, each with a message saying for how long."""
         return self.membership.silent(self.consensus.state, time.monotonic())
 
     @property
@@ -531,7 +531,7 @@ class Pipeline:
     # ---- the state ----
 
     async def _keep_membership(self) -> None:
-        """Take part, unless this node was removed while it ran: then it does not join again by itself."""
+        """Take part, unless this node was removed while it ran: then it does not rejoin automatically."""
         is_member = self.identity.node in self.consensus.state.members
         if is_member or not self._was_member:
             await self._join_and_lead()

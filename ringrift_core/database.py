@@ -46,7 +46,7 @@ class DatabaseFormat:
 def connect(target: str | Path, busy_s: float = BUSY_S) -> sqlite3.Connection:
     """Open a SQLite file, by path or URI, so that committed transactions survive a power cut.
 
-    Each statement outside of BEGIN and COMMIT is a transaction of its own. sqlite3.Error when the file cannot be used.
+    Each statement outside of BEGIN and COMMIT is its own transaction. sqlite3.Error when the file cannot be used.
     """
     uri = str(target).startswith("file:")
     connection = sqlite3.connect(target, uri=uri, timeout=busy_s, isolation_level=None)  # noqa: TID251 - the one place

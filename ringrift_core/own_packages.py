@@ -10,7 +10,7 @@ FOLDER = str(Path(__file__).parents[1])  # a checkout, or site-packages
 
 
 class OwnPackages(MetaPathFinder):
-    """Looks for these packages beside this one first."""
+    """Looks for these packages next to this one first."""
 
     def find_spec(self, fullname: str, *_: object) -> ModuleSpec | None:
         """The spec of one of the packages; None for all other modules."""

@@ -132,7 +132,8 @@ class Membership:
     def champions(self, state: ClusterState) -> Mapping[str, Mapping[str, str]]:
         """Digests of the champions that the others have installed, by node and configuration.
 
-        The leader knows them from heartbeats. Other nodes of a large cluster know by gossip who has all present ones.
+        The leader knows them from heartbeats. Other nodes of a large cluster learn through gossip who has all current
+        ones.
         """
         if self._leads():
             return {node: it.report.champions for node, it in self.sightings.latest.items()}

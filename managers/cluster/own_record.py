@@ -1,4 +1,4 @@
-"""What a node says of itself when it joins, beside what its machine has."""
+"""What a node declares about itself when it joins, apart from its hardware."""
 
 from dataclasses import asdict, dataclass
 

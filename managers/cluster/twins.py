@@ -10,11 +10,11 @@ class Twins:
     """Nodes that run twice, as their heartbeats show to the leader."""
 
     def __init__(self) -> None:
-        # First and latest heartbeat of an earlier session, in monotonic seconds, by node and present session
+        # First and latest heartbeat of an earlier session, in monotonic seconds, by node and current session
         self._earlier: dict[tuple[str, int], tuple[float, float]] = {}
 
     def hear(self, member: Member, session: int, at: float) -> bool:
-        """Take a heartbeat of a member in some session; whether an earlier process runs beside its sender."""
+        """Record a member's heartbeat; return whether an earlier process is running alongside its sender."""
         self._earlier = {who: it for who, it in self._earlier.items() if at - it[1] < FORGET_S}
         if session < member.session:
             who = member.node, member.session
@@ -22,6 +22,6 @@ class Twins:
         return session == member.session and self.runs_twice(member)
 
     def runs_twice(self, member: Member) -> bool:
-        """Whether a process of an earlier session still runs beside the one that joined last."""
+        """Whether a process of an earlier session is still running alongside the one that joined last."""
         first, latest = self._earlier.get((member.node, member.session), (0.0, 0.0))
         return latest - first > LATE_S

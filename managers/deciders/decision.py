@@ -88,7 +88,7 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
 
 
 def _has_played(job: Job) -> bool:
-    """Whether a selfplay job ran for PAUSE_S before it was cancelled: a success, because it never ends by itself."""
+    """Whether a selfplay job ran for PAUSE_S before it was cancelled: a success, because it never ends on its own."""
     played_s = 0.0 if job.started_at is None or job.ended_at is None else job.ended_at - job.started_at
     return job.kind == "selfplay" and played_s >= PAUSE_S
 

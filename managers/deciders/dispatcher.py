@@ -5,11 +5,11 @@ the job. A job that computes with a net goes to a free GPU slot first; selfplay 
 each free GPU slot while there are other cores. A job that ran out of memory on one node goes to another one that has
 enough, if there is one.
 
-Selfplay keeps a share of every node's cores, except against canaries, which are short, and against a training beside a
-gauntlet, since a training only comes after new games. A job that finds no free core takes that of the smallest selfplay
-job, of equal ones the youngest. That job is cancelled, not requeued: its games are on the disk and count, and which
-configuration plays next is decided again. A requeued job would start its time over with each interruption and never
-finish.
+Selfplay keeps a share of every node's cores, except against canaries, which are short, and against a training run while
+a gauntlet is running, since training starts only after new games. A job that finds no free core takes that of the
+smallest selfplay job, of equal ones the youngest. That job is cancelled, not requeued: its games are on the disk and
+count, and which configuration plays next is decided again. A requeued job would start its time over with each
+interruption and never finish.
 """
 
 import math
@@ -64,7 +64,7 @@ class Dispatcher:
 
         `unfit` maps nodes that get no jobs to the reason. `machines` are the resources in each node's latest heartbeat;
         for a node without one its member record counts. A draining node finishes its jobs, but its selfplay is
-        cancelled, because it does not end by itself.
+        cancelled, because it would never finish.
         """
         if state.halt is not None:
             return Decision()
@@ -116,7 +116,7 @@ class RoomQueue:
     full: set[str] = field(default_factory=set)  # nodes that leave no other room when they are barred
 
     def next(self, job: Job, barred: str | None) -> Room | None:
-        """The first room that a job fits into, but for that of the `barred` node; full rooms are dropped for good."""
+        """The first room that a job fits into, except the `barred` node's; full rooms are dropped permanently."""
         while self.steps and not _open(*self.steps[0], job):
             self.steps.popleft()
         if barred is None or not self.steps or self.steps[0][0].member.node != barred:
@@ -250,7 +250,7 @@ def _open(room: Room, suited: bool, job: Job) -> bool:  # noqa: FBT001 - an item
 
 
 def waits_for_node(obstacles: Mapping[str, str]) -> str:
-    """What a queued job is waiting for, as a text that lists the obstacles on each node."""
+    """What a queued job is waiting for, as a message that lists the obstacles on each node."""
     reasons = [f"{node}: {why or ROOM}" for node, why in islice(obstacles.items(), NODES_MAX)]
     return f"waiting for a node ({'; '.join(reasons) or 'none has joined'})"
 

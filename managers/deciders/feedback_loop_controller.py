@@ -38,7 +38,7 @@ class FeedbackLoopController:
         return decision
 
     def _unjudged(self, state: ClusterState, learner: Learner, now: float) -> Decision:
-        """A new gauntlet for the newest candidate, if it has no verdict against the present champion."""
+        """A new gauntlet for the newest candidate, if it has no verdict against the current champion."""
         net = newest_candidate(learner)
         if net is None or self._settings.promotion.skip_gauntlet or any(_gauntlets(state, learner, net)):
             return Decision()

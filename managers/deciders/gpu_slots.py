@@ -15,7 +15,7 @@ def uses_gpu(task: Task) -> bool:
 
 
 def slots_per_device(cores: int, gpus: int, settings: Settings) -> int:
-    """How many jobs share each of the `gpus` GPUs of a node with so many cores.
+    """How many jobs share each of the `gpus` GPUs of a node with this many cores.
 
     While a job of one process grows its trees, its GPU waits for it. So by default each core has a process that feeds a
     GPU: a core that computed nets itself would add far less.

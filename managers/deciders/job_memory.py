@@ -15,7 +15,7 @@ GAMES_BYTES = 200 * MB  # by the heuristic: 140 to 150 on small boards
 LARGE_GAMES_BYTES = 400 * MB  # 270 on square19, 380 on hexagonal
 NET_BYTES = 750 * MB  # games with a net: 490 to 680 on all boards; training on a small one: 740
 LARGE_TRAINING_BYTES = 1_200 * MB  # on hexagonal: 1,150
-CUDA_BYTES = 800 * MB  # beside these where the net runs on a GPU: libraries, pinned memory, and more games in play
+CUDA_BYTES = 800 * MB  # extra when the net runs on a GPU: libraries, pinned memory, and more games in play
 LARGE_BOARDS = frozenset({"square19", "hexagonal"})
 CLIENT = "jobs/"  # prefix of the client names with which JobManager proposes commands about a job
 

@@ -1,4 +1,4 @@
-"""JobReaper: ends the leases of silent nodes, which requeues their jobs.
+"""JobReaper: expires the leases of silent nodes, which requeues their jobs.
 
 Leases belong to nodes, not to jobs, and are renewed outside the log: a node keeps its jobs as long as it is heard
 (managers/cluster/silence.py).
@@ -12,7 +12,7 @@ from managers.state.commands import Expire
 
 
 def expired_leases(state: ClusterState, silent: Collection[str]) -> Decision:
-    """End the leases of the nodes that were silent for a whole one and have jobs."""
+    """Expire the leases of nodes that have jobs and were silent for a full lease period."""
     working = state.jobs.by_node() if silent else {}
     gone = (it for it in state.members.values() if it.node in silent and it.node in working)
     return Decision(tuple(Expire(node=it.node, session=it.session) for it in gone))

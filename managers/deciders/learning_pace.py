@@ -26,7 +26,7 @@ RUN_S = 300.0  # a run takes at most about this long, so that a new net comes ev
 BATCH_LEAST, BATCH_MAX = 256, 4096
 STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
 SIMS_LEAST, SIMS_MAX = 16, 2048
-BEHIND = 1.5  # searches get deeper when training would have to be so many times as fast
+BEHIND = 1.5  # searches get deeper when training would have to be this many times faster
 AHEAD = 0.75  # and less deep when even then it would need only this part of its speed
 
 
@@ -72,8 +72,8 @@ class LearningPace:
     def run_size(self, state: ClusterState, game: str, cost: float = 1.0) -> RunSize:
         """How much the next run of a configuration learns that has a net already.
 
-        `cost` is above 1 where two sizes of net compete: both take so many times as long as the present net alone. They
-        learn from the whole window, as far as twice the usual time allows.
+        `cost` is above 1 where two sizes of net compete: both take that many times as long as the current net alone.
+        They learn from the whole window, as far as twice the usual time allows.
         """
         training, learner = self.settings.training, state.learner(game)
         if training.steps != "auto":

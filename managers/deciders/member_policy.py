@@ -48,7 +48,7 @@ class SilenceCount:
     """Adds up for how long each member has been silent, over changes of the leader and restarts of this node.
 
     Every node counts, so that the next leader need not begin at zero. Only the time in which this node ran counts: a
-    cluster that was switched off for a month has forgotten nobody.
+    cluster that was switched off for a month forgets no members.
     """
 
     def __init__(self, settings: Settings, at: float, silent_s: Mapping[str, float]) -> None:

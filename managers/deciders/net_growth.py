@@ -14,7 +14,7 @@ from ringrift_core.nn.net_size import cost_of, size_of_net
 FIRST_SIZE = "nano"
 EVERY_S = 3600.0  # between two contests where there are GPUs; each configuration has one in turn
 CPU_EVERY_S = 6 * 3600.0  # elsewhere: on cores a larger net costs six times as much, and seldom pays
-SAMPLES_LEAST = 1 << 23  # before the first; two cores need some two hours for so many
+SAMPLES_LEAST = 1 << 23  # before the first; two cores need about two hours for this many
 
 
 def next_size(learner: Learner, net: NetRecord, settings: Settings, *, on_gpu: bool) -> str | None:

@@ -34,7 +34,7 @@ from managers.state.tasks import (
 WEIGHTS = {"throughput": 0.45, "reliability": 0.3, "free": 0.1, "locality": 0.15}  # a GPU outweighs free and locality
 WITHOUT_GPU = 0.1  # throughput of a net on cores, where that on a GPU is 1 and neither was measured
 LATEST_JOBS = 1000  # ended jobs that the scores are computed from
-MEASURED_JOBS = 5  # a node's speed is the median over so many of its latest jobs of a kind
+MEASURED_JOBS = 5  # a node's speed is the median over this many of its latest jobs of a kind
 PRIOR_JOBS = 4  # successes that every node is credited with, so that a single failure weighs little
 LEAST_S = 1.0  # a shorter job says nothing about speed
 MATCHES = frozenset({"gauntlet", "part", "canary"})
@@ -192,7 +192,7 @@ class NodeSelector:
         return frozenset(members.keys() - with_gpu - (frozenset() if with_gpu.isdisjoint(measured) else known))
 
     def _locality(self, node: str, job: Job) -> float:
-        """The share of a training's games, or of another job's nets, that the node has made itself."""
+        """The share of a training run's games, or of another job's nets, that the node produced itself."""
         if isinstance(job.task, TrainingTask):
             learner = self._state.learner(job.game)
             if job.game not in self._games:
@@ -243,7 +243,7 @@ def rate_of(job: Job, helped: int = 0) -> float | None:
 
 
 def _work(job: Job) -> int:
-    """The amount of work in a job: games, or steps of a training."""
+    """The amount of work in a job: games, or steps of a training run."""
     match job.outcome:
         case TrainingOutcome() as found:
             return found.steps

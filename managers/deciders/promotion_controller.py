@@ -1,4 +1,4 @@
-"""PromotionController: promotes a candidate that has passed its gauntlet against the present champion.
+"""PromotionController: promotes a candidate that has passed its gauntlet against the current champion.
 
 The verdict in the state names a stored gauntlet result. Before a promotion is proposed, that file is read and
 `PromotionPolicy` decides again; what guest machines have trained or played must also pass verification
@@ -53,7 +53,7 @@ class PromotionController:
         self._read = read_result
         self._objection = objection
         self.requested = set[str]()  # nets that had passed before a person submitted them
-        self.refused = dict[str, str]()  # gauntlets that were passed and promote nobody, and why
+        self.refused = dict[str, str]()  # gauntlets that were passed but lead to no promotion, and why
         self._wanted = dict[str, float]()  # gauntlets that are not here yet, and since when
         rates = settings.promotion
         self._policy = PromotionPolicy(
@@ -145,12 +145,12 @@ class PromotionController:
 
 
 def promotable(learner: Learner) -> NetRecord | None:
-    """The newest net that has passed against the present champion."""
+    """The newest net that has passed against the current champion."""
     return next(reversed(passed_nets(learner)), None)
 
 
 def passed_nets(learner: Learner) -> tuple[NetRecord, ...]:
-    """The nets that have passed against the present champion, the newest last."""
+    """The nets that have passed against the current champion, the newest last."""
     return tuple(
         net
         for net in learner.nets.values()

@@ -27,7 +27,7 @@ SELFPLAY_PRIORITY = 50
 OUTDATED_JOBS = 4  # times the length of a job, after which one ends that was queued with another net
 SURPLUS_MAX = 64  # waiting jobs that stay although no core is free for them: nodes that are away come back
 PASS_MAX = 1000  # jobs that one pass queues, and surplus ones that it ends; the next pass follows at once
-ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for trainings, gauntlets and canaries
+ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for training runs, gauntlets and canaries
 TEAM_WAIT_S = 30.0  # for a team to find room
 BOOTSTRAPPED = "enough games have been played for the first training run"
 
@@ -163,7 +163,7 @@ class QueuePopulator:
     def _queued(
         self, state: ClusterState, turns: ShareBalance, resting: Collection[str], wanted: Iterable[int]
     ) -> Iterator[Enqueue]:
-        """Commands for jobs with so many cores each; each choice counts the jobs before it as queued."""
+        """Commands for jobs with this many cores each; each choice counts the jobs before it as queued."""
         tasks: dict[str, SelfplayTask] = {}
         for cores in wanted:
             game = turns.next(resting)

@@ -59,7 +59,7 @@ class RollbackManager:
         return sum((self._decide(state, game, now) for game in self._settings.games), Decision())
 
     def should_rollback(self, learner: Learner, now: float) -> RollbackDecision | None:
-        """The policy's decision about the present champion; None without a champion."""
+        """The policy's decision about the current champion; None without a champion."""
         if learner.reign is None:
             return None
         return self._policy.should_rollback(observations_of(learner), utc(now))
@@ -104,7 +104,7 @@ class RollbackManager:
 
 
 def observations_of(learner: Learner) -> Observations:
-    """The canary games, failed games and baselines of the present champion, for RollbackPolicy."""
+    """The canary games, failed games and baselines of the current champion, for RollbackPolicy."""
     reign = learner.reign
     assert reign is not None, "without a champion nothing is observed"
     known = {learner.rollback_target, *(baseline.opponent for baseline in learner.baselines)}

@@ -46,7 +46,7 @@ class Room:
     member: Member
     free_cores: int  # cores
     other_cores: int  # cores of jobs other than selfplay
-    judging_cores: int  # those of them that gauntlets have: a training does not wait for these
+    judging_cores: int  # those of them that gauntlets have: a training run does not wait for these
     other_cores_max: int  # limit of `other_cores`: the rest is kept for selfplay
     slots: int  # of GPUs, taken or not
     on_gpu: dict[str, Job]  # the jobs that have a slot for each of their processes, by name
@@ -60,7 +60,7 @@ class Room:
     def of(
         cls, member: Member, running: Sequence[Job], kept_for_selfplay: int, slots: int, machine: NodeCapacity | None
     ) -> "Room":
-        """The room of a node that has the `running` jobs and GPUs with so many `slots`.
+        """The room of a node that has the `running` jobs and GPUs with this many `slots`.
 
         The smallest selfplay job is the first to be cancelled, and of equal ones the youngest; those on a GPU are last.
         """
@@ -113,7 +113,7 @@ class Room:
         return Obstacle.MEMORY if free_bytes < self.needs(job) else None
 
     def why_not(self, job: Job) -> str:
-        """Why a job cannot begin here, as a text for people; "" when it can."""
+        """Why a job cannot begin here, as a message for people; "" when it can."""
         match self.obstacle(job):
             case Obstacle.MEMORY:
                 giving_way = 0 if job.kind == "selfplay" else sum(self.needs(it) for it in self.selfplay)

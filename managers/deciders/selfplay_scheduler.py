@@ -26,7 +26,7 @@ from managers.state.tasks import SelfplayOpponent, SelfplayTask
 STALE_H = 6.0  # age of the newest games at which staleness reaches 1
 VELOCITY_ELO_PER_H = 100.0  # gain at which the Elo part reaches 1
 MEMORY_S = 3600.0  # the shortest time for which past selfplay counts as received
-MEMORY_ROUNDS = 2.0  # or for as long as one core needs to give every configuration its floor so many times
+MEMORY_ROUNDS = 2.0  # or for as long as one core needs to give every configuration its floor this many times
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class ShareBalance:
         return max(awake, key=lambda game: (self.shares[game] - self.received[game] / whole, game), default=None)
 
     def with_more(self, game: str, core_seconds: float) -> "ShareBalance":
-        """A copy in which a configuration has received so many core-seconds more, or less."""
+        """A copy in which a configuration has received this many core-seconds more, or less."""
         return replace(self, received={**self.received, game: self.received[game] + core_seconds})
 
 

@@ -8,7 +8,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.tasks import SelfplayTask
 
-JOBS_WANTED = 1024  # up to this many cores, each has a job of its own
+JOBS_WANTED = 1024  # up to this many cores, each has its own job
 TEAM_MAX = 64  # processes of one job
 
 
@@ -19,7 +19,7 @@ def team_size(state: ClusterState) -> int:
 
 
 def teams_for(cores: int, size: int) -> list[int]:
-    """The cores of each job that fills so many free cores of a machine; none has more than `size`."""
+    """The cores of each job that fills this many free cores of a machine; none has more than `size`."""
     whole, rest = divmod(max(0, cores), size)
     return [size] * whole + ([rest] if rest else [])
 

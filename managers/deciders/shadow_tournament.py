@@ -71,7 +71,7 @@ class ShadowTournament:
         return learner.canary_at + self._settings.evaluation.shadow_interval_seconds - now
 
     def _games(self, learner: Learner, unproven: int, opponents: int) -> int:
-        """Games against each opponent, in whole blocks: `unproven` in all, at least those of the setting."""
+        """Games against each opponent, in whole blocks: `unproven` in total, at least those of the setting."""
         players = ConfigKey.parse(learner.game).players
         games = max(self._settings.evaluation.shadow_games_per_config, -(-unproven // opponents))
         return -(-games // players) * players

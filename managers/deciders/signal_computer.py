@@ -11,7 +11,7 @@ from ringrift_core.training.budget import samples_here
 
 STALE_H = 24.0  # age of the newest games at which selfplay seems to have stopped
 REGRESSION_ELO = 35.0  # a champion so far below its predecessor, beyond both margins, has regressed
-CANDIDATES_STUCK = 5  # so many in a row that did not pass make the next training urgent
+CANDIDATES_STUCK = 5  # this many failed candidates in a row make the next training run urgent
 
 
 class Urgency(StrEnum):

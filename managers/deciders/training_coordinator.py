@@ -46,7 +46,7 @@ class TrainingCoordinator:
         return Decision((self.dispatch_training_job(state, game),)) if wait is None else Decision(waits=(wait,))
 
     def dispatch_training_job(self, state: ClusterState, config_key: str, size: str | None = None) -> Enqueue:
-        """The command that queues a training now, due or not; RulesError when the rows do not allow it.
+        """The command that queues a training run now, due or not; RulesError when the rows do not allow it.
 
         With a `size` the net grows to it, or RulesError says to which sizes it can.
         """
@@ -113,7 +113,7 @@ class TrainingCoordinator:
     def _task(
         self, learner: Learner, parent: NetRecord | None, size: str | None, run: RunSize, seed: int
     ) -> TrainingTask:
-        """A training from a parent, which may grow to a size, or of a new net."""
+        """A training run from a parent, which may grow to a size, or of a new net."""
         training, total = self._settings.training, learner.total
         steps = steps_of_run(
             rows_total=total.rows,

@@ -1,7 +1,8 @@
 """Who is trusted with what: the one table of machines and kinds of jobs. NodeSelector asks it.
 
-Everybody plays. A net that is trained becomes the player of all, and matches decide who is champion, so these are for
-machines that somebody answers for: one's own, and those that the cluster pays for. Settings draw the line elsewhere.
+Every machine runs selfplay. A trained net is used by all nodes, and matches decide who is champion, so these jobs go to
+machines that someone is accountable for: your own, and those that the cluster pays for. Settings draw the line
+elsewhere.
 """
 
 from collections.abc import Mapping
@@ -22,7 +23,7 @@ class Origin(StrEnum):
 
 
 ORIGINS = tuple(Origin)  # the most trusted first
-SETTING = {  # kinds of jobs that not everybody gets, and the setting that names the least trusted machines for them
+SETTING = {  # job kinds that not every machine gets, and the setting that names the least trusted machines allowed
     "training": "trained_by", "gauntlet": "judged_by", "part": "judged_by", "canary": "judged_by",
 }  # fmt: skip
 

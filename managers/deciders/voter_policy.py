@@ -67,7 +67,7 @@ def choose(state: ClusterState, silent_s: Mapping[str, float], stable: Set[str])
 
 
 def waits_for(state: ClusterState, silent_s: Mapping[str, float]) -> str:
-    """What is missing for three voters, and what will be done about silent ones, as a text; "" without either."""
+    """What is missing for three voters, and what will be done about silent ones, as a message; "" without either."""
     parts = []
     members, voters = state.members, state.voters
     heard = [it.node for it in members.values() if is_able(it) and it.node not in silent_s]
@@ -86,7 +86,7 @@ def waits_for(state: ClusterState, silent_s: Mapping[str, float]) -> str:
 
 
 def better_leader(state: ClusterState, stable: Set[str]) -> str | None:
-    """The voter that should lead in the place of a spot instance; None while the leader is as good as any."""
+    """The voter that should lead in place of a spot instance; None while the leader is as good as any."""
     leader, voters = leader_of(state), [state.members[it] for it in state.voters if it in state.members]
     if leader is None or is_steady(leader):
         return None
@@ -97,7 +97,7 @@ def next_voters(voters: Set[str], wanted: Set[str], heard: Set[str], leader: str
     """The group after its next change towards `wanted`, which adds or removes one voter; the same while none is safe.
 
     A voter that is gone leaves before its successor comes: until then one more node would be needed for a majority.
-    Where no successor is wanted, the group shrinks as it is told.
+    If no successor is wanted, the group shrinks as instructed.
     """
     missing, extra = sorted(wanted - voters), sorted(voters - wanted, key=lambda it: (it == leader, it))
     ready = [it for it in missing if it in heard]
@@ -110,7 +110,7 @@ def next_voters(voters: Set[str], wanted: Set[str], heard: Set[str], leader: str
 
 
 def is_safe(before: Set[str], after: Set[str], heard: Set[str]) -> bool:
-    """Whether a group that loses nobody, or any one node, has a majority after a change if it has one before."""
+    """Whether a change preserves the group's majority, both with no node lost and with any one node lost."""
     losses: list[Set[str]] = [set(), *({it} for it in before | after)]
     return all(has_majority(after, heard - lost) for lost in losses if has_majority(before, heard - lost))
 

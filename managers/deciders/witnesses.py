@@ -15,7 +15,7 @@ Withdrawn = Callable[[], Mapping[str, float]]  # guests whose results are no lon
 
 
 def canary_nodes(state: ClusterState, learner: Learner) -> Mapping[float, str]:
-    """The node that played each canary of the present champion, by the time at which it ended."""
+    """The node that played each canary of the current champion, by the time at which it ended."""
     if (reign := learner.reign) is None:
         return {}
     jobs = takewhile(lambda job: (job.ended_at or 0.0) >= reign.at, reversed(state.jobs.finished.values()))

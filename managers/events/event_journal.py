@@ -153,7 +153,7 @@ class EventJournal:
             self.advance(after)
 
     def append(self, event: Event) -> None:
-        """Add an event that is published now; one of an earlier transition comes after the present one."""
+        """Add an event that is published now; one of an earlier transition comes after the current one."""
         self.advance(event.seq or 0)
         seq, number = self.end
         cursor = (seq, number + 1) if seq == self._seq else (self._seq, 0)

@@ -68,13 +68,13 @@ class Published:
 
 
 class Subscription:
-    """A handle: `cancel()`, or calling it, ends the subscription."""
+    """A handle: `cancel()`, or calling it, cancels the subscription."""
 
     def __init__(self, cancel: Callable[[], None]) -> None:
         self.cancel = cancel
 
     def __call__(self) -> None:
-        """End it, as `cancel` does."""
+        """Cancel the subscription, as `cancel` does."""
         self.cancel()
 
 

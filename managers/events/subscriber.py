@@ -221,7 +221,7 @@ class _HandlerThread:
         return await asyncio.wrap_future(done)
 
     def close(self) -> None:
-        """End the thread after the current call."""
+        """Stop the thread after the current call."""
         self._calls.put(None)
 
     def _run(self) -> None:

@@ -4,7 +4,7 @@ The counts come from the index of shards, which remembers deleted shards; the st
 got. When the index has fewer (it was lost, or shards were quarantined), nothing is reported until it has more than the
 state. In a cluster a shard counts once it is announced, which means stored on two nodes: so its games outlive the node
 that made them. Shards that were fetched from other nodes never count here, except those of guests: a node that has read
-them counts them in the name of their maker (p2p/exchange/shard_source.py).
+them counts them on behalf of the guest (p2p/exchange/shard_source.py).
 """
 
 import time

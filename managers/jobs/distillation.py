@@ -118,7 +118,7 @@ class Distillation:
     async def _distil(self, job: Job, beat: Beat) -> None:
         """Train a small net and store it where people find it."""
         folder, result = self._folder.job(job.id), self._folder.distilled(job.game)
-        await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)  # of a training that was stopped
+        await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)  # of a training run that was stopped
         gpus = self._jobs.gpus.take(job.id, job.kind) if uses_gpu(job.task) else ()
         try:
             await self._jobs.inputs.fetch(job)
@@ -137,7 +137,7 @@ class Distillation:
         logger.info("%s: %s is new", job.id, result)
 
     async def _attend(self, child: Child, beat: Beat) -> Report | None:
-        """Return the last report of a training; None if it was stopped before its end."""
+        """Return the last report of a training run; None if it was stopped before its end."""
         reading = asyncio.ensure_future(_done_of(child))
         try:
             while not reading.done():

@@ -1,7 +1,7 @@
 """GpuGrants: grants this node's GPUs to its jobs, and checks that their nets really compute there.
 
 A job gets a device when it starts: among the working ones with a free slot (`jobs.gpu_slots_per_device`) and enough
-free memory, the one with the fewest jobs. If there is none, the job computes on its cores. A training with large
+free memory, the one with the fewest jobs. If there is none, the job computes on its cores. A training run with large
 batches gets several devices, each of which computes a part of every batch.
 
 Training, gauntlets, parts and canaries take priority over selfplay: they ignore the slots that selfplay has, so they
@@ -55,7 +55,7 @@ class GpuGrants:
         monotonic: Callable[[], float] = time.monotonic,
         devices: Callable[[], tuple[Gpu, ...]] = tuple,
     ) -> None:
-        """`slots(devices)` jobs share each of so many devices; `devices` returns them as last probed."""
+        """`slots(devices)` jobs share each of this many devices; `devices` returns them as last probed."""
         self.devices = devices
         self._slots = slots
         self._grants: dict[str, GpuGrant] = {}

@@ -59,7 +59,7 @@ END_S = 5.0  # for giving jobs back while the state cannot be written; else the 
 PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine waits, and selfplay is quick to store games
 PAUSE_LEAST_S = 1.0  # before a canary that the machine made fail is given back
 SPOT_SHARD_S = 1.0  # between two shards of a job on a machine that may be gone at any time
-FEEDING = 4  # processes of a training for each of its GPUs; selfplay that waits for the same GPU leaves them cores
+FEEDING = 4  # processes of a training run for each of its GPUs; selfplay that waits for the same GPU leaves them cores
 OWN = "own-"  # prefix of the jobs of OwnSelfplay and Distillation, which are not in the state; they remove the folders
 FOLDERS_KEPT = 50  # of ended jobs, for people who want to look into them
 OnReport = Callable[[Job, Report], None]
@@ -302,7 +302,7 @@ class JobManager:
 
     def _stop(self, running: ActiveJob, why: str, group: asyncio.TaskGroup) -> None:
         if running.stopping and (why != self.pause or why == running.stopping):
-            return  # only a pause stops it once more: then it has less time
+            return  # only a pause stops it a second time, with a shorter deadline
         running.stopping = why
         if running.fetching is not None:
             running.fetching.cancel()

@@ -13,9 +13,9 @@ from ringrift_core.evaluation.thresholds import GAMES_MIN, TABLE, OpponentRole
 
 Report = Mapping[str, object]
 
-WINDOW_S = 60.0  # over which the speed of a training or of selfplay is measured
+WINDOW_S = 60.0  # over which the speed of a training run or of selfplay is measured
 POINTS_MAX = 128
-FINISH_S = 5.0  # a training validates and saves its net after the last step
+FINISH_S = 5.0  # a training run validates and saves its net after the last step
 FASTER, SLOWER = 0.8, 1.5  # by which other work on the machine changes the time that is left
 NEARLY = 0.99  # the share of a gauntlet that has no verdict yet
 CHUNK_GAMES = 64  # that a gauntlet plays between two decisions
@@ -165,7 +165,7 @@ def _row_of(role: str, games: float, report: Report) -> Row:
 
 
 def _run(spent_s: float, left_s: float, least_s: float | None = None, most_s: float | None = None) -> RunTime:
-    """The run time of a job with so many seconds left; the range allows for changes in the machine's load."""
+    """The run time of a job with this many seconds left; the range allows for changes in the machine's load."""
     least_s, most_s = left_s if least_s is None else least_s, left_s if most_s is None else most_s
     low_s, likely_s, high_s = (_bounded(spent_s + max(0.0, it)) for it in (FASTER * least_s, left_s, SLOWER * most_s))
     return RunTime(low_s=low_s, likely_s=likely_s, high_s=high_s)

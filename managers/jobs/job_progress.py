@@ -11,7 +11,7 @@ from managers.state.tasks import Share
 
 NUMBER_MAX = 1e15  # larger values in reports are ignored
 WORDS_MAX = 200  # characters
-QUIET_SHARE = 0.25  # of the silence after which a job is ended: from here on its progress text mentions it
+QUIET_SHARE = 0.25  # share of the hang timeout after which a job's progress text mentions its silence
 SILENT_S_MAX = 1e9
 GAUGE_MAX = 1e8  # of any number in a gauge; as seconds, three years
 Amount = Annotated[float, Field(ge=0, le=GAUGE_MAX)]
@@ -29,7 +29,7 @@ class JobGauge(StateRecord):
     """What the node of a job has measured (job_meter.py); None: not known, or not of this kind of job."""
 
     share: Share | None = None  # that is done; it never falls within an attempt
-    per_s: Amount | None = None  # steps of a training, games of other jobs
+    per_s: Amount | None = None  # steps of a training run, games of other jobs
     run: RunTime | None = None
     compiled: Share | None = None  # of the kernels, while the job is waiting for them
     unsaved_games: Annotated[int, Field(ge=0, le=GAUGE_MAX)] = 0  # finished, and not in a shard yet
@@ -49,7 +49,7 @@ class JobProgress(StateRecord):
 def progress_of(
     kind: str, report: Mapping[str, object], silent_s: float | None, hang_s: float, gauge: JobGauge | None = None
 ) -> JobProgress:
-    """The progress of a job that has shown no sign of work for `silent_s`, and is ended after `hang_s` of silence."""
+    """The progress of a job that has been inactive for `silent_s`, and is stopped after `hang_s` of silence."""
     compiled = None if gauge is None else gauge.compiled
     parts = [progress_text(kind, report) if compiled is None else compiling_text(compiled)]
     if silent_s is not None and silent_s > QUIET_SHARE * hang_s:

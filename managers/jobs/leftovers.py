@@ -114,7 +114,7 @@ def _is_copied(folder: Path, record: JobRecord) -> bool:
 
 
 def _end(records: list[JobRecord], grace_s: float) -> dict[str, set[int]]:
-    """End the processes of these records; returns the ids of all that were found, by mark."""
+    """Stop the processes of these records; returns the ids of all that were found, by mark."""
     found: dict[str, set[int]] = {record.mark: set() for record in records}
     numbers = [signal.SIGTERM] + [signal.SIGKILL] * (ROUNDS - 1)
     for number in numbers if records else []:
@@ -161,7 +161,7 @@ def is_same(record: JobRecord, started: float, command_line: list[str]) -> bool:
 
 
 def _signal(processes: list[psutil.Process], number: int) -> None:
-    """Signal the process groups of these; a job has a session of its own, so no other process is in its groups."""
+    """Signal the process groups of these; a job has its own session, so no other process is in its groups."""
     for process in processes:
         with suppress(psutil.Error, OSError):
             group = os.getpgid(process.pid)

@@ -79,7 +79,7 @@ class LocalChild:
         return Usage(self._load.rss_bytes, self._load.cpu_s, self._activity.silent_s(self._monotonic()))
 
     async def end(self, cause: EndCause, why: str, grace_s: float) -> None:
-        """End the job's processes; the first cause that was given is the one in the job's Ending."""
+        """Stop the job's processes; the first cause that was given is the one in the job's Ending."""
         if not self.ending:
             self._end_cause = cause, why
         for number, wait_s in ((signal.SIGTERM, grace_s), (signal.SIGKILL, REAP_S)):

@@ -21,7 +21,7 @@ class MemoryShare:
 
 
 def memory_share(kind: str, cores: int, settings: Settings, processes: int = 1) -> MemoryShare:
-    """The memory of a job with so many cores and processes; reads files, so not for the event loop's thread."""
+    """The memory of a job with this many cores and processes; reads files, so not for the event loop's thread."""
     if settings.uses_slurm:  # it runs on another machine
         share = int(SLURM_CORE_BYTES * cores)
     else:

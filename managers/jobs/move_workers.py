@@ -26,7 +26,7 @@ from ringrift_core.serving.records import MS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by the device and the niceness
 OPEN_MAX = 512  # requests for each worker
-UNEVEN_MAX = 2  # a worker keeps its games while it has at most so many times the open requests of the idlest one
+UNEVEN_MAX = 2  # a worker keeps its games while it has at most this many times the open requests of the idlest one
 WAIT_S = 30.0  # of a request for a worker that is starting
 START_S = 3600.0  # of a worker: the first one on a machine compiles the rules
 HANG_S = MS_MAX / 1000 + 60.0  # for one answer

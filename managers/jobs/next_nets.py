@@ -44,7 +44,7 @@ def given_net(job: Job, folder: NodeFolder) -> GivenNet | None:
 
 
 def lead_to(link: Path, net: Path) -> None:
-    """Let a link lead to the file of a net, at once for everybody; StorageError if it is missing or links fail."""
+    """Atomically point a link at a net's file; StorageError if the file is missing or linking fails."""
     aside = link.with_name(f"{TEMPORARY}{link.name}-{secrets.token_hex(4)}")
     try:
         net.stat()

@@ -25,7 +25,7 @@ from ringrift_core.play.game_file import KINDS
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.play")  # followed by its settings
 LOG = "play.log"
 MB = 1 << 20
-IDLE_S = 300.0  # without a question after which the process is ended
+IDLE_S = 300.0  # idle time after which the process is stopped
 PLAYING_S = 3600.0  # the same after a question about a game in play: people think, or have lunch
 CHECK_S = 10.0  # between two checks whether it is idle or hangs
 HANG_S = 90.0  # for one answer

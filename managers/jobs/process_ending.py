@@ -42,7 +42,7 @@ def ending_of(
 ) -> Ending:
     """The ending of a process; `status` is its exit code, or minus the signal that ended it.
 
-    `end_cause` is the cause for which the node ended the process, with a text, if it did. A job that was asked to stop
+    `end_cause` is why the node stopped the process, with a message, if it did. A job that was asked to stop
     but exits with an error still counts as failed. `starved`: the kernel killed the process for lack of memory.
     """
     code, number = (status, None) if status >= 0 else (None, -status)

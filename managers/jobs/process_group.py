@@ -84,7 +84,7 @@ class ProcessGroup:
                     os.killpg(self.pid, number)
 
     def wait(self) -> Exit:
-        """Wait until the first process has ended, end the others, then reap it.
+        """Wait until the first process has exited, stop the others, then reap it.
 
         Where the system allows, it stays a zombie until the others have ended, so that its id is not used again.
         """
@@ -115,7 +115,7 @@ class ProcessGroup:
 
 
 def end_marked(marks: set[str]) -> None:
-    """SIGKILL every process with one of these marks, such as the ranks of torchrun, which lead groups of their own."""
+    """SIGKILL every process with one of these marks, such as the ranks of torchrun, which lead their own groups."""
     for _ in range(ROUNDS):
         found = [process for process, mark in marked() if mark in marks]
         for process in found:

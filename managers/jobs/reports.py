@@ -105,7 +105,7 @@ class ActivityTracker:
     def record(self, report: Report, now: float) -> None:
         """Take a report as a sign of work.
 
-        `alive` comes from a thread beside the work, so it counts only when its `beats` have changed.
+        `alive` comes from a separate thread, so it counts only when its `beats` have changed.
         """
         if report["event"] == "alive":
             if report.get("beats") == self._beats:
@@ -167,7 +167,7 @@ class ReportQueue:
         self._update()
 
     def close(self) -> None:
-        """End the queue: `get` returns None once all reports are read."""
+        """Close the queue: `get` returns None once all reports are read."""
         self._closed = True
         self._changed.set()
 

@@ -89,7 +89,7 @@ class SlurmFiles:
         """Add the reported candidate, if any, to the registry in the spec; RingriftError if that fails."""
         if self._candidate is None:
             return
-        from ringrift_core.registry import ModelRegistry  # noqa: PLC0415 - only trainings need it
+        from ringrift_core.registry import ModelRegistry  # noqa: PLC0415 - only training runs need it
 
         registry, now, key = ModelRegistry(self._spec["registry"]), datetime.now(UTC), self._spec["game"]
         if registry.register_read(self._candidate, now, ConfigKey.parse(key), lambda _digest: True) is None:
@@ -101,7 +101,7 @@ class SlurmFiles:
             path.unlink(missing_ok=True)
 
     def _write_lines(self, output: bytes) -> None:
-        """Pass on whole lines only, because this process writes reports of its own between them."""
+        """Pass on whole lines only, because this process writes its own reports between them."""
         for line in self._lines.feed(output):
             os.write(1, line.text + b"\n")
             report = report_of(line)

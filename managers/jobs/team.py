@@ -17,7 +17,7 @@ TOTALS = frozenset({"progress", "done"})  # reports whose numbers are added up
 
 
 def team_of(job: Job, cores: int) -> list[Job]:
-    """What each process of a job runs on a node that grants it so many cores; the first has the name of the job."""
+    """What each process of a job runs on a node that grants it this many cores; the first has the name of the job."""
     if processes_of(job) == 1:
         return [job.model_copy(update={"cores": cores})]
     names = [job.id, *(f"{job.id}{SEPARATOR}{number}" for number in range(2, cores + 1))]

@@ -50,7 +50,7 @@ class LogSegment:
 
 
 class DurableLog:
-    """A log in a folder of its own. The constructor does no I/O; `recover` opens the log, `close` closes it."""
+    """A log in its own folder. The constructor does no I/O; `recover` opens the log, `close` closes it."""
 
     def __init__(self, files: LogFiles, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> None:
         self._files = files

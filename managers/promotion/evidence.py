@@ -94,7 +94,7 @@ class Evidence:
             return None
         job = state.jobs.judging(net.sha256, net.gauntlet)
         if job is None and not self._has_guests(learner):
-            return None  # nobody but the cluster's own machines was ever here
+            return None  # only the cluster's own machines have ever been members
         if job is None:
             return Objection(
                 "the machine that played its gauntlet is no longer known: request another gauntlet", is_final=True
@@ -104,7 +104,7 @@ class Evidence:
         return Objection(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)
 
     def _has_guests(self, learner: Learner) -> bool:
-        """Whether anybody but the cluster's own machines was ever here."""
+        """Whether any guest machine has ever been a member."""
         return any(map(is_guest, (*self._state().members, *learner.data)))
 
     def _fault_of(self, job: Job) -> str | None:

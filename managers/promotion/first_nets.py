@@ -1,6 +1,6 @@
 """FIRST_NETS: lets a configuration without a net begin with the adapted champion of a related one.
 
-The net is submitted like one that a person brings, so its gauntlet decides. Meanwhile, and if it fails, the
+The net is submitted like one from a user, so its gauntlet decides. Meanwhile, and if it fails, the
 configuration begins as any other does.
 """
 

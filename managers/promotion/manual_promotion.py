@@ -1,4 +1,4 @@
-"""ManualPromotion: brings people's requests to promote a net into the replicated state.
+"""ManualPromotion: records users' promotion requests in the replicated state.
 
     result = await pipeline.promotion.evaluate_and_promote("models/my_model.pth", "hex8", 2, gauntlet_games=50)
 
@@ -71,7 +71,7 @@ class ManualPromotion:
     ) -> PromotionResult:
         """Play a net's gauntlet and promote it if it passes; `gauntlet_games` is the minimum against each opponent.
 
-        A net that has passed against the present champion plays no other gauntlet, unless `gauntlet_games` is given.
+        A net that has passed against the current champion plays no other gauntlet, unless `gauntlet_games` is given.
         """
         if gauntlet_games is not None and gauntlet_games < 1:
             raise RulesError("a gauntlet must play at least one game against each opponent")
@@ -147,7 +147,7 @@ class ManualPromotion:
     # ---- the way into the state ----
 
     async def _enter(self, ticket: Ticket, model_path: str, entered: asyncio.Future[None]) -> None:
-        """Bring a request into the state, where its ticket is found from then on; one that is refused is kept here."""
+        """Record a request in the state, where its ticket is found from then on; one that is refused is kept here."""
         refused = None
         try:
             net = await self._intake.admit(model_path, ticket.request.key)
@@ -170,7 +170,7 @@ class ManualPromotion:
                 entered.set_result(None)
 
     async def _propose(self, request: Request, net: AdmittedNet) -> str:
-        """Propose what a request comes to; returns why it is refused, or ""."""
+        """Propose the command for a request; returns why it is refused, or ""."""
         order = self._order_of(request, net)
         if isinstance(order, str):
             return order
@@ -180,7 +180,7 @@ class ManualPromotion:
         return "" if answer.accepted else answer.reason
 
     def _order_of(self, request: Request, net: AdmittedNet) -> Judge | Promote | str:
-        """The command that a request comes to; else why it is refused, or "" if the state has all that it needs."""
+        """The command for a request; otherwise why it is refused, or "" if the state has all that it needs."""
         state, settings, game, short = self._consensus.state, self._settings, str(request.key), net.sha256[:16]
         learner = state.learner(game)
         if not request.force and net.sha256 == learner.champion:

@@ -1,4 +1,4 @@
-"""NetIntake: registers nets that people submit or other nodes send; a child process reads those that nobody has read.
+"""NetIntake: registers nets that people submit or other nodes send; a child process reads those not yet verified.
 
 A request can name only files below the node's `models/`, and the expert.
 """

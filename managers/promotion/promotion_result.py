@@ -89,7 +89,7 @@ def result_of(state: ClusterState, learner: Learner, net: NetRecord) -> Promotio
 
 
 def last_evaluation(state: ClusterState) -> PromotionResult | None:
-    """The result of the latest gauntlet that was played to its end, whoever has requested it."""
+    """The result of the latest gauntlet that was played to its end, regardless of who requested it."""
     for job in reversed(state.jobs.finished.values()):
         if isinstance(job.task, GauntletTask) and job.status is JobStatus.SUCCEEDED:
             learner = state.learner(job.game)

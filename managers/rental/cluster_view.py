@@ -9,7 +9,7 @@ class RentedNode:
     """The node of a rented machine, which is a member of the cluster."""
 
     is_heard: bool
-    is_busy: bool = False  # runs a job that takes long to show a result, such as a training
+    is_busy: bool = False  # runs a job that takes long to show a result, such as a training run
     games: int = 0  # that it has played
 
 

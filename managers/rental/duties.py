@@ -4,7 +4,7 @@ from managers.rental.ledger import Ledger, Phase, Rental
 from managers.rental.life_cycle import moved
 from managers.rental.limits import ALIVE, money_lasts_s
 
-KEEP_S = 3600.0  # for which a provider keeps a machine while nobody asks for it
+KEEP_S = 3600.0  # how long a provider keeps a machine without a renewal
 EARLY_S = 300.0  # by which it may end later than the money
 
 
@@ -20,7 +20,7 @@ def to_drain(ledger: Ledger) -> list[Rental]:
 
 
 def to_keep(ledger: Ledger, now: float) -> tuple[list[Rental], float]:
-    """Machines whose provider should end them at another time than it will, and that time (unix seconds).
+    """Machines whose scheduled termination should be moved, and the new time (unix seconds).
 
     So they end without us, when the money does or an hour after the last node that rents.
     """

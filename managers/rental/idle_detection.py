@@ -1,7 +1,7 @@
 """IdleDetection: finds rented machines that do not start, are lost, or have had nothing to do for long. Pure.
 
-A machine works while its node has finished games since the last look, or runs a job such as a training. That a process
-exists proves nothing. Copying files, compiling and joining count as the start, which has a limit of its own.
+A machine works while its node has finished games since the last check, or runs a job such as a training run. That a
+process exists proves nothing. Copying files, compiling and joining count as startup, which has its own limit.
 """
 
 from config.rental import RentalSettings

@@ -59,7 +59,7 @@ class Rental(StateRecord):
     worked_at: Time = 0.0  # when its node was last useful
     games: Count = 0  # that its node has played
     called_at: Time = 0.0  # when it was last ordered to be destroyed
-    kept_until: Time = 0.0  # when the provider ends it, unless that is put off; 0: not asked for
+    kept_until: Time = 0.0  # when the provider will terminate it, unless postponed; 0: not scheduled
     dollars: Dollars = 0.0  # that it has cost so far
     may_return: bool = False  # it is draining only for lack of work
     why: Text = ""  # it goes
@@ -140,7 +140,7 @@ class Ledger(StateRecord):
     plan: RentalPlan = RentalPlan()  # that holds
     settings_plan: RentalPlan = RentalPlan()  # that of the settings when they were last read
     trusted_from: Time = 0.0  # when lists have all machines that it may lack, because another node has rented before
-    end_all_at: Time = 0.0  # since when a person wants all machines to end; 0: nobody does
+    end_all_at: Time = 0.0  # when a user asked to destroy all machines; 0: not requested
 
     @property
     def prefix(self) -> str:

@@ -23,7 +23,7 @@ UNKNOWN_S_MAX = 30 * 86_400.0  # for which an adopted machine is charged at most
 
 @dataclass(frozen=True, slots=True)
 class RoleGrant:
-    """That a node has got the role to rent."""
+    """Records that a node has acquired the renter role."""
 
     node: str
     seq: int  # of the state

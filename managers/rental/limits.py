@@ -1,7 +1,7 @@
 """Limits: returns machines when the budget is spent, or when they are too many or too expensive. Pure.
 
-Machines drain while there is money left for it, and end at once when there is just enough to end them. All of them
-count at their full price, whatever they do now.
+Machines drain while there is money left for it, and are destroyed at once when there is only just enough for that. All
+of them count at their full price, whatever they do now.
 """
 
 from config.rental import RentalSettings
@@ -14,7 +14,7 @@ ALIVE = frozenset({Phase.STARTING, Phase.JOINED, Phase.DRAINING})
 
 
 def limited(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
-    """Drain or end the machines that may not stay."""
+    """Drain or destroy the machines that may not stay."""
     left_s, ending_s = money_lasts_s(ledger), ENDING_PROOFS * settings.proof_seconds
     if ledger.end_all_at:
         return _end(ledger, now, "all machines are being shut down")

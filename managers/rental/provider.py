@@ -93,7 +93,7 @@ class ProviderClosedError(OrderRefusedError):
 
 
 class Provider(Protocol):
-    """One account with one provider; calls raise ProviderError, and are repeated by nobody but the caller."""
+    """One account with one provider; calls raise ProviderError, and only the caller retries them."""
 
     @property
     def name(self) -> str:
@@ -105,7 +105,7 @@ class Provider(Protocol):
         ...
 
     async def machines(self) -> Sequence[Machine]:
-        """All machines of the account, in every state, whoever made them; an unreadable list raises."""
+        """All machines of the account, in every state, whoever created them; an unreadable list raises."""
         ...
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
@@ -123,7 +123,7 @@ class Provider(Protocol):
         ...
 
     async def keep_until(self, machine_id: str, until: float) -> None:
-        """Let the provider itself end the machine at a time (unix seconds) unless this is called again.
+        """Let the provider itself terminate the machine at a given time (unix seconds) unless this is called again.
 
         Does nothing where the provider cannot do that.
         """

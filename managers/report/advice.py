@@ -145,7 +145,7 @@ def _gpus(status: Status) -> Costly:
 
 
 def _findings(status: Status) -> Costly:
-    """All others, as whoever has found them words them."""
+    """All other findings, in the words of the code that found them."""
     for it in status.findings:
         if it.what != "gpu":
             yield 0.0, _found(status, it)

@@ -1,7 +1,7 @@
 """Curves: games, loss and the win rate against the heuristic of one configuration over time; pure.
 
-Finished trainings and gauntlets come from the replicated state. What changes from second to second is sampled by each
-node since its start, ever more thinly, so that a curve has at most POINTS_MAX points.
+Finished training runs and gauntlets come from the replicated state. What changes from second to second is sampled by
+each node since its start, ever more thinly, so that a curve has at most POINTS_MAX points.
 """
 
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from managers.state.record import StateRecord
 from managers.state.tasks import GateForm, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 
 POINTS_MAX = 120  # a page asks for them every few seconds
-RESULTS_MAX = 60  # the latest trainings, and the latest gauntlets
+RESULTS_MAX = 60  # the latest training runs, and the latest gauntlets
 EVERY_S = 4.0  # between the first samples
 
 

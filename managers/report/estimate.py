@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from operator import add
 from statistics import median
 
-RANGE_LEAST = 3  # so many measurements give a range by themselves
+RANGE_LEAST = 3  # this many measurements are enough to give a range
 FEW = 1.5  # with fewer, the range reaches this factor beyond them
 
 
@@ -34,7 +34,7 @@ class Estimate:
         return self._with(other, max)
 
     def after(self, spent_s: float) -> "Estimate":
-        """What is left once so many seconds have passed."""
+        """What is left once this many seconds have passed."""
         return self._with(Estimate(spent_s, spent_s, spent_s), lambda whole, spent: max(0.0, whole - spent))
 
     def _with(self, other: "Estimate", join: Callable[[float, float], float]) -> "Estimate":

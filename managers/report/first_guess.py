@@ -1,4 +1,4 @@
-"""Guesses how long games, trainings and gauntlets take before the cluster has measured any; pure.
+"""Guesses how long games, training runs and gauntlets take before the cluster has measured any; pure.
 
 The costs are those of one core of a server on square8, and grow with the number of cells as they do up to the largest
 board (docs/measurements.md).
@@ -22,7 +22,7 @@ NET_GAME = (0.4, 1.3)  # of selfplay
 GAUNTLET_GAME = (0.5, 1.3)  # against a player without a net
 STEP = (0.15, 1.0)  # of BATCH_LEAST samples
 USUAL_STEPS = 2500  # of a run that makes as many as its rows allow
-THREADS_POWER = 0.6  # a training gains less than the number of its cores
+THREADS_POWER = 0.6  # a training run speeds up less than its core count
 COMPILE_S = 90.0  # for all kernels of the first games
 FASTER, SLOWER = 2.0, 3.0  # by which machines and their loads differ from the measured one
 GPU_FASTER = 20.0  # how much faster a GPU may be than a core
@@ -36,7 +36,7 @@ class FirstGuess:
     settings: Settings
 
     def games(self, game: str, count: int) -> Estimate:
-        """Until so many games are played; unknown without cores."""
+        """Until this many games are played; unknown without cores."""
         cores = sum(it.cores for it in self.state.members.values() if not it.draining)
         if not cores:
             return UNKNOWN
@@ -45,7 +45,7 @@ class FirstGuess:
         return self._around(count * each_s * len(self.settings.games) / cores, by_net=by_net)
 
     def duration(self, game: str, kind: str, job: Job | None = None) -> Estimate:
-        """How long a training or a gauntlet takes: this job, or the next one."""
+        """How long a training run or a gauntlet takes: this job, or the next one."""
         if kind == "training":
             return self._around(self._training_s(game, job))
         if kind != "gauntlet":

@@ -14,7 +14,7 @@ from managers.runtime.gpu_lacks import KIND
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 
-IDLE_S = 60.0  # of work waiting beside an idle GPU before that is a finding: a job takes seconds to begin
+IDLE_S = 60.0  # how long work may wait while a GPU is idle before that is reported: a job takes seconds to start
 GB = 1e9
 
 

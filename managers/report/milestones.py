@@ -64,7 +64,7 @@ class Outlook:
         return None if None in shares else max((it for it in shares if it is not None), default=None)
 
     def games(self, game: str, count: int, rate: "GamesRate") -> Estimate:
-        """Until so many games are played."""
+        """Until this many games are played."""
         if rate.per_h or self.guess is None:
             return rate.time_for(count)
         compiled = self.compiled(game)
@@ -94,7 +94,7 @@ class GamesRate:
     spread: tuple[float, float] | None = None
 
     def time_for(self, games: int) -> Estimate:
-        """Until so many games are played."""
+        """Until this many games are played."""
         if not self.per_h:
             return UNKNOWN
         slow, fast = self.spread or (self.per_h / FEW, self.per_h * FEW)

@@ -47,7 +47,7 @@ class ModelRow(StateRecord):
 
 
 class EloRow(StateRecord):
-    """A rated agent: a net, or a player by rule, with so many simulations."""
+    """A rated agent: a net, or a player by rule, with this many simulations."""
 
     sha256: str
     sims: int | None

@@ -39,12 +39,12 @@ HINDRANCES: Mapping[Hindrance | None, CauseKind] = {
 }
 TOLD = frozenset({Hindrance.DISK, Hindrance.MEMORY})  # of which machines tell more among their lacks
 KINDS = frozenset(get_args(CauseKind))
-MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # words in names of GPUs that tell nobody anything
+MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # uninformative words in GPU names
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """What the causes depend on, beside the rows of the nodes."""
+    """What the causes depend on, apart from the nodes' rows."""
 
     state: ClusterState
     seen: Seen

@@ -7,7 +7,7 @@ from managers.report.advice_records import Headline
 from managers.report.headline import new_champion, rank_of
 from managers.report.status_records import Status
 
-LASTING_S = 60.0  # that a headline must last before anybody is told
+LASTING_S = 60.0  # how long a headline must last before a notification is sent
 
 
 class Notice(NamedTuple):

@@ -142,7 +142,7 @@ class JobStatusRow(StateRecord):
     left_s: float | None = None
     left_s_low: float | None = None
     left_s_high: float | None = None
-    per_s: float | None = None  # steps of a training, games of other jobs
+    per_s: float | None = None  # steps of a training run run, games of other jobs
     loss: float | None = None  # of a training
     heuristic_share: float | None = None  # that a gauntlet has won so far against the heuristic
 

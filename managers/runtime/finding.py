@@ -1,4 +1,4 @@
-"""Finding: something that is wrong, as whoever has found it hands it on, up to `/status` and `/advice`."""
+"""Finding: something that is wrong, passed from the code that found it up to `/status` and `/advice`."""
 
 from pydantic.dataclasses import dataclass
 

@@ -12,7 +12,7 @@ from managers.runtime.gpu_probe import Gpu, Gpus
 from managers.runtime.known_gpus import KnownGpus, missing_text
 from managers.runtime.machine_lacks import Lack
 
-PERIOD_S = 300.0  # over which the load of a GPU is averaged: games and trainings begin and end within minutes
+PERIOD_S = 300.0  # over which the load of a GPU is averaged: games and training runs begin and end within minutes
 IDLE_SHARE = 0.3  # of the time in which a GPU with jobs computes: below it, most of the GPU is wasted
 KIND = "gpu"
 

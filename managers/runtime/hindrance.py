@@ -1,6 +1,6 @@
 """Hindrance: why a node gets no jobs, as far as programs care.
 
-Nodes of all versions tell each other the reason as a text. How it begins is agreed on, and read only here.
+Nodes of all versions tell each other the reason as a string. How it begins is agreed on, and read only here.
 """
 
 from enum import StrEnum

@@ -129,7 +129,7 @@ class NodeStore:
                     action(connection)
                 connection.execute("COMMIT")
             except BaseException as error:
-                if connection.in_transaction:  # when the disk is full SQLite has rolled back by itself
+                if connection.in_transaction:  # when the disk is full SQLite has rolled back automatically
                     connection.execute("ROLLBACK")
                 if isinstance(error, OverflowError | ValueError | sqlite3.InterfaceError):
                     raise RulesError(f"{self.path}: cannot be saved: {error}") from error

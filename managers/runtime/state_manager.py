@@ -71,7 +71,7 @@ class _Call:
             if not self.answer.done():
                 settle(what)
 
-        with suppress(RuntimeError):  # the loop is closed: nobody waits
+        with suppress(RuntimeError):  # the loop is closed: nobody is waiting
             self.loop.call_soon_threadsafe(on_loop)
 
 
@@ -216,7 +216,7 @@ class StateManager:
             self._store.close()
             self._end()
             self._refuse_rest()
-            with suppress(RuntimeError):  # the loop is closed: nobody waits
+            with suppress(RuntimeError):  # the loop is closed: nobody is waiting
                 opening.loop.call_soon_threadsafe(self._ended.set)
 
     def _batch(self) -> list[_Call]:

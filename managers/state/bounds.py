@@ -1,7 +1,8 @@
-"""The most that other members may write into a field: what real machines and jobs keep, with much to spare.
+"""Upper bounds for fields that members write: plausible values for real machines and jobs, with a wide margin.
 
 `excess_of` is asked where a record of another member arrives, before it is proposed or used. Reducers never ask:
-voters of all versions must give the same answers to one log. So whoever reads the state also copes with more.
+voters of all versions must give the same answers to one log. Readers of the state therefore also cope with larger
+values.
 """
 
 import math
@@ -15,7 +16,7 @@ COUNT_MAX = (1 << 62) - 1  # the largest `Count`
 OUT_OF_BOUNDS = "out_of_bounds"  # code of a refusal
 
 # By the name of a field, or by record and field where that means something else. A number is bounded in both
-# directions, a text by its characters, a list or mapping by its entries, and what these contain as `NAME[]`. Types
+# directions, a string by its characters, a list or mapping by its entries, and what these contain as `NAME[]`. Types
 # bound the fields that are not here.
 BOUNDS: Mapping[str, float] = {
     # machines

@@ -18,7 +18,7 @@ class TransitionKind(StrEnum):
     JOB_LEASED = "job_leased"
     JOB_STARTED = "job_started"
     JOB_SUCCEEDED = "job_succeeded"
-    JOB_FAILED = "job_failed"  # for good
+    JOB_FAILED = "job_failed"  # permanently
     JOB_RETRIED = "job_retried"  # an attempt failed, the job is queued again
     JOB_RELEASED = "job_released"
     JOB_CANCELLED = "job_cancelled"

@@ -208,7 +208,7 @@ class AddNet(StateRecord):
 
 
 class Promote(StateRecord):
-    """Make a candidate champion in the place of `expected`."""
+    """Make a candidate champion in place of `expected`."""
 
     kind: Literal["promote"] = "promote"
     game: Game
@@ -220,7 +220,7 @@ class Promote(StateRecord):
 
 
 class RollBack(StateRecord):
-    """Make a former champion champion again in the place of `expected`."""
+    """Make a former champion champion again in place of `expected`."""
 
     kind: Literal["roll_back"] = "roll_back"
     game: Game

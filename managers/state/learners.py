@@ -136,7 +136,7 @@ class Learner(StateRecord):
     game: Game
     nets: dict[str, NetRecord] = Field(default_factory=dict)
     current: Digest | None = None
-    reigns: tuple[Reign, ...] = ()  # the last one is the present one
+    reigns: tuple[Reign, ...] = ()  # the last one is the current one
     judged: Count = 0  # candidates whose gauntlet was queued in this reign
     blocked: dict[str, str] = Field(default_factory=dict)
     data: dict[str, DataCount] = Field(default_factory=dict)  # by node

@@ -11,7 +11,7 @@ from managers.state.record import Address, CommandRefused, Count, Name, PublicKe
 
 MEMBERS_MAX = 10_000
 ROLES_MAX = 100
-GUEST = re.compile(r"guest\.[0-9a-f]{8}")  # names of nodes that join with a token of their own
+GUEST = re.compile(r"guest\.[0-9a-f]{8}")  # names of nodes that join with their own token
 INVITED = "guest.00"  # begins the names of nodes that people invite, and of no rented ones
 SESSION_LEAST = 100_000_000_000  # of a node that has started: milliseconds; lower numbers are ends of invitations
 MACHINE = ("cores", "gpus", "memory_bytes")  # fields of a member record
@@ -74,7 +74,7 @@ def remedy_for(node: str) -> str:
 
 
 def is_guest(node: str) -> bool:
-    """Whether a node joined with a token of its own: it computes, and never votes."""
+    """Whether a node joined with its own token: it computes, and never votes."""
     return GUEST.fullmatch(node) is not None
 
 

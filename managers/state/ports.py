@@ -93,7 +93,7 @@ class NoJobInputs:
 class EndCause(StrEnum):
     """Why a job's process ended. If the launcher ended it for several reasons, the first one counts."""
 
-    DONE = "done"  # by itself with exit code 0; its reports hold the result
+    DONE = "done"  # on its own, with exit code 0; its reports hold the result
     FAILED = "failed"  # another exit code, or it crashed
     STOPPED = "stopped"  # `stop` was called
     MEMORY = "memory"  # used more memory than it may
@@ -193,4 +193,4 @@ class Launcher(Protocol):
         """
 
     async def sweep(self) -> list[Leftover]:
-        """End the processes that jobs have left from before this node's restart; call it before the first start."""
+        """Stop the processes that jobs left behind before this node's restart; call it before the first start."""

@@ -33,7 +33,7 @@ def known_game(value: str) -> str:
 
 
 def shortened(text: str) -> str:
-    """Cut a text to TEXT_MAX characters."""
+    """Truncate a string to TEXT_MAX characters."""
     return text if len(text) <= TEXT_MAX else f"{text[: TEXT_MAX - 1]}…"
 
 

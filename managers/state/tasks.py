@@ -41,7 +41,7 @@ class SelfplayTask(StateRecord):
 
 
 class GateForm(StateRecord):
-    """How a candidate's gauntlet is played. After a training with a form the state itself queues the gauntlet."""
+    """How a candidate's gauntlet is played. After a training run with a form the state itself queues the gauntlet."""
 
     games: Annotated[int, Field(ge=1)] | None = None  # minimum per opponent
     games_max: Annotated[int, Field(ge=1)] | None = None

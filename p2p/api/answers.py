@@ -82,7 +82,7 @@ class JobLogAnswer(StateRecord):
     lines: tuple[str, ...]
     next: int  # `from` for the lines after these
     ended: bool  # no more lines will come
-    node: str  # that has the log; another one than before: it has a log of its own, from byte 0
+    node: str  # that has the log; a different node has its own log, starting at byte 0
 
 
 class CurveRow(StateRecord):

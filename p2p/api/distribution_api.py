@@ -1,6 +1,6 @@
 """Handler of `POST /admin/distribute-model`, which asks for the net of a file below `models/` to be on every node.
 
-Nodes install the champion by themselves, so the result depends on the net:
+Nodes install the champion automatically, so the result depends on the net:
 
 - the champion: 200, and which nodes have it
 - another net without `force`: 409

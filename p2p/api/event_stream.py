@@ -1,8 +1,8 @@
 """Sends events to clients as streams of server-sent events (WHATWG HTML 9.2).
 
-Each message has a cursor as its `id:`, from which a client can resume. A stream has no queue of its own: it reads the
-journal. If a client is so slow that the journal no longer has its next events, the stream ends with a comment. The
-number of streams is limited, and a client that stops reading is disconnected.
+Each message has a cursor as its `id:`, from which a client can resume. A stream has no queue: it reads the journal. If
+a client is so slow that the journal no longer has its next events, the stream ends with a comment. The number of
+streams is limited, and a client that stops reading is disconnected.
 """
 
 import asyncio

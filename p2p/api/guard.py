@@ -146,7 +146,7 @@ async def _admit(gate: Gate, request: web.Request, peer: Peer, host: HostHeader)
 def _host(gate: Gate, request: web.Request, peer: Peer) -> HostHeader:
     """The `Host` of a request; Refused unless it is a name of this node or an IP address.
 
-    A page of another site can lead to this node by a host name of its own, but not by an IP address. Behind a router
+    A page of another site can reach this node through its own host name, but not through an IP address. Behind a router
     the node does not know its outer one. Browsers always send a `Host`; health checks in HTTP/1.0 may not.
     """
     if request.version < HttpVersion11 and "Host" not in request.headers:

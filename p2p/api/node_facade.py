@@ -142,7 +142,7 @@ class NodeFacade:
         return job in self._pipeline.jobs.running
 
     def clock(self) -> float:
-        """Unix seconds by the node's own clock, which never goes back."""
+        """Unix seconds by the node's own clock, which never goes backward."""
         return self._pipeline.clock()
 
     def health(self) -> Health:
@@ -158,7 +158,7 @@ class NodeFacade:
         return await self._written(ResumeAll(by=ADMIN))
 
     async def cancel(self, job: str, reason: str) -> Result:
-        """End a job for good; StorageError if that cannot be written now."""
+        """Cancel a job permanently; StorageError if that cannot be written now."""
         return await self._written(Cancel(job=job, reason=reason))
 
     async def _written(self, body: HaltAll | ResumeAll | Cancel) -> Result:

@@ -2,7 +2,7 @@
 
 `model_path` names a file below `models/` of the node that received the command. The leader gets the digest of the file
 instead, as `versions/DIGEST.pth`, and fetches the net from this node. A version is sent as a digest too, because
-leaders of earlier versions have numbers of their own. In responses, paths become those of this node.
+leaders of earlier versions use their own numbering. In responses, paths become those of this node.
 """
 
 import asyncio

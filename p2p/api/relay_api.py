@@ -1,4 +1,4 @@
-"""Handlers by which this node relays calls to nodes that nobody can dial (p2p/net/relay.py).
+"""Handlers by which this node relays calls to nodes that cannot be dialled (p2p/net/relay.py).
 
 GET /cluster/relay           the connection of the request is parked here, for others that call its sender
 GET /cluster/relay/{node}    the connection of the request becomes one to a node that has parked here

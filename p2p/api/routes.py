@@ -255,7 +255,7 @@ ROUTES = (
         FETCHERS),
     get("/blobs/{sha256}/chunks", "the digests of a file's chunks", ChunkList, FETCHERS, CHUNKS),
     Route("POST", "/blobs/{sha256}/parent", NODES,
-          "which node the caller should download a file from when many nodes are fetching it", ParentAnswer, ParentForm),
+          "which node the caller should fetch a file from when many nodes are fetching it", ParentAnswer, ParentForm),
     Route("POST", "/session", EVERYBODY, "exchange a token for a session cookie", answers.SessionAnswer,
           forms.SessionForm),
     Route("DELETE", "/session", EVERYBODY, "end the session", answers.SessionEndAnswer),
@@ -288,7 +288,8 @@ ROUTES = (
     post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.OrderAnswer),
     post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.OrderAnswer),
     post("/admin/nodes/{node}/drain", "drain a node: assign it no new jobs, let its jobs finish, and copy the files "
-         "that exist nowhere else to other nodes; repeat until `done`, then the machine can be switched off", forms.EmptyForm, MemberAnswer),
+         "that exist nowhere else to other nodes; repeat until `done`, then the machine can be switched off",
+         forms.EmptyForm, MemberAnswer),
     post("/admin/nodes/{node}/pause", "free the GPUs and cores of a node for its owner; a node can pause itself "
         "without a leader", PauseForm, MemberAnswer),
     post("/admin/nodes/{node}/resume", "resume a drained or paused node", forms.EmptyForm, MemberAnswer),

@@ -1,4 +1,4 @@
-"""Handlers of `/cluster/runs/{job}`: copies of trainings, with which they continue on another node."""
+"""Handlers of `/cluster/runs/{job}`: copies of training runs, from which they resume on another node."""
 
 from aiohttp import web
 

@@ -49,7 +49,7 @@ class ServerParts:
     metrics: RequestMetrics
     streams: EventStreams | None = None  # closed before the listeners
     take_voter: TakeConnection | None = None  # gets connections of other voters to the main port
-    relays: Relays | None = None  # brings connections that others make through relays to the main port
+    relays: Relays | None = None  # passes relayed connections to the main port
     members: Callable[[], int] = int  # the size of the cluster
 
 

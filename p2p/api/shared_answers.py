@@ -19,7 +19,7 @@ class SharedAnswers(Generic[Answer]):
         self._tasks: dict[Hashable, asyncio.Task[Answer]] = {}
 
     async def get(self, question: Hashable, make: Callable[[], Coroutine[Any, Any, Answer]]) -> Answer:
-        """The answer to a question; `make` makes it, unless somebody has just asked the same."""
+        """The answer to a question; `make` computes it, unless the same question was just asked."""
         task = self._tasks.get(question)
         if task is None:
             task = self._tasks[question] = asyncio.create_task(make())

@@ -1,7 +1,7 @@
 """Handlers of `/admin/sync`: GET names the files that this node will fetch from others, POST has it fetch them now.
 
-The node also does so by itself every few seconds. The requests are for users who do not want to wait, or who want to
-know what prevents it.
+The node also does so automatically every few seconds. The requests are for users who do not want to wait, or who want
+to know what prevents it.
 """
 
 import asyncio

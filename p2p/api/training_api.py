@@ -1,4 +1,4 @@
-"""Handler of `POST /admin/train`: queues a training now, whether or not enough new games have come."""
+"""Handler of `POST /admin/train`: queues a training run now, whether or not enough new games have arrived."""
 
 from aiohttp import web
 

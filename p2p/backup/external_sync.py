@@ -22,7 +22,7 @@ BEAT_S = 10.0  # while files are copied
 COPY_MAX_S = 7 * 86_400.0  # the first backup of a large node to a slow drive
 HOUR_S = 3600.0
 RETRY_S = 600.0  # after a backup that failed
-MISSED_MAX = 24  # intervals without a backup before people are told
+MISSED_MAX = 24  # intervals without a backup before a warning is shown
 
 logger = logging.getLogger(__name__)
 

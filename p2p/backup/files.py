@@ -1,4 +1,4 @@
-"""The files that a cluster keeps for good: nets, results and games. Lists them in a data folder, and copies them.
+"""The files that a cluster keeps permanently: nets, results and games. Lists them in a data folder, and copies them.
 
 They are named after their content and never change, so a file that already exists need not be copied again.
 """
@@ -60,7 +60,7 @@ class LastingFile:
 def lasting_files(folder: NodeFolder, to: NodeFolder, games_bytes: int | None = None) -> Iterator[LastingFile]:
     """The files of a data folder and their places in another one, where all shards count as fetched.
 
-    `games_bytes`: only the newest shards of this size in all; None: all. StorageError if a folder cannot be read.
+    `games_bytes`: only the newest shards, up to this total size; None: all. StorageError if a folder cannot be read.
     """
     for path, size in _listed(folder.net("any").parent, ".pth"):
         yield LastingFile("net", path, to.net(path.stem), size)

@@ -90,7 +90,7 @@ def cancel(
 
 
 def checked(job_id: str) -> str:
-    """The id of a job if it can stand in a path; BadParameter if not."""
+    """The id of a job if it is safe to use in a path; BadParameter if not."""
     if not job_id.strip(".") or quote(job_id, safe="") != job_id:
         raise typer.BadParameter(f"{job_id[:100]!r} is not a job id; `ringrift-p2p jobs` lists them")
     return job_id

@@ -131,7 +131,7 @@ def wait_lines(status: Status) -> list[str]:
 
 
 def section(title: str, lines: list[str]) -> RenderableType:
-    """Render lines beside a title."""
+    """Render lines next to a title."""
     table = Grid.grid(padding=(0, 1, 0, 0))
     table.add_column(style="dim", width=9)
     table.add_column(overflow="fold")

@@ -130,7 +130,7 @@ def _text(path: Path | None) -> str | None:
 
 
 def _refuse_options(context: typer.Context) -> None:
-    """BadParameter if an option stands before a command, where it would have no effect."""
+    """BadParameter if an option comes before a command, where it would have no effect."""
     for name in context.params:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":

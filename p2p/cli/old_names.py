@@ -29,7 +29,7 @@ def old_names(
     events = (Documented(it, f"the event {kind}") for it, kind in DataEventType.__members__.items() if it not in known)
     everything = (*DEPRECATED, *SCRIPTS, *MODULES, *IMPORTS, *CLASSES, *variables, *events)
     found = DEPRECATED if name is None else tuple(row for row in everything if matches_name(name, row.documented_name))
-    if name is not None and not found:  # a method, which stands beside its class
+    if name is not None and not found:  # a method, listed with its class
         found = tuple(row for row in everything if matches_name(name, row.replacement))
     if not found:
         raise RulesError(f"{str(name)[:100]!r} is not a documented name; see docs/reference/python.md for the list")
@@ -52,6 +52,6 @@ def old_names(
 
 
 def matches_name(word: str, text: str) -> bool:
-    """Whether a text contains a name or a part of it; case, `/` or `.`, and a final `.py` do not matter."""
+    """Whether a string contains a name or a part of it; case, `/` or `.`, and a final `.py` do not matter."""
     plain = word.strip().lower().replace("/", ".")
     return bool(plain) and plain.removesuffix(".py") in text.lower().replace("/", ".")

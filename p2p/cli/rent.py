@@ -1,4 +1,4 @@
-"""`ringrift-p2p rent`: a cluster on rented machines by one command; shows their costs and ends them all."""
+"""`ringrift-p2p rent`: a cluster on rented machines with one command; shows their costs and destroys them."""
 
 import time
 from pathlib import Path

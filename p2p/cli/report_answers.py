@@ -149,7 +149,7 @@ def record_games(recorder: Recorder, decisive: Iterable[str], games: Sequence[st
 
 
 def record_jobs(recorder: Recorder, jobs: Iterable[JobStatusRow]) -> None:
-    """History, log and curve of some jobs, trainings and gauntlets first."""
+    """History, log and curve of some jobs, training runs and gauntlets first."""
     for job in sorted(jobs, key=lambda job: job.kind not in KINDS)[:JOBS_MAX]:
         recorder.take(JobAnswer, f"jobs/{job.id}")
         recorder.take(JobLogAnswer, f"jobs/{job.id}/log")

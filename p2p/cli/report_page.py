@@ -44,7 +44,7 @@ def page_of(at: float, answers: Mapping[str, bytes]) -> bytes:
 
 
 def page_part(route: str, content: bytes) -> bytes:
-    """An answer as it stands in the page: no text in it can end its element."""
+    """An answer escaped for the page, so that no text in it can close its element."""
     return (b"%s:%s," % (json.dumps(route).encode(), content)).replace(b"<", b"\\u003c")
 
 

@@ -36,7 +36,7 @@ def create(
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """Print a new token, and the name of the node that will join with it. Whoever has the token can use it."""
+    """Print a new token, and the name of the node that will join with it. Anyone with the token can use it."""
     body = {"for_s": seconds_of(for_time), "uses": uses, **({"look": True} if look else {})}  # older nodes know no look
     _show(answer(choose_node(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
 

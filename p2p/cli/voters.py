@@ -38,7 +38,7 @@ def list_voters(url: UrlOption = None, data_dir: FolderOption = None, as_json: A
 
 @voters.command()
 def recover(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
-    """Start a new cluster from the state of this stopped node, when most voters are lost for good."""
+    """Start a new cluster from the state of this stopped node, when most voters are permanently lost."""
     from p2p.membership.recovery import recover as go_on
     from p2p.membership.recovery import recoverable
 

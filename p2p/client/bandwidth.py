@@ -3,7 +3,7 @@
     result = await BandwidthCoordinatedRsync().sync("/data/games/", "ubuntu@gpu-node-1:/data/games/", "gpu-node-1")
 
 All transfers of a process share one manager, `get_bandwidth_manager()`. Nodes need none of this: they exchange their
-files by themselves, and `exchange.bandwidth_mbit` limits that.
+files automatically, and `exchange.bandwidth_mbit` limits that.
 """
 
 import asyncio

@@ -127,7 +127,7 @@ class EventFollower:
         threading.Thread(target=self._follow, name="events from the node", daemon=True).start()
 
     def close(self) -> None:
-        """Stop following; a read in progress ends by itself."""
+        """Stop following; a read in progress ends on its own."""
         self._closed.set()
 
     def call_router(self, question: Callable[[EventRouter], T]) -> T:

@@ -5,7 +5,7 @@
     @get_event_bus().subscribe("training.completed")
     async def told(event): ...
 
-In other processes, handlers run on a thread of their own, not on the caller's.
+In other processes, handlers run on their own thread, not on the caller's.
 """
 
 import asyncio

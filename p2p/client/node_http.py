@@ -200,7 +200,7 @@ def is_object(content: bytes) -> bool:
 
 
 def segment(text: str) -> str:
-    """A text escaped as one segment of a path."""
+    """A string escaped as one segment of a path."""
     return quote(text, safe="")
 
 

@@ -1,4 +1,4 @@
-"""Pipeline steps that users start by hand, as the RingRift documents name them; the loop takes them by itself.
+"""Pipeline steps that users start by hand, as the RingRift documents name them; the loop runs them automatically.
 
 Each waits for its end. An exception means that the step could not begin, a result without `success` that it failed.
 """
@@ -53,7 +53,7 @@ async def trigger_data_sync(
 async def trigger_training(
     board_type: str, num_players: int, *, monotonic: Callable[[], float] = time.monotonic
 ) -> ActionResult[JobAnswer]:
-    """Train a net now, whether or not enough new games have come; NodeRefusal if a training is under way."""
+    """Train a net now, whether or not enough new games have arrived; NodeRefusal if a training run is under way."""
     began = monotonic()
     form = {"board_type": board_type, "num_players": num_players}
     queued = await asyncio.to_thread(node_http().post, "/admin/train", QueuedAnswer, form)
@@ -74,7 +74,7 @@ async def trigger_evaluation(
     *,
     monotonic: Callable[[], float] = time.monotonic,
 ) -> ActionResult[PromotionResult]:
-    """Play the gauntlet that a net would have to pass now, in a process of its own, and promote nothing.
+    """Play the gauntlet that a net would have to pass now, in a separate process, and promote nothing.
 
     Runs `ringrift promote --dry-run` for the node in this folder, or in this process. RingriftError if it cannot play.
     """

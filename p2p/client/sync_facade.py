@@ -34,7 +34,7 @@ class SyncFacade:
 
 
 class AutoSyncDaemon:
-    """Access to the services of a node that fetch files by themselves."""
+    """Access to the services of a node that fetch files automatically."""
 
     @classmethod
     def get_instance(cls) -> Self:
@@ -50,7 +50,7 @@ class SyncPlanner:
     """Shows what a node will fetch from other nodes, and has it do so now."""
 
     def generate_sync_plan(self, cluster_manifest: object = None) -> SyncPlanAnswer:
-        """The files that the node will fetch; it knows by itself what others hold, so `cluster_manifest` is ignored."""
+        """The files that the node will fetch; it already knows what others hold, so `cluster_manifest` is ignored."""
         del cluster_manifest
         return node_http().get(SYNC, SyncPlanAnswer)
 

@@ -50,7 +50,7 @@ RandomBytes = Callable[[int], bytes]
 
 
 class ChannelError(RingriftError):
-    """The other side of a connection is not who or what it should be, or somebody in between has touched the bytes."""
+    """The other side of a connection is not who or what it should be, or the bytes were tampered with in transit."""
 
 
 class Side(StrEnum):

@@ -1,7 +1,7 @@
 """ConsensusSwitch: the consensus of a node, whose implementation can change while the node works.
 
 A cluster of one uses its own log, a voter uses Raft, and every other node follows a voter. During a change the visible
-state never goes back, no listener gets a record twice, and proposals are refused so that they are tried again.
+state never goes backward, no listener gets a record twice, and proposals are refused so that they are retried.
 """
 
 import asyncio
@@ -47,7 +47,7 @@ class SwitchRequest(Generic[S, R]):
 class ConsensusSwitch(Generic[S, R]):
     """A `LedConsensus` whose engine can be replaced; it runs inside `async with`.
 
-    The block is cancelled, and the node stops, when an engine fails by itself or a new one cannot start.
+    The block is cancelled, and the node stops, when an engine fails or a new one cannot start.
     """
 
     def __init__(self, engine: ConsensusEngine[S, R]) -> None:

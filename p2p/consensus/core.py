@@ -190,7 +190,7 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
         self._SyncObj__transferInProgress = False
 
     def reach_term(self, term: int) -> None:
-        """Adopt a higher term and follow nobody, as any message of that term would cause."""
+        """Adopt a higher term and clear the leader, as any message of that term would cause."""
         if term > self.term:
             self._SyncObj__setCurrentTerm(term, None)
             self._SyncObj__setState(FOLLOWER)

@@ -41,7 +41,7 @@ class Doubt:
             self._ends[peer] = end
 
     def allows(self, end: LogEnd, voters: Collection[str]) -> bool:
-        """Return whether to help to elect a voter whose log ends there, which may be this one."""
+        """Return whether to vote for a voter whose log ends there, which may be this one."""
         if self._until is None or self._now() >= self._until:
             return True
         others = set(voters) - {self._node}

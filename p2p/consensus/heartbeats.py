@@ -61,7 +61,7 @@ class Heartbeats:
         return found
 
     def _is_idle(self, message: AppendEntries, voters: Collection[str], now: float) -> bool:
-        """Return whether every connected voter has got this very heartbeat before and answers."""
+        """Return whether every connected voter has already received this same heartbeat and is responding."""
         return all(
             not it.is_old
             and it.latest == message

@@ -102,7 +102,7 @@ class Link(asyncio.Protocol):
         transport.write(self._channel.begin())
 
     def data_received(self, data: bytes) -> None:
-        """Process received bytes; any error in them ends the connection."""
+        """Process received bytes; any error in them closes the connection."""
         if self._transport is None or self._transport.is_closing():
             return
         self.received_s = self._links.now()

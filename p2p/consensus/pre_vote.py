@@ -1,7 +1,7 @@
-"""Pre-vote: a voter first asks whether it could win, so that a hopeless election raises nobody's term.
+"""Pre-vote: a voter first asks whether it could win, so that a hopeless election raises no terms.
 
 Raft dissertation 9.6. Pure: time is an argument. A round is won when a majority has not heard from a leader for a while
-and has logs that are no longer than the asking node's. A granted pre-vote binds nobody, so nothing here has to be
+and has logs that are no longer than the asking node's. A granted pre-vote is not binding, so nothing here has to be
 durable.
 """
 

@@ -366,7 +366,7 @@ class Raft:
             self._send(peer, self._election.answer(request, core.end, term, leads=leads, now=substitutes.now()))
 
     def _may_elect(self, peer: str, end: LogEnd) -> bool:
-        """Return whether this voter is sure enough of its own log to help to elect a voter whose log ends there."""
+        """Return whether this voter is sure enough of its own log to vote for a voter whose log ends there."""
         self._doubt.note_end(peer, end)
         return self._doubt.allows(end, self._core.voters)
 

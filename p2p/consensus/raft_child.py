@@ -1,4 +1,4 @@
-"""Starts a raft process, exchanges messages with it, passes connections to it and ends it.
+"""Starts a raft process, exchanges messages with it, passes connections to it and stops it.
 
 Nothing here blocks the event loop.
 """
@@ -98,7 +98,7 @@ class RaftChild:
                     yield message
 
     async def end(self) -> None:
-        """End the process, by SIGKILL if necessary. Returns when it is reaped, or END_S after SIGKILL."""
+        """Stop the process, by SIGKILL if necessary. Returns when it is reaped, or END_S after SIGKILL."""
         await uncancelled(self._end())
 
     async def _end(self) -> None:

@@ -1,6 +1,6 @@
 """The replicated state of a voter in its control process, kept up to date by a separate raft process.
 
-The raft process brings bodies into the order that all voters share; this module applies them. Reads never wait for it.
+The raft process puts bodies into the order that all voters share; this module applies them. Reads never wait for it.
 When it is restarted it sends bodies again; their versions show which of them are applied already.
 """
 
@@ -245,7 +245,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
     async def __aexit__(
         self, _kind: type[BaseException] | None, error: BaseException | None, _trace: TracebackType | None
     ) -> None:
-        """End the raft process; pending proposals may or may not have been written."""
+        """Stop the raft process; pending proposals may or may not have been written."""
         self._serving = False
         self._closing.set()
         self._requests.fail_all("the log was closed")

@@ -40,7 +40,7 @@ LOG_BYTES = 128 << 20  # from this size on the log is compacted even without a n
 
 @dataclass(frozen=True, slots=True)
 class Meta:
-    """The durable values beside the entries and the base."""
+    """The durable values other than the entries and the base."""
 
     term: int = 0
     vote: str | None = None  # the node that got this node's vote in this term
@@ -312,7 +312,7 @@ class RaftStore:
         self._commit_due = True
 
     def _destroy(self) -> None:
-        """Do nothing: PySyncObj calls this when it ends, but whoever opened the store closes it."""
+        """Do nothing: PySyncObj calls this on shutdown, but the code that opened the store closes it."""
 
 
 def _frames(content: bytes) -> Iterator[list[bytes]]:

@@ -1,6 +1,6 @@
 """The messages between voters, encoded as msgpack: a list of the message type's number and the fields.
 
-`decode` checks every field: types and ranges, that entries follow each other, and that whoever gets them can apply
+`decode` checks every field: types and ranges, that entries follow each other, and that the receiver can apply
 them.
 """
 

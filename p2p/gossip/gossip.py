@@ -1,8 +1,8 @@
 """Gossip: the membership protocol of one node as one door, `step`. Time, randomness and keys are arguments.
 
 A member that does not respond is suspected; all members hear of it, the suspect too. Unless it signs a newer record
-before the suspicion ends it is dead: each node judges by its own clock, from what all have found out. A verdict of
-another node is evidence, not an order, so a single node that is wrong kills nobody.
+before the suspicion ends it is dead: each node judges by its own clock, from what all have found out. Another node's
+verdict is evidence, not an order, so one mistaken node cannot get a member declared dead.
 """
 
 from collections.abc import Mapping
@@ -219,7 +219,7 @@ class Gossip:
             link.news.pop(rumour.node, None)  # the peer knows all that this node knows
 
     def _read(self, rumour: Rumour) -> Record:
-        """The record that a rumour brings; FrameError unless the member has signed it."""
+        """The record in a rumour; FrameError unless the member has signed it."""
         record = read_record(rumour.record)
         if (record.node, record.identity) != (rumour.node, rumour.identity):
             raise FrameError(f"a rumour about {rumour.node} contains a mismatched member record")
@@ -246,7 +246,7 @@ class Gossip:
     # -- suspicions and verdicts
 
     def _unreached(self, node: str, helpers: list[str]) -> None:
-        """This node and these helpers have probed a neighbour in vain."""
+        """This node and these helpers have probed a neighbour without success."""
         self._accuse(node, tuple(key_of(it) for it in (self._own.node, *helpers)))
 
     def _accuse(self, node: str, accusers: tuple[int, ...], *, condemned: bool = False, but: str = "") -> None:
@@ -318,7 +318,7 @@ class Gossip:
             self._renew_record(self._own.about)
 
     def _renew_record(self, about: Description, *, left: bool = False) -> None:
-        """Sign a newer record of this node, and tell everybody."""
+        """Sign a newer record of this node, and broadcast it."""
         epoch, incarnation = self._own.identity
         self._own = sign_record(self._own.node, Identity(epoch, incarnation + 1), about, self._keys.sign, left=left)
         self._set(Member(self._own, Status.LEFT if left else Status.ALIVE, self._table.driver_now))
@@ -340,12 +340,12 @@ class Gossip:
     def _check_isolation(self) -> None:
         if self._isolation.check():
             self._out.append(IsolationChanged(self._isolation.present))
-            if not self._isolation.present:  # whoever knows better can say so before this node judges again
+            if not self._isolation.present:  # lets other nodes refute before this node judges again
                 for node in self._view.suspicions:
                     self._links.spread(node, with_record=False)
 
     def _look_back(self) -> None:
-        """Once per reconnect interval: forget who is gone for long, and try to reach somebody who is not."""
+        """Once per reconnect interval: forget long-gone members, and try to reach one of the others."""
         self._table.after(self._profile.reconnect_interval_s, self._look_back)
         now, gone = self._table.driver_now, [it for it in self._view.members.values() if not it.present]
         for member in gone:

@@ -2,7 +2,7 @@
 
 A node counts as isolated if it loses more than a third of all members during one suspicion timeout, or more than a
 third of its neighbours and itself. Then it declares no member dead for `Profile.isolation_s`, but accepts such verdicts
-from members that still reach it. After that it declares members dead again, because a cluster may really lose so many
+from members that still reach it. After that it declares members dead again, because a cluster may really lose that many
 at once. Back in contact, it first waits for one suspicion timeout, to receive the refutations that it has missed.
 """
 
@@ -20,7 +20,7 @@ class Isolation:
         self._since: float | None = None
         self._judges_from = 0.0
         self.heard_at = self._table.now  # when the latest frame came from anybody
-        self.presumed: dict[str, None] = {}  # members that this node took for dead while it heard nobody
+        self.presumed: dict[str, None] = {}  # members that this node declared dead while isolated
 
     @property
     def present(self) -> bool:

@@ -167,7 +167,7 @@ def natural(value: object, most: int = NUMBER_MAX) -> int:
 
 
 def text(value: object, bytes_max: int, *, least: int = 1) -> str:
-    """Return a text that can be printed."""
+    """Return a string that can be printed."""
     if type(value) is not str or not least <= len(value.encode()) <= bytes_max or not value.isprintable():
         raise FrameError(f"expected a string of {least} to {bytes_max} bytes")
     return value

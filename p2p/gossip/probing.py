@@ -31,7 +31,7 @@ class Prober:
         self._view, self._table, self._profile, self._rng = links.view, links.table, links.profile, links.rng
         self._probes: dict[int, Probe] = {}
         self._own: set[str] = set()  # targets of this node's own probes
-        self._number = 0  # of the latest probe; 0 stands in greetings
+        self._number = 0  # of the latest probe; 0 in greetings
         self._rested = 0  # rounds since the latest probe
         self.score = 0
 

@@ -66,7 +66,7 @@ class Profile:
     """How long a node that loses more than a third of the members at once declares none of them dead.
 
     It assumes that it is isolated itself. Longer: fewer wrong verdicts after a network failure. Shorter: a cluster that
-    really loses so many at once notices it sooner.
+    really loses that many at once notices it sooner.
     """
 
     helpers: int = 3

@@ -12,7 +12,7 @@ class Suspicion:
     def __init__(self, began: float, shortest_s: float, longest_s: float, expected: int) -> None:
         """`expected` is the number of confirmations after which the shortest time counts."""
         self.began = began
-        self.accusers: tuple[int, ...] = ()  # keys of members that have probed it in vain
+        self.accusers: tuple[int, ...] = ()  # keys of members whose probes of it failed
         self.condemned = False  # another member has judged already
         self.shortest_s, self._longest_s, self._expected = shortest_s, longest_s, expected
 

@@ -12,7 +12,7 @@ class Timetable:
     def __init__(self, now: float, lag_s: float) -> None:
         self.now = self.driver_now = now
         self._lag_s = lag_s
-        self._stood_still_s = 0.0  # in all; what the own clock is behind the driver's
+        self._stood_still_s = 0.0  # total lag of the protocol's clock behind the driver's
         self._timers: list[tuple[float, int, Callable[..., None], tuple[object, ...]]] = []
         self._count = 0
         self._spared = 0  # number of the timer that was missed last

@@ -49,7 +49,7 @@ class ClusterProcess:
         self.pid: int | None = None
 
     async def run(self, started: Callable[[], None]) -> int:
-        """Start the process, wait until it ends, and return its exit code. When cancelled, first ends the process.
+        """Start the process, wait until it ends, and return its exit code. When cancelled, first stops the process.
 
         May be called again to restart it.
         """

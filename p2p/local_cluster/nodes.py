@@ -152,7 +152,7 @@ class LocalCluster:
             yield Service(name=KERNELS, run=partial(self._compile, self._kernels), once=True)
 
     async def _run_node(self, plan: NodePlan, _beat: Beat) -> None:
-        """Run a node process once; raises EndedError when it ends by itself, so that the Supervisor restarts it."""
+        """Run a node process once; raises EndedError when it exits on its own, so that the Supervisor restarts it."""
         child, poller = self._children[plan.name], self._pollers[plan.name]
         poller.forget("starting")
         try:
@@ -225,7 +225,7 @@ class LocalCluster:
         )
 
     def _on_status(self, status: ServiceStatus) -> None:
-        """Show messages about nodes that died or were given up; end the cluster when all were."""
+        """Show messages about nodes that died or were given up on; stop the cluster when all were."""
         if status.name not in self._children:
             if status.state in {State.FAILED, State.BACKOFF}:
                 self._screen.show_message(f"{status.name}: {status.last_error}")

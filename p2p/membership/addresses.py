@@ -70,7 +70,7 @@ def raft_address(node: NodeSettings, addresses: Sequence[str]) -> str:
 def raft_addresses(member: Member, found: str | None) -> tuple[str, ...]:
     """Where other voters may reach a member, the best first; `found` is an address at which it has just answered.
 
-    Nodes of release 4229e15 have a port of their own for this, the next one after the node's.
+    Nodes of release 4229e15 use a separate port for this, the next one after the node's.
     """
     known = (*([] if found is None else [found]), member.raft_address, *member.addresses)
     if found is not None and member.raft_address not in {"", *member.addresses}:

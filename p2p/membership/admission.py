@@ -104,7 +104,7 @@ class Host:
     state: Callable[[], ClusterState]
     version: Callable[[], int]
     propose: Callable[[Body], Awaitable[Result]]  # by its own consensus, as a client of its own
-    admits: Callable[[], bool]  # whether it may bring somebody else's record into the log: a voter
+    admits: Callable[[], bool]  # whether it may add another node's record to the log: a voter
     wall: Callable[[], float]  # unix seconds
     monotonic: Callable[[], float]
 

@@ -6,14 +6,14 @@ may found it. So two ids can never both have a majority of one list, whatever is
 
 Before it founds the cluster, a proposer may give up its id for that of an existing cluster, or of a proposer with a
 smaller name. Then the id is never founded, and nodes that had adopted it may adopt another one once the proposer's card
-shows this. The weak spot: if a proposer disappears for good before it founds the cluster, the user must remove the
+shows this. The weak spot: if a proposer disappears permanently before it founds the cluster, the user must remove the
 adopted id from the other nodes (`ringrift-p2p voters forget-id`).
 
 Among the nodes that reach each other, the one with the smallest name proposes: at once if all peers have answered, else
 after a while. The others follow one after the other. If a peer is in a cluster already, the node joins that one.
 
 A node that no other one reaches (behind NAT) founds no cluster, since nobody could follow it. When it is its turn, it
-proposes in the name of a peer that it reaches, and that one founds the cluster.
+proposes on behalf of a peer that it reaches, and that one founds the cluster.
 """
 
 from collections.abc import Mapping
@@ -93,7 +93,7 @@ class Heard:
 
 @dataclass(frozen=True, slots=True)
 class Missed:
-    """A peer has not answered an `Ask`; `why` is a text with its address."""
+    """A peer has not answered an `Ask`; `why` is a message with its address."""
 
     address: str
     why: str
@@ -405,14 +405,14 @@ class Bootstrap:
             self._turn.since_s = now
         rank = blank.index(self.inputs.node)
         if any(card.adopted is not None for card in cards.values()):
-            rank += 1  # somebody proposes already
+            rank += 1  # another node is already proposing
         self.waits_for = f"for {blank[0]} to propose a cluster"
         rank += any(peer.heard_s is None for peer in self._peers.values())  # it may be about to come
         turn_s = 0.0 if rank == 0 else (rank + self.inputs.chance / 2) * self.timing.turn_s
         return now - self._turn.since_s >= turn_s
 
     def _propose(self, cards: Mapping[str, Card]) -> list[Effect]:
-        """Propose an id, in the name of a peer if no other node reaches this one."""
+        """Propose an id, on behalf of a peer if no other node reaches this one."""
         proposer = self.inputs.node
         if cards and self.reached is None:
             located, self._locating = self._locating, True

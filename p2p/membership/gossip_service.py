@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from functools import partial
-from random import Random  # noqa: TID251 - the protocol wants a generator of its own
+from random import Random  # noqa: TID251 - the protocol needs its own generator
 from types import MappingProxyType
 
 from managers.cluster.observation import Observation
@@ -158,7 +158,7 @@ class GossipService:
             self._start(self._dial(node, wanted=False))
 
     def _missing(self) -> list[str]:
-        """Members of the replicated state that this node has not heard of in their present session."""
+        """Members of the replicated state that this node has not heard from in their current session."""
         assert self._core is not None
         known, now = self._core.members, time.monotonic()
 

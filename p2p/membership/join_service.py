@@ -50,7 +50,7 @@ from p2p.net.unreached import TLS_FAULTS
 from ringrift_core.errors import RingriftError
 
 TICK_S = 0.25
-EVENTS_MAX = 1024  # that wait; more proposals are told to come again
+EVENTS_MAX = 1024  # pending at most; further proposals are told to retry
 TICKETS_MAX = 64
 ANSWER_S = 8.0  # for a proposal to be kept and answered
 HINDERED_S = 5.0  # after a way in has come to nothing
@@ -108,7 +108,7 @@ class Newcomer:
     session: int  # the first that it tries
     keep: Callable[[Adoption], Awaitable[None]]  # on the disk when it returns
     admitted: Callable[[tuple[Contact, ...], int], Awaitable[None]]  # the same: contacts and the session are kept
-    # finds out where others reach this node; False where they tried in vain
+    # finds out where others reach this node; False if they tried and failed
     locate: Callable[[Iterable[str], Sequence[str]], Awaitable[bool]]
     wall: Callable[[], float]  # unix seconds
     nonce: Callable[[], bytes]  # 12 random bytes
@@ -116,7 +116,7 @@ class Newcomer:
 
 
 class JoinService:
-    """Brings a node into a cluster; `run` returns when it is in one."""
+    """Joins a node to a cluster; `run` returns once it is a member."""
 
     def __init__(self, core: Bootstrap, peers: Peers, newcomer: Newcomer, hindered: str = "") -> None:
         """`hindered` is why the node could not start after its last admission; then `run` first waits HINDERED_S."""
@@ -193,7 +193,7 @@ class JoinService:
     async def run(self) -> Entry:
         """Wait until this node is in a cluster.
 
-        StorageError if the adopted id cannot be stored, RingriftError if a member refuses this node for good.
+        StorageError if the adopted id cannot be stored, RingriftError if a member refuses this node permanently.
         """
         loop = asyncio.get_running_loop()
         self._since_s, entered = loop.time(), loop.create_future()

@@ -66,7 +66,7 @@ class MembershipWatch:
 
 
 def removed_text(node: str, data_dir: Path) -> str:
-    """A text for the user of a removed node: what has happened, and how the node can join again."""
+    """A message for the user of a removed node: what has happened, and how the node can join again."""
     return (
         f"{node} was removed from its cluster and will not rejoin automatically; to rejoin, run: ringrift-p2p "
         f"voters leave --data-dir {data_dir}, then start it with --peers"

@@ -17,7 +17,7 @@ from p2p.membership.peer_calls import PeerError
 from p2p.net.unreached import TLS_FAULTS
 
 LOOK_S = 20.0
-SETTLED_LOOKS = 15  # a peer that is in this cluster is asked only at every so many looks
+SETTLED_LOOKS = 15  # a peer that is in this cluster is asked only once in this many checks
 LOOK_TIMEOUT_S = 60.0
 TOGETHER_MAX = 16  # peers that are asked at once
 

@@ -101,7 +101,7 @@ def contacts_of(reports: Iterable[VoterReport]) -> list[Contact]:
 
 
 def remark_of(found: Mapping[str, VoterReport | CallError], without: list[VoterReport]) -> str:
-    """The finding as a text for the user; "" if there is none."""
+    """The finding as a message for the user; "" if there is none."""
     if without:
         latest = max(without, key=lambda it: it.version)
         return (

@@ -15,9 +15,9 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.storage import sync_folder
 
 NAME_FACT = "node_id"  # under which the name of the node is kept
-FOLLOWS_FACT = "follows"  # that the node has followed voters: it has no log of its own then, and must not begin one
+FOLLOWS_FACT = "follows"  # that the node has followed voters: it then has no log, and must not start one
 GUEST_FACT = "guest"  # that the node was invited: it is a member already, and does not ask to be admitted
-REMOVED_FACT = "removed"  # that a person has removed the node from its cluster: it must not join again by itself
+REMOVED_FACT = "removed"  # that a person has removed the node from its cluster: it must not rejoin automatically
 
 
 @contextmanager
@@ -39,7 +39,7 @@ def resting(root: Path) -> Iterator[NodeFolder]:
 
 
 def facts_of(folder: NodeFolder, monotonic: Callable[[], float] = time.monotonic) -> dict[str, Json]:
-    """Read the facts that a node stores beside the replicated state."""
+    """Read the facts that a node stores outside the replicated state."""
 
     async def read() -> dict[str, Json]:
         async with StateManager(folder.node_state, monotonic) as kept:

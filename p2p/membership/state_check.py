@@ -95,7 +95,7 @@ class StateCheck:
             self._agreeing.add(asked)
 
     def _agrees_with_most(self, voters: Collection[str]) -> bool:
-        """Whether most voters are known to have the latest state of which there is a digest: nobody need be asked."""
+        """Whether most voters are known to have the latest state of which there is a digest: no check is needed."""
         latest = max(self._digests)
         if latest != self._latest:
             self._latest, self._agreeing = latest, {self._node}
@@ -116,7 +116,7 @@ class StateCheck:
         self._digests, self._latest = {}, 0
 
     async def _take_digests(self, now: float) -> None:
-        """Take the digests of the states kept, and of the present one if it has not changed for a while."""
+        """Take the digests of the states kept, and of the current one if it has not changed for a while."""
         version, state = self._consensus.version, self._consensus.state
         if version != self._version:
             self._version, self._changed_at = version, now

@@ -9,7 +9,7 @@ from managers.state.learners import COUNTED_MAX
 from managers.state.members import MEMBERS_MAX, nodes_in, remedy_for
 from managers.state.untrue import untrue_records
 
-NEAR = 0.9  # share of a limit from which on people are told of it
+NEAR = 0.9  # share of a limit at which a warning is shown
 
 
 def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Sequence[str]) -> Iterator[Finding]:

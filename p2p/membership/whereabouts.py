@@ -56,7 +56,7 @@ class Whereabouts:
         self._turn = 0
         self._pause = 0  # looks that are left out
         self._faults = 0  # looks in a row that found one
-        self._silence = 0  # looks in a row in which nobody could try
+        self._silence = 0  # checks in a row in which no peer could run the test
         self._is_sure = False  # whether the latest answer found nothing wrong
         self.moved = asyncio.Event()
         self._unreached = set[str]()  # members that could not reach this node when they last tried

@@ -1,8 +1,8 @@
 """ClusterTokens: checks tokens by what the replicated state says of them, so that every node of a cluster can.
 
-There are view tokens (view_token.py), and the admin token of the cluster. Of that the state has a salted digest that is
-slow to compute, in the name of a role: the node that holds the role has set the token (p2p/membership/admin_token.py).
-Where the state has one, orders to the cluster need this token, also at nodes that have none or another one.
+There are view tokens (view_token.py), and the admin token of the cluster. The state holds a slow, salted digest of it
+as the name of a role: the node that holds the role has set the token (p2p/membership/admin_token.py). Where the state
+has one, orders to the cluster need this token, also at nodes that have none or another one.
 """
 
 import asyncio
@@ -61,7 +61,7 @@ class ClusterTokens:
         return Grant(Principal.ADMIN, token=Token(text, SOURCE)) if await self.role_of(text) == present.name else None
 
     async def takes_orders(self, text: str | None) -> bool:
-        """Whether the cluster takes orders from somebody with this token, or without any."""
+        """Whether the cluster accepts orders from a caller with this token, or with none."""
         present = admin_role(self._state())
         return present is None or (text is not None and await self.role_of(text) == present.name)
 

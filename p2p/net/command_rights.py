@@ -18,7 +18,7 @@ from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RE
 from p2p.net.refusal import Refusal
 
 ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
-APART_MAX_S = 60.0  # between a command's time and the voter's clock; the state's time never goes back
+APART_MAX_S = 60.0  # between a command's time and the voter's clock; the state's time never goes backward
 
 Right = Callable[[Any, str, ClusterState], bool]
 
@@ -80,7 +80,7 @@ RIGHTS: Mapping[type, Right] = {
 def refusal_of(command: Command, node: str, state: ClusterState, *, clock: float, wall: float) -> Refusal | None:
     """Why a node may not add a command to the log; None if it may.
 
-    `clock` is the time that the voter would give a command of its own, `wall` the time of its machine; unix seconds.
+    `clock` is the time that the voter would give its own commands, `wall` the time of its machine; unix seconds.
     """
     kind = command.body.kind
     if not command.client.startswith(f"{node}/"):

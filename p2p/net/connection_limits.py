@@ -50,7 +50,7 @@ OPEN_FILES = 8192  # enough for the leader of a few thousand nodes
 REVOKED_S = 1.0  # between two checks whether credentials of open connections were revoked
 TLS = b"\x16"  # the first byte of a TLS connection (RFC 8446, 5.1)
 VOTER = b"\0"  # of the length of a voter's first message (p2p/consensus/channel.py)
-EVERYTHING = "*"  # stands in the log for the method and the path, which a refused connection lacks
+EVERYTHING = "*"  # logged in place of the method and the path, which a refused connection lacks
 
 logger = logging.getLogger(__name__)
 
@@ -238,9 +238,9 @@ async def first_byte(connection: socket.socket) -> bytes:
 
 
 class WatchedConnection(asyncio.BufferedProtocol):
-    """Wraps aiohttp's protocol, and ends the connection if the client makes no progress in time.
+    """Wraps aiohttp's protocol, and closes the connection if the client makes no progress in time.
 
-    It receives into a small buffer of its own, so that a client that sends a lot does not hold up the others.
+    It receives into its own small buffer, so that a client that sends a lot does not hold up the others.
     """
 
     def __init__(self, inner: asyncio.Protocol, limits: ConnectionLimits, refusals: RefusalLog) -> None:
@@ -299,7 +299,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
         self._inner.resume_writing()
 
     def request_began(self) -> None:
-        """All headers of a request have come: end their timeout. The body has its own, in json_body.py."""
+        """All headers of a request have arrived: cancel their timeout. The body has its own, in json_body.py."""
         self.place.busy = True
         self._stop("slow_headers")
 
@@ -320,7 +320,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
             timer.cancel()
 
     def _due(self, code: str, limit_s: float) -> None:
-        """End the connection, or extend the timeout if the client has accepted data in the meantime."""
+        """Close the connection, or extend the timeout if the client has accepted data in the meantime."""
         loop = asyncio.get_running_loop()
         left_s = self.sent_s() + limit_s - loop.time()
         if left_s > 0:
@@ -340,7 +340,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
 def admitted(
     transport: asyncio.BaseTransport | None, *, known: bool, stands: Callable[[], bool], member: str | None = None
 ) -> None:
-    """Note who has sent the latest request of a connection: somebody of the cluster or not, and for how long.
+    """Note who has sent the latest request of a connection: a cluster user or an outsider, and for how long.
 
     `member` is the node that has signed it, if any.
     """

@@ -1,11 +1,11 @@
 """ConnectionPlaces: decides which connections of a port keep their place when it is full. Pure.
 
-Every member of the cluster has places of its own, which nobody else can take. A connection moves there with its first
+Every member of the cluster has reserved slots, which nobody else can take. A connection moves there with its first
 signed request. All other connections share the remaining places.
 
 A new connection always gets a shared place as long as another one is idle. Strangers make room first, and of these the
-one that has been idle for the longest time. So strangers with many idle connections keep out nobody: neither members of
-the cluster, nor its people, nor local programs, nor whoever asks for `/health`.
+one that has been idle for the longest time. So strangers with many idle connections cannot lock out cluster members,
+the cluster's users, local programs or `/health` checks.
 """
 
 from collections import Counter, defaultdict
@@ -35,7 +35,7 @@ class Place:
     site: str  # see `site_of`
     end: Callable[[], object] = always  # closes the connection at once
     busy: bool = False  # a request is being answered
-    known: bool = False  # the latest request came from somebody who may do more than look
+    known: bool = False  # the latest request came from a caller with more than view-only access
     stands: Callable[[], bool] = always  # whether the credential of the latest request is still valid
     doubted: bool = False  # it was not valid at the latest check
     member: str | None = None  # whose place it is; None: a shared one
@@ -130,6 +130,6 @@ class ConnectionPlaces:
 
 
 def _first_to_go(places: Iterable[Place]) -> Place | None:
-    """The connection that makes room first; None if all are being used by somebody who is known."""
+    """The connection that makes room first; None if all are being used by authenticated callers."""
     found = min(places, key=lambda it: (it.known, it.busy), default=None)
     return None if found is None or (found.known and found.busy) else found

@@ -28,7 +28,7 @@ ADVICE = "create one with: (umask 077; head -c 24 /dev/urandom | base64 > admin.
 
 
 def is_token(text: str) -> bool:
-    """Whether a text can be a token."""
+    """Whether a string can be a token."""
     return CHARS_MIN <= len(text) <= CHARS_MAX and CHARACTERS.fullmatch(text) is not None
 
 
@@ -49,7 +49,7 @@ class Token:
         self._digest = _digest(text)
 
     def matches(self, text: str) -> bool:
-        """Whether a text is this token, compared in constant time."""
+        """Whether a string is this token, compared in constant time."""
         return hmac.compare_digest(self._digest, _digest(text))
 
     def reveal(self) -> str:
@@ -80,7 +80,7 @@ class Credentials:
     def __init__(self, admin: Token | None = None, cluster: Token | None = None, more: Sequence[Token] = ()) -> None:
         """`more` are other cluster tokens that are accepted, while nodes change from one to another.
 
-        ConfigError if the admin token is among them: then everybody with the cluster token would be an admin.
+        ConfigError if the admin token is among them: then anyone with the cluster token would be an admin.
         """
         self._accepted = (*(() if cluster is None else (cluster,)), *more)
         if admin is not None and any(admin.matches(it.reveal()) for it in self._accepted):

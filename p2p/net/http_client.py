@@ -26,7 +26,7 @@ from ringrift_core.errors import InvariantError
 CONNECTIONS_MAX = 100
 KEPT_S = 17.0  # for idle connections: longer than a calm node's heartbeats pause, shorter than a node's own limit
 PART_BYTES = 1 << 16
-RELAYED_PORT = 0  # stands in the address of a node that is reached through others
+RELAYED_PORT = 0  # placeholder in the address of a node that is reached through relays
 LINE_BYTES_MAX = 8190  # of an answer's headers
 CLOSE_S = 1.0  # for the farewell of a WebSocket's other end
 OUTSIDE = "requests must be sent inside an HttpClient context"

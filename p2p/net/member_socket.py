@@ -2,7 +2,7 @@
 
 The caller's signed request proves who it is; its query has a fresh X25519 key. The called node answers with a fresh key
 too, signed with its own. Both derive a secret for each direction, and every frame carries a tag made with the sender's
-secret and the number of the frame. So nobody on the way can change, repeat or add a frame.
+secret and the number of the frame. So nobody on the network path can change, repeat or add a frame.
 """
 
 import asyncio

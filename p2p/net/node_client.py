@@ -83,7 +83,7 @@ class _Connection(HTTPConnection):
             raise NotRunning(f"no node is running in {self.data_dir}") from None
 
     def abort(self) -> None:
-        """End the connection for good, so that a thread stops waiting for the response."""
+        """Close the connection permanently, so that a thread stops waiting for the response."""
         self.auto_open = 0
         with suppress(OSError, AttributeError):  # it has ended already
             self.sock.shutdown(socket.SHUT_RDWR)

@@ -1,7 +1,7 @@
 """Finds out whether the path to a node silently drops large packets, as a VPN with a wrong MTU does.
 
 A probe asks for a file of the dashboard, which needs no token. A path drops large packets if, twice in a row, a probe
-gets through with small segments and not with those that the machines choose by themselves.
+gets through with small segments and not with those of the default size.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ HEADER_BYTES: dict[int, int] = {socket.AF_INET: 40, socket.AF_INET6: 60}  # of I
 LARGE_FILE = "/dashboard/main.js"
 RESPONSE_BYTES = 3000  # that a probe waits for; the compressed file has more
 FIRST_S = 5.0  # for a probe whose usual time is not known
-LOST_S = 1.0  # after which a probe is lost, besides ten times its usual time
+LOST_S = 1.0  # timeout of a probe, on top of ten times its usual time
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,5 +25,5 @@ EVERYBODY = frozenset(Principal)
 
 
 def always() -> bool:
-    """The validity of a credential that nobody can revoke."""
+    """The validity of a credential that cannot be revoked."""
     return True

@@ -1,4 +1,4 @@
-"""Relay: connects members of the cluster with nodes that nobody can dial, such as a laptop behind NAT.
+"""Relay: connects members of the cluster with nodes that cannot be dialled, such as a laptop behind NAT.
 
 Such a node opens connections to this one and leaves them here, parked. When another member asks for one, this node
 copies bytes between the two and does nothing else: over TLS it cannot read them, and it cannot forge signed calls.
@@ -38,8 +38,8 @@ Pace = Callable[[int], Awaitable[None]]
 def relays_of(node: str, members: Iterable[Member]) -> list[str]:
     """The members that may relay calls to a node, in the order in which it parks there and others ask them.
 
-    Every member computes the same order (rendezvous hashing), so nobody has to announce where a node parks. Machines of
-    strangers are left out.
+    Every member computes the same order (rendezvous hashing), so there is no need to announce where a node parks.
+    Machines of strangers are left out.
     """
     dialled = (it.node for it in members if it.addresses and it.node != node and not is_guest(it.node))
     return sorted(dialled, key=lambda relay: hashlib.sha256(f"{node} {relay}".encode()).digest())

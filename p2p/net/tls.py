@@ -1,6 +1,6 @@
 """Loads the TLS contexts of a node from files, and warns if tokens would be sent without TLS.
 
-Servers accept TLS 1.2 and newer. The key file must not be encrypted, nor readable by everybody.
+Servers accept TLS 1.2 and newer. The key file must not be encrypted or world-readable.
 """
 
 import ipaddress

@@ -1,8 +1,8 @@
-"""View tokens: whoever has one may see everything that the dashboard shows, at every node, and change nothing.
+"""View tokens: the holder may see everything on any node's dashboard, but change nothing.
 
 A token has a name and a secret. In the replicated state it is an invitation that nobody can accept, because it has a
-digest of the token in place of a public key. So every node can check the token, whoever has made it. It expires like
-other invitations, and removing its member revokes it. All of that also works with voters of earlier versions.
+digest of the token in place of a public key. So every node can check the token, whichever node created it. It expires
+like other invitations, and removing its member revokes it. All of that also works with voters of earlier versions.
 """
 
 import hashlib
@@ -35,7 +35,7 @@ def is_view_token(member: Member) -> bool:
 
 
 def may_view(state: ClusterState, text: str, now: float) -> bool:
-    """Whether a text is a view token that is valid now."""
+    """Whether a string is a view token that is valid now."""
     if not text.startswith(HEAD):
         return False
     member = state.members.get(f"{GUEST}{text.removeprefix(HEAD).partition('.')[0]}")

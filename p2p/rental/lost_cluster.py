@@ -24,7 +24,7 @@ logger = logging.getLogger(__name__)
 
 
 class Loneliness:
-    """For how long nobody was heard. Time in which this process stood still does not count."""
+    """How long no node has been heard from. Time in which this process stood still does not count."""
 
     def __init__(self) -> None:
         self.seconds = 0.0
@@ -38,7 +38,7 @@ class Loneliness:
 
 
 class LostCluster:
-    """Ends the machine of one node."""
+    """Shuts down the machine of one node."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class LostCluster:
         await every(LOOK_S, self.check, timeout_s=LOOK_TIMEOUT_S, beat=beat)
 
     async def check(self) -> None:
-        """End the machine if it is time; after a failure the next look tries again."""
+        """Shut down the machine if it is time; after a failure the next check tries again."""
         gossip = any(it.is_heard and not is_guest(node) for node, it in self._observations().items())
         hears = gossip or not self._trouble()
         self._loneliness.update(self._monotonic(), hears=hears)

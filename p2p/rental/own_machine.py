@@ -1,9 +1,9 @@
-"""Ends the rented machine on which this runs, with the key that the provider has put into its container.
+"""Shuts down the rented machine on which this runs, with the key that the provider has put into its container.
 
     env | python3 own_machine.py
 
 An order takes the text of this file to the machine. It needs nothing but Python, so it also works where RingRift could
-not be installed. A process that exits does not end a machine, which costs money until its provider is told.
+not be installed. A process that exits does not stop a machine, which costs money until its provider is told.
 """
 
 import json

@@ -33,7 +33,7 @@ ANSWER_BYTES_MAX = 8 << 20
 PASSING = frozenset({429, 500, 502, 503, 504})  # statuses after which the same question may be answered
 REFUSALS = frozenset(range(400, 500)) - {408}  # statuses after which nothing was done
 WAITS_S = (2.0, 4.0, 8.0, 16.0)  # before each repetition, longer by a random share of up to 1
-BREAK_S_MAX = 120.0  # that a question waits where the provider has asked for a break; longer ones end it
+BREAK_S_MAX = 120.0  # longest wait when the provider asks to back off; a longer one fails the call
 ORDER_BREAK_S_MAX = 30.0  # the same for an order, which is sent while its node may rent, or not at all
 TURN_S_MAX = 300.0  # until a call has its turn
 

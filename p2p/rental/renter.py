@@ -1,4 +1,4 @@
-"""Renter: carries out what managers/rental decides: it rents machines, watches them and ends them.
+"""Renter: carries out what managers/rental decides: it rents machines, watches them and destroys them.
 
 It exists on one node of the cluster at a time (renting.py). Each intent is on the disk before the order is sent.
 The ledger is only replaced as a whole, between two waits, so orders may be under way while machines are watched.
@@ -31,7 +31,7 @@ from ringrift_core.errors import RingriftError, StorageError
 LOOK_S = 30.0  # between two looks at all machines
 SWEEP_S = 300.0  # between two lists while nothing is rented or wanted
 REFUSALS_MAX = 10  # of one check
-INVITED_S = 3600.0  # for which a machine can join, besides the time that it may take to start
+INVITED_S = 3600.0  # how long a machine can join, on top of the time that it may take to start
 
 logger = logging.getLogger(__name__)
 Clock = Callable[[], float]  # unix seconds

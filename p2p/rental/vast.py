@@ -37,7 +37,7 @@ RENT = Endpoint("PUT", "/api/v0/asks/{}/", PAUSE_S, limit_s=60.0)
 DESTROY = Endpoint("DELETE", "/api/v0/instances/{}/", PAUSE_S)
 
 OFFERS_MAX = 64
-PAGE = 25  # machines; the most that the provider gives at once
+PAGE = 25  # machines; the provider's maximum page size
 PAGES_MAX = 100
 BID_SHARE = 1.05  # of the least bid, which may rise until the order comes
 BID_DOLLARS = (0.001, 32.0)  # per hour; the provider refuses other bids
@@ -187,7 +187,7 @@ class Vast:
             raise _error(reply, result)
 
     async def keep_until(self, machine_id: str, until: float) -> None:
-        """Do nothing: this provider ends no machine by itself."""
+        """Do nothing: this provider never terminates a machine on its own."""
 
 
 def _offer(row: _Offer, *, spot: bool) -> MachineOffer:

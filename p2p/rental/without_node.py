@@ -22,7 +22,7 @@ class NoCluster:
     """The cluster of a node that does not run; a `RentingCluster`."""
 
     def may_rent(self) -> bool:
-        """Nobody else rents."""
+        """No other node is renting."""
         return True
 
     def view(self) -> ClusterView:
@@ -34,7 +34,7 @@ class NoCluster:
         raise InvariantError(f"a machine is rented while all end ({for_s:.0f} s)")
 
     async def drain(self, node: str) -> bool:
-        """There is nobody to copy its files."""
+        """No other node can copy its files."""
         return bool(node)
 
     async def resume(self, node: str) -> None:

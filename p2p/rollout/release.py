@@ -1,4 +1,4 @@
-"""A release: this source as an archive, and the steps that bring a machine to it and back."""
+"""A release: this source as an archive, and the steps that upgrade a machine to it or roll it back."""
 
 import hashlib
 import shlex
@@ -28,7 +28,7 @@ mv {folder}/source.new {folder}/source
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """A version of RingRift that can be installed on a machine beside the one that runs there."""
+    """A version of RingRift that can be installed on a machine alongside the running one."""
 
     archive: bytes
     programs: str | None = None  # a folder on the machines that has this version already

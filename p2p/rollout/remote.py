@@ -23,8 +23,8 @@ class RemoteError(RingriftError):
 async def run_as_root(host: SshHost, command: str, content: bytes = b"", limit_s: int = 300) -> str:
     """Run a shell command with `content` as its input and return its output; RemoteError if it fails.
 
-    Others on the machine can read the command, but not the input. It is ended there after `limit_s`, because closing a
-    connection ends nothing.
+    Others on the machine can read the command, but not the input. It is killed there after `limit_s`, because closing
+    the connection does not stop it.
     """
     is_locked = _has_passphrase(host)
     if is_locked and "SSH_AUTH_SOCK" not in process_environment():

@@ -1,4 +1,4 @@
-"""Brings a release to all machines of a cluster while it works.
+"""Rolls out a release to all machines of a running cluster.
 
 It is installed on all of them first, which changes nothing that runs. Then the nodes are restarted: one alone, the
 others in groups, the leader last. If a node does not become healthy, all restarted nodes are rolled back.
@@ -22,7 +22,7 @@ class RolloutTarget(Protocol):
         """The name of its node."""
 
     async def install(self) -> bool:
-        """Install the release beside what runs; True if the machine has no node yet."""
+        """Install the release alongside the running one; True if the machine has no node yet."""
 
     async def leader(self) -> str:
         """The name of the leader, "" if no node is running there."""
@@ -39,7 +39,7 @@ Done = TypeVar("Done")
 
 
 async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str], str], group: int, show: Show) -> bool:
-    """Bring the release to all machines, in groups of `group` after the first; False if a fault has ended it.
+    """Roll out the release to all machines, in groups of `group` after the first; False if a fault stopped it.
 
     `address_of` gives the address at which other nodes reach a machine, by its name.
     """

@@ -18,7 +18,7 @@ from ringrift_core.errors import StorageError
 FILE_BYTES_MAX = 1 << 20
 LINE = re.compile(r"([A-Za-z0-9][A-Za-z0-9._-]{0,63})\s+(\S+)")
 CALLERS_MAX = 10_000  # whose rate is remembered, the latest
-BURST_S = 2.0  # a caller may use the requests of so many seconds at once
+BURST_S = 2.0  # a caller may burst this many seconds' worth of requests
 
 
 class Tokens:

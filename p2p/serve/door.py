@@ -41,7 +41,7 @@ class Door:
         self._limits = limits
         self._origins = origins
         self._metrics = metrics
-        self.tokens: Tokens | None = None  # None: everybody may call
+        self.tokens: Tokens | None = None  # None: anyone may call
         self.is_closing = False  # each connection ends with its next answer
 
     @web.middleware

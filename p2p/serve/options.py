@@ -11,7 +11,7 @@ from config.environment import ConfigError, cache_dir, for_message
 from p2p.net.tls import is_loopback
 
 ORIGIN = re.compile(r"\*|https?://[^/\s]+")
-WORKERS_USUAL_MAX = 8  # without --workers; the one process that speaks HTTP keeps about so many busy
+WORKERS_USUAL_MAX = 8  # without --workers; the one process that speaks HTTP keeps about this many busy
 
 
 @dataclass(frozen=True, slots=True)

@@ -118,7 +118,7 @@ class Human:
 
 
 def say(console: Console, text: str, style: str | None = None) -> None:
-    """Print a text as it is; the terminal wraps long lines."""
+    """Print a string as it is; the terminal wraps long lines."""
     console.print(text, style=style, highlight=False, markup=False, emoji=False, soft_wrap=True)
 
 

@@ -31,7 +31,7 @@ class MismatchError(RingriftError):
 
 @dataclass(slots=True)
 class TraceCounts:
-    """Counts of what was verified, in one file or in all."""
+    """Counts of what was verified, in one file or in all of them."""
 
     games: int = 0
     plies: int = 0

@@ -2,7 +2,7 @@
 
 `check_gauntlet` shows that the games are legal and give the stored figures. This module adds that they are the games
 that were asked for, with the same agents, openings and test, and that the agents have made the decisions: those of some
-games, which nobody can foresee, are made again.
+games, chosen unpredictably, are recomputed.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -26,9 +26,9 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 
 EXAMINED = 0.1  # share of the games of a row
-GAMES_LEAST = 8  # of a row that are examined, if it has so many
+GAMES_LEAST = 8  # games of a row that are examined, if it has that many
 ROW_S = 120.0  # for examining a row; large nets on slow machines get through fewer decisions
-ODD_FEW, ODD_SHARE = 4, 0.006  # odd decisions that rounding may explain: so many, and so many more of all
+ODD_FEW, ODD_SHARE = 4, 0.006  # odd decisions that rounding may explain: a fixed number, plus a share of all
 
 Blocks = tuple[int, int, int]  # index of a row, its first block, and the one after the last
 

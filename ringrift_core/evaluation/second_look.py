@@ -23,7 +23,7 @@ from ringrift_core.players.player import positions_of
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 
-NEAR = 0.4  # of the most visits: with so many a decision was among the last four that the search compared
+NEAR = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
 SLOTS_MAX = 128  # positions searched at once
 SEED = 1  # any: without noise it does not change the best decision
 
@@ -88,7 +88,7 @@ def decisions_of(book: Book, games: Sequence[MatchGame | StoredGame]) -> tuple[I
 
 
 def by_search(evaluator: Evaluator, sims: int) -> Examiner:
-    """Examines an agent that searches with so many simulations."""
+    """Examines an agent that searches with this many simulations."""
 
     def examine(batch: GameBatch, made: IntArray) -> Odd:
         slots = np.arange(len(batch))

@@ -1,16 +1,16 @@
 """A sequential test of a candidate's share of wins, over blocks of games.
 
 A block is one opening played once in every seat rotation; the candidate wins k of its P games. The games of a block
-depend on one another in ways nobody knows, so the test asks of blocks only that their mean share k / P is at most h0
+depend on one another in unknown ways, so the test asks of blocks only that their mean share k / P is at most h0
 (H0) or at least h1 (H1), and holds its error rates for every distribution of k with such a mean.
 
 Two gamblers play against the hypotheses. The one who doubts H0 stakes a fraction f of his wealth on each block: a block
-of share x multiplies it by 1 - f + f * x / h0. While the mean is at most h0 no such factor has a mean above 1, so his
-wealth is a non-negative supermartingale and ever reaches 1 / alpha with a probability of at most alpha (Ville 1939),
-however often somebody looks and however few the losses are: no pseudo-counts, no least number of blocks. The one who
-doubts H1 stakes on losses in the same way. For single games and f = (h1 - h0) / (1 - h0) the first is Wald's likelihood
-ratio and the second its inverse; the generalised test of fishtest is the pair with f chosen in hindsight, whose error
-rates only simulation vouches for, and in its normal approximation they do not hold where losses are few.
+of share x multiplies it by 1 - f + f * x / h0. While the mean is at most h0 no such factor has a mean above 1, so the
+bettor's wealth is a non-negative supermartingale and ever reaches 1 / alpha with a probability of at most alpha (Ville
+1939), however often it is checked and however few the losses are: no pseudo-counts, no minimum number of blocks. The
+one who doubts H1 stakes on losses in the same way. For single games and f = (h1 - h0) / (1 - h0) the first is Wald's
+likelihood ratio and the second its inverse; the generalised test of fishtest is the pair with f chosen in hindsight,
+whose error rates only simulation vouches for, and in its normal approximation they do not hold where losses are few.
 
 Each gambler divides his wealth among four fractions, each the best (Kelly) against one alternative of mean h1 or more:
 games of an opening independent, some openings decided alike in all their games, all openings so, a candidate better by
@@ -33,7 +33,7 @@ from ringrift_core.errors import RulesError
 FloatArray = NDArray[np.float64]
 WEIGHTS = np.array([0.6, 0.2, 0.1, 0.1])  # wealth per alternative: independent, some alike, all alike, better again
 ALIKE = 0.4  # of the openings, in the alternative where some are decided alike
-FRACTION_MAX = 0.99  # a block without a win leaves one hundredth, so that no wealth is ever lost for good
+FRACTION_MAX = 0.99  # a block without a win leaves one hundredth, so that no wealth ever drops to zero
 HALVINGS = 50  # bisection steps on [0, FRACTION_MAX], enough to reach rounding error
 GAMES_MAX = 4  # per block: one per seat rotation
 

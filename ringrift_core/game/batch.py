@@ -75,7 +75,7 @@ def kernel_threads(games: int | None = None) -> Iterator[None]:
     """Context for calling a parallel kernel: takes a global lock and limits the threads to what `games` games need.
 
     `games` None allows all threads. The lock is needed because numba's `workqueue` layer, the only one on some systems,
-    ends the process when two threads run parallel kernels at the same time.
+    aborts the process when two threads run parallel kernels at the same time.
     """
     with ONE_AT_A_TIME:
         allowed = numba.get_num_threads()

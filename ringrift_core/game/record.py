@@ -82,7 +82,7 @@ def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, Gam
 
 
 def _json_values(text: str) -> Iterator[tuple[int, object]]:
-    """Yield (line number from 0, value) for every JSON value of a text."""
+    """Yield (line number from 0, value) for every JSON value of a string."""
     line = counted = 0
     while found := START.search(text, counted):
         start = found.start()

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class SeatLook:
-    """How a seat is told from the others, in pictures and in the terminal."""
+    """How a seat is distinguished from the others, in pictures and in the terminal."""
 
     fill: str
     edge: str

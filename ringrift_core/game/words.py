@@ -60,7 +60,7 @@ def describe(board: Board, row: Row, text: str) -> str:
 
 
 def consequences(text: str, territory: int, eliminated: int) -> str:
-    """What a ply brought its player beside what `describe` says, to follow it; "" if nothing.
+    """What a ply gained for its player, to append to what `describe` says; "" if nothing.
 
     `territory` and `eliminated` are the cells and rings that the player gained by it.
     """

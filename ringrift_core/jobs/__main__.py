@@ -2,7 +2,7 @@
 
 A job runs in this process, except for a training run on several GPUs, which has a process for each (torchrun.py).
 
-SIGTERM and SIGINT end it in good order: finished work is written first. So does the end of the process that reads the
+SIGTERM and SIGINT stop it gracefully: finished work is written first. So does the end of the process that reads the
 reports, and of the one that started the job.
 """
 
@@ -37,7 +37,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, stop.request_stop)
     signal.signal(signal.SIGINT, stop.request_stop)
     end_with_parent(stop.request_stop)
-    os.nice(max(0, NICE - os.nice(0)))  # a process of a training inherits it from its job
+    os.nice(max(0, NICE - os.nice(0)))  # a process of a training run inherits it from its job
     let_waiting_threads_sleep()
     numba.set_num_threads(1)
     asked = arguments()

@@ -1,4 +1,4 @@
-"""A training in which two sizes of net compete (docs/design/training.md).
+"""A training run in which two sizes of net compete (docs/design/training.md).
 
 The parent and a larger net are trained on the same batches. The larger one becomes the candidate if it wins its share
 of a match in which both have equal time for a decision; else the smaller one does, so no step is lost. The larger one
@@ -25,7 +25,7 @@ GAMES = 400
 
 
 def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
-    """Run the job to its end or until `stopped()`; the reports are those of a training, and one of the match."""
+    """Run the job to its end or until `stopped()`; the reports are those of a training run, and one of the match."""
     reports = [Relay(emit, number) for number in range(2)]
     with ranks(spec) as rank:
         for each, report in zip(trainings_of(spec, rival), reports, strict=True):
@@ -51,7 +51,7 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
 
 
 def trainings_of(spec: TrainingSpec, rival: RivalSpec) -> tuple[TrainingSpec, TrainingSpec]:
-    """The trainings of the parent and of the larger net, each in a folder of its own."""
+    """The training runs of the parent and of the larger net, each in its own folder."""
     own = {"rival": None, "registry": None}
     known = rival.kept if is_net(rival.kept, rival.size) else spec.parent
     return (
@@ -69,7 +69,7 @@ def is_net(path: Path, size: str) -> bool:
 
 
 class Relay:
-    """Passes on the reports of one of the two trainings, as parts of a single one; keeps the last one."""
+    """Passes on the reports of one of the two training runs, as parts of a single one; keeps the last one."""
 
     def __init__(self, emit: Emit, number: int) -> None:
         self.done: dict[str, object] = {}

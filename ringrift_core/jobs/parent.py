@@ -1,7 +1,7 @@
 """Ends a job when the process that started it ends.
 
 Linux sends SIGTERM as soon as the thread that started the job ends, so that thread must live as long as the job should
-run. On other systems the job notices at its next report that nobody reads it.
+run. On other systems the job notices at its next report that nobody is reading it.
 """
 
 import ctypes

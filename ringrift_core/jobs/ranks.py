@@ -42,7 +42,7 @@ def take_own_gpu(local_rank: int, devices: int) -> None:
 
 
 def device_of(spec: TrainingSpec) -> torch.device:
-    """The device of this process: under torchrun each local rank has a CUDA device of its own."""
+    """The device of this process: under torchrun each local rank has its own CUDA device."""
     device = choose_device(spec.device)
     if device.type == "cuda" and dist.is_initialized():
         return torch.device("cuda", dist.get_node_local_rank())

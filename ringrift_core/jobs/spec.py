@@ -85,7 +85,7 @@ class SelfplaySpec(Spec):
     opponents: tuple[OpponentSpec, ...] = ()
     slots: Annotated[int, Field(ge=1, le=65_536)] | None = None  # games at once; None: the model's best batch
     memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # to choose `slots` by; None: no limit
-    shard_seconds: Annotated[float, Field(ge=0, le=3600)] = 30.0  # most that a finished game waits for its shard
+    shard_seconds: Annotated[float, Field(ge=0, le=3600)] = 30.0  # longest wait of a finished game for its shard
     unfinished: Path | None = None  # folder in which a stopped job leaves its games to the next one; None: lost
     record: RecordSpec | None = None  # None: no game is kept with search data
     device: Device = "auto"
@@ -104,7 +104,7 @@ class SelfplaySpec(Spec):
 
 
 def searches_of(sims: int, cheap_sims: int | None, full_share: float | None) -> tuple[int, float]:
-    """Simulations of a cheap search, and the share of full ones; None: the default for so many simulations."""
+    """Simulations of a cheap search, and the share of full ones; None: the default for this many simulations."""
     if full_share is None:
         full_share = 1.0 if sims < CHEAP_FROM else CAPPED_SHARE
     return (sims // CHEAP_PART if cheap_sims is None else cheap_sims), full_share

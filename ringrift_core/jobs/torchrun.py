@@ -1,4 +1,4 @@
-"""Runs a training as several processes, one on each GPU of its job, with PyTorch's launcher as a child.
+"""Runs a training run as several processes, one on each GPU of its job, with PyTorch's launcher as a child.
 
 The job passes on signals, errors and the exit code of these processes. They write their reports to its standard output,
 and none of them outlives it. `python -m ringrift_core.jobs.torchrun` is PyTorch's launcher, which ends with the job.
@@ -36,7 +36,7 @@ NCCL_SHARED_BYTES = 512 << 20  # enough for 8 GPUs: NCCL puts 10 MB there for ea
 
 
 def processes_for(spec: AnySpec, wanted: int = 0) -> int:
-    """How many processes a job has: for a training `wanted`, or one on each of as many GPUs as divide its batch."""
+    """How many processes a job has: for a training run `wanted`, or one on each of as many GPUs as divide its batch."""
     if not isinstance(spec, TrainingSpec) or is_rank():
         return 1
     if wanted or spec.device == "cpu":

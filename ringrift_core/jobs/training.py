@@ -124,7 +124,7 @@ class Run:
             self._wait()
         sample = sample_of(self._stream_of(self._window), self._assembler)
         steps = StepTimer(self._net, self._device, spec.batch // rank.of, sample)
-        threads = self._cores if self._device.type == "cpu" else 1  # beside a GPU cores are for loaders
+        threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
         way = fastest_steps(steps, TuningChoices(spec.precision, threads), spec.out / TUNED)
         if rank.writes:
             self._wait()

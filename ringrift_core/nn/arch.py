@@ -1,4 +1,4 @@
-"""The sizes of nets; in a file of their own, so that they are known without torch."""
+"""The sizes of nets; in a separate file, so that they are available without torch."""
 
 from dataclasses import dataclass
 

@@ -24,7 +24,7 @@ Answer = tuple[npt.NDArray[np.float32], npt.NDArray[np.float32]]
 
 
 class CardNet:
-    """A copy of a net on a GPU, with a stream of its own; each batch takes one copy to the GPU and one wait."""
+    """A copy of a net on a GPU, with its own stream; each batch takes one copy to the GPU and one wait."""
 
     def __init__(self, net: Net, device: torch.device, dtype: torch.dtype, *, compiled: bool = False) -> None:
         """`compiled`: let torch.compile fuse operations; the first call can then take minutes (compiled_trunk.py)."""

@@ -50,7 +50,7 @@ class CpuLearner(nn.Module):
 
 
 class Plan:
-    """What stays the same during a training."""
+    """What stays the same during a training run."""
 
     def __init__(self, net: Net) -> None:
         self.net = net

@@ -33,7 +33,7 @@ class Layer:
 
 
 def size_of_net(game: str, size_bytes: int) -> str:
-    """The size of the net for a game whose checkpoint has about so many bytes."""
+    """The size of the net for a game whose checkpoint has about this many bytes."""
     return min(ARCHS, key=lambda size: abs(size_bytes - WEIGHT_BYTES * weights_of(game, size)))
 
 

@@ -1,6 +1,6 @@
 """Writes a net as an ONNX graph (docs/formats/exported-net.md).
 
-The graph computes what net.py does, but for all action ids at once, so that whoever runs it needs no lists of legal
+The graph computes what net.py does, but for all action ids at once, so that the caller needs no lists of legal
 ids. It is built node by node: PyTorch's exporter would need further packages, and follows lists of varying length
 badly. tests/unit/nn/test_export.py compares the two.
 """

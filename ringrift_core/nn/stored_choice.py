@@ -1,8 +1,8 @@
 """Keeps measured choices in files, so that not every job has to measure.
 
-A file has the `question` that its choice answers: a text with everything that affects the speed, such as the work, the
-net, the processor, the instructions that torch uses of it, and the version of torch. A choice for another question is
-ignored, for example one from another machine with the same home folder.
+A file has the `question` that its choice answers: a string with everything that affects the speed, such as the work,
+the net, the processor, the instructions that torch uses of it, and the version of torch. A choice for another question
+is ignored, for example one from another machine with the same home folder.
 
 A measurement can be disturbed by other work on the machine. So a choice in the cache folder is valid for VALID_S only,
 and twice as long after each measurement that confirms it.
@@ -109,7 +109,7 @@ def kept_choice(path: Path, question: str, choose: Measure) -> RunSettings:
 
 
 def digest(text: str) -> str:
-    """A short name for a file, from a text."""
+    """A short name for a file, from a string."""
     return sha256(text.encode()).hexdigest()[:16]
 
 

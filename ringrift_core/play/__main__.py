@@ -180,7 +180,7 @@ def serve(room: RequestHandler, requests: BinaryIO, answers: BinaryIO) -> None:
 
 
 def end_process(failure: threading.ExceptHookArgs) -> None:
-    """End the process when a thread fails: without it nothing would continue."""
+    """Exit when a thread fails: without it nothing would continue."""
     traceback.print_exception(failure.exc_value)
     os._exit(1)
 

@@ -1,6 +1,6 @@
 """Finds puzzles in a finished game: positions in which one ply wins and no other comes close.
 
-A short search picks positions that look decisive. There the position after every legal ply gets a search of its own,
+A short search picks positions that look decisive. There the position after every legal ply gets its own search,
 so that no second solution is missed; a longer one then has to agree. A puzzle is the harder, the less the net likes its
 solution before any search.
 """
@@ -16,7 +16,7 @@ from ringrift_core.play.tape import Tape, in_a_row, turn_along
 from ringrift_core.play.thinker import Assessment, Snapshot, Thinker
 
 PLIES = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
-POSITIONS_MAX = 24  # the last of a game that have so many plies: games are decided late
+POSITIONS_MAX = 24  # the last of a game that have this many plies: games are decided late
 CHECKED_MAX = 4  # positions of a game
 SIMS = 256  # for the position after each ply, in the check
 SHORTER = 4  # times fewer simulations in the searches before it

@@ -1,6 +1,6 @@
 """What the HTTP API tells of recorded games and of games in play; other nodes send the same records.
 
-Cells are numbered as in `ringrift_core.game.board`. The state of a cell is a text: "" empty, `s112` a stack with its
+Cells are numbered as in `ringrift_core.game.board`. The state of a cell is a string: "" empty, `s112` a stack with its
 owner digits from bottom to top, `m1` a marker, `c2` territory. Seats are counted from 1, lists are by seat.
 """
 
@@ -174,7 +174,7 @@ class PlayEndAnswer(PlayRecord):
 
 
 class PlayerRow(PlayRecord):
-    """Somebody to play against."""
+    """An opponent."""
 
     who: str  # to be named in `POST /play`
     name: str

@@ -1,6 +1,6 @@
 """Shelf: the games in the folders of a node, as a list and one by one.
 
-ID~NODE        a recorded game with search data, in a file of its own on that node
+ID~NODE        a recorded game with search data, in its own file on that node
 STEM.NUMBER    a game of a shard or a stored match, on every node that has the file
 """
 
@@ -221,7 +221,7 @@ class Shelf:
         raise MissingGameError(f"the game {stem}~{node}", node=node)
 
     def _filed(self, path: Path) -> tuple[GameHead, Tape]:
-        """A game in a file of its own; one that was replayed before is only continued."""
+        """A game in its own file; one that was replayed before is only continued."""
         at, game = _changed_at(path), read_game(path)
         tape = self._tapes.pop(path.name, None)
         if tape is None or tuple(it.id for it in tape.made) != game.choices[: len(tape.made)]:

@@ -1,6 +1,6 @@
 """Studies: the reviews and puzzles that people have asked for.
 
-They take seconds, so a thread of their own computes them one after the other, and requests only ask how far they are.
+They take seconds, so a separate thread computes them one at a time, and requests only poll their progress.
 """
 
 from collections.abc import Callable, Mapping, Sequence

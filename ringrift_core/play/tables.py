@@ -250,7 +250,7 @@ class Tables:
         return table
 
     def _make_room(self) -> None:
-        """End the game that was left longest, if there are too many; BusyError if all are played."""
+        """Drop the longest-idle game if there are too many; BusyError if all are active."""
         if len(self._tables) < TABLES_MAX:
             return
         oldest = min(self._tables.values(), key=lambda it: it.at)

@@ -1,6 +1,6 @@
 """Finds the decisions of computer players, the hints for people, and the chances in the positions of a game.
 
-Nets stay loaded, the latest few. Each search gets arrays of its own and frees them, so that idle games take no memory.
+Nets stay loaded, the latest few. Each search gets its own arrays and frees them, so that idle games take no memory.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

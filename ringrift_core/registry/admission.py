@@ -66,7 +66,7 @@ def admit_read(
     *,
     moves: bool = False,
 ) -> AdmittedNet | None:
-    """Register a checkpoint without torch, if `is_read` says of its digest that somebody has read it whole.
+    """Register a checkpoint without torch, if `is_read` says that its digest was already fully verified.
 
     None when it must be read first, by `admit`; a net that is registered already never must. RulesError for a
     registered net of another game. With `moves` the registry takes the file itself instead of a copy.

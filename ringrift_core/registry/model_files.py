@@ -1,7 +1,7 @@
 """Manages a registry's files: versions by digest, and for each configuration the canonical file, its backup and a link.
 
 Every file is written under a temporary name, read back and compared, then renamed atomically. The canonical file, which
-has the net in production, is a copy of its own, never a link into the versions. The one that it replaces becomes the
+has the net in production, is a separate copy, never a link into the versions. The one that it replaces becomes the
 backup without being copied. The caller decides which version is installed.
 """
 
@@ -37,7 +37,7 @@ class ModelFiles:
         return self.root / f"canonical_{key}{SUFFIX}"
 
     def backup(self, key: ConfigKey) -> Path:
-        """The path of the backup: the canonical file before the present one."""
+        """The path of the backup: the canonical file before the current one."""
         return self.backups / f"canonical_{key}{SUFFIX}.bak"
 
     def link(self, key: ConfigKey) -> Path:

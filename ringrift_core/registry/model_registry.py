@@ -92,7 +92,7 @@ class ModelRegistry:
     def register_read(
         self, path: Path, now: datetime, key: ConfigKey, is_read: Callable[[str], bool], *, moves: bool = False
     ) -> ModelVersion | None:
-        """Register a net as `register` does, but without its weights and torch, if somebody has read it whole before.
+        """Register a net as `register` does, but without its weights and torch, if it was already fully verified.
 
         `is_read` tells that of a digest. None when it says no, or when the file does not describe itself: then only
         `register` can do it. A net that is registered already needs neither. With `moves` the registry takes the file

@@ -1,7 +1,7 @@
 """Merges shards, so that a folder has few files after months of selfplay.
 
 A merged shard has the same games, and its manifest names its parts (docs/formats/shard.md). The parts stay where they
-are: whoever deletes them must know that the merged shard is safe.
+are: code that deletes them must know that the merged shard is safe.
 """
 
 import json

@@ -1,8 +1,8 @@
 """Says which shards are merged, and when: shared by merge.py and the node, which loads no code that computes.
 
-A training reads whole shards, of which it chooses some from its window (training/shard_choice.py). So that they come
-from many parts of the window, merged shards stay small. Only shards that are large themselves, as those of GPUs, make
-large ones, and only a day later: machines that play so fast have no window as long as that.
+A training run reads whole shards, of which it chooses some from its window (training/shard_choice.py). So that they
+come from many parts of the window, merged shards stay small. Only shards that are large themselves, as those of GPUs,
+make large ones, and only a day later: machines that play so fast have no window as long as that.
 """
 
 PARTS_LEAST = 8  # fewer are not worth the copying
@@ -13,12 +13,12 @@ LARGE_AGE_S = 86_400.0  # of large shards that are merged, counted from the newe
 
 
 def rows_max(rows: int) -> int:
-    """The most rows of a merged shard whose first part has so many."""
+    """The maximum rows of a merged shard whose first part has this many."""
     return LARGE_ROWS_MAX if rows > LARGE_ROWS else ROWS_MAX
 
 
 def is_due(rows: int, at: float, newest: float, before: float) -> bool:
-    """Whether a shard with so many rows, made `at` a time, may be merged with others that were made `before` a time.
+    """Whether a shard with this many rows, made `at` a time, may be merged with others that were made `before` a time.
 
     `newest` is when the newest shard of the folder was made. All times are in unix seconds.
     """

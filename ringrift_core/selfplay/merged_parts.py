@@ -1,6 +1,6 @@
 """Finds the games of shards in the merged shard that names them as its parts.
 
-A manifest may come from another node and name any shards, so whoever deletes a part compares the games first.
+A manifest may come from another node and name any shards, so code that deletes a part compares the games first.
 """
 
 from collections.abc import Iterable

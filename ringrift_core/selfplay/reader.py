@@ -51,7 +51,7 @@ def answer_to(question: Question) -> Answer:
 
 
 def searched_again(question: Question) -> Comparison:
-    """Search some of a shard's games again; whoever has sent the shard cannot know which."""
+    """Search some of a shard's games again; the sender cannot know which."""
     shard, rng = read_shard(question.shard), np.random.default_rng(secrets.randbits(64))
     number = int(question.share * len(shard) + rng.random())
     judge = judge_called(question.player, shard.manifest.head.config_key) if number else None

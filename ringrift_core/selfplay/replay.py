@@ -16,7 +16,7 @@ from ringrift_core.selfplay.played_game import Uint16Array
 
 Int16Array = npt.NDArray[np.int16]
 
-# most that one kernel call replays when games are only checked; limits the memory
+# maximum that one kernel call replays when games are only checked; limits memory
 CHUNK_GAMES = 64
 CHUNK_ROWS = 4096
 PROBLEMS = {

@@ -1,4 +1,4 @@
-"""Reads and writes shards: replayable games in a `.npz` file beside a JSON manifest (docs/formats/shard.md).
+"""Reads and writes shards: replayable games in a `.npz` file with a JSON manifest (docs/formats/shard.md).
 
     rows = read_shard("data/0123456789abcdef.npz").samples()
 

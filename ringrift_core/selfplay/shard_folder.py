@@ -12,7 +12,7 @@ LEFTOVER_AGE_S = 3600.0  # an unfinished file that has not changed for this long
 def shards_in(folder: Path) -> list[Path]:
     """The `.npz` path of every manifest in a folder, sorted; StorageError when it cannot be listed.
 
-    Other JSON files are left out: a manifest is named like a shard or has arrays beside it.
+    Other JSON files are left out: a manifest is named like a shard or has arrays next to it.
     """
     return sorted(
         path.with_suffix(ARRAYS)

@@ -218,7 +218,7 @@ def _names(folder: Path) -> list[str]:
 
 
 def _version(path: Path) -> str | None:
-    """A text that changes when a file is replaced; None if the file is missing."""
+    """A string that changes when a file is replaced; None if the file is missing."""
     try:
         state = path.stat()
     except OSError:

@@ -14,7 +14,7 @@ Counts = tuple[int, int]  # positions at which the shard was the nearer and the 
 
 
 class Comparison(BaseModel):
-    """What shards say, beside second searches: which is farther from the first ones."""
+    """Compares what shards recorded with second searches: which is farther from the first searches."""
 
     model_config = ConfigDict(frozen=True)
 

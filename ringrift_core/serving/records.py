@@ -119,7 +119,7 @@ class GameResult(PlayRecord):
 
 
 class Continuation(PlayRecord):
-    """The plies that nobody has a choice about, and who is to move after them."""
+    """The forced plies, and who is to move after them."""
 
     forced: tuple[str, ...]
     to_move: int | None  # seat; None: the game is over

@@ -117,7 +117,7 @@ class Lane:
 
 
 class Searches:
-    """All lanes of a worker. Whoever adds questions limits their number."""
+    """All lanes of a worker. The caller limits the number of questions."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         """`clock` gives the time in which questions state their end."""

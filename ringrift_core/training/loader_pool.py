@@ -30,7 +30,7 @@ ERROR_BYTES_MAX = 1 << 16
 
 
 class LoaderPool:
-    """Loader processes for one run; `with` starts and ends them."""
+    """Loader processes for one run; `with` starts and stops them."""
 
     def __init__(self, stream: SampleStream, builder: BatchBuilder, rank: Rank, step: int, count: int) -> None:
         """Prepares what follows the stream's cursor; `step` is the number of the next step."""
@@ -59,7 +59,7 @@ class LoaderPool:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """End the processes, whatever they are doing."""
+        """Stop the processes, whatever they are doing."""
         self._running.close()
 
     def batches(self) -> Iterator[Batch]:
@@ -97,7 +97,7 @@ class LoaderProcess:
     """One loader, as the process that trains sees it."""
 
     def __init__(self, order: LoaderOrder, ring: tuple[int, int]) -> None:
-        """Start it, in a session of its own: a signal to the job's group asks the job to save, which needs batches."""
+        """Start it, in its own session: a signal to the job's group asks the job to save, which needs batches."""
         self._descriptor = os.memfd_create("ringrift-batches")
         self._errors = os.memfd_create("ringrift-errors")
         try:
@@ -144,7 +144,7 @@ class LoaderProcess:
         return (*builder.sent(block, layout), layout.views(block.numpy())["starts"])
 
     def end(self) -> None:
-        """End it; it has nothing to save."""
+        """Stop the process; it has nothing to save."""
         self._process.kill()
         self._process.wait()
         self._acks.close()

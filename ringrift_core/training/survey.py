@@ -48,7 +48,7 @@ class FoundShard:
 class Survey:
     """The shards of a configuration; StorageError when a folder cannot be listed.
 
-    Shards of other configurations are passed over. Those with a manifest that cannot be used are `refused`.
+    Shards of other configurations are skipped. Those with a manifest that cannot be used are `refused`.
     """
 
     def __init__(self, folders: Iterable[Path], key: ConfigKey) -> None:
@@ -143,7 +143,7 @@ def reason_of(path: Path, error: StorageError) -> str:
 
 
 def _stems(folder: Path) -> Iterator[str]:
-    """The names of the shards in a folder: other JSON files are neither named like one nor have arrays beside them."""
+    """The names of the shards in a folder: other JSON files are neither named like one nor have arrays next to them."""
     try:
         names = frozenset(os.listdir(folder))
     except OSError as error:

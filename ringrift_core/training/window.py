@@ -26,7 +26,7 @@ from ringrift_core.training.shard_choice import WHOLE_WINDOW, ShardChoice
 from ringrift_core.training.shard_inspector import ShardInspector, read_any
 from ringrift_core.training.survey import FoundShard, Survey
 
-NET_ROWS = 40_000  # from nets: with so many, a window has none from the heuristic, which have less to teach
+NET_ROWS = 40_000  # from nets: with this many, a window has none from the heuristic, which have less to teach
 
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 Count = Annotated[int, Field(ge=0, le=1 << 53)]  # exact as a float

@@ -93,7 +93,7 @@ class Measured(Fact):
     cores: int = 1  # for jobs
     slots: int | None = None  # jobs that may share a GPU, by the settings; None: one per core
     batch: int = 256  # samples in a training step
-    threads: int = 1  # processes of a training, which prepare its samples
+    threads: int = 1  # processes of a training run, which prepare its samples
     precision: str = "auto"  # of training, by the settings
     choices: str = ""  # folder with the settings that were fastest for each net, which jobs use
     gpus: tuple[MeasuredGpu, ...] = ()

@@ -1,7 +1,7 @@
 """Trial: runs selfplay and training on all GPUs of this machine for some seconds each, and measures them.
 
-The jobs are those of a node: the same orders, launcher, environment and number of jobs on each GPU. They work in a
-folder of their own, with a net of random weights and with games that the heuristic plays at the beginning.
+The jobs are those of a node: the same orders, launcher, environment and number of jobs on each GPU. They work in their
+own folder, with a net of random weights and with games that the heuristic plays at the beginning.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ from ringrift_core.errors import RingriftError
 
 NET_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.bare_net")
 GAMES = 400  # of the heuristic, to learn from
-PASSES, ROWS = 1000.0, 1 << 40  # so many that training does not end by itself
+PASSES, ROWS = 1000.0, 1 << 40  # enough that training never finishes on its own
 AUTO_BATCH = 512  # what the loop chooses where one GPU plays and learns
 END_S = 1.0  # until the driver has forgotten processes that ended
 LOOKS, LOOK_S = 8, 0.25  # at the GPUs before anything runs there
@@ -73,7 +73,7 @@ class Trial:
     def __init__(
         self, settings: Settings, plan: Plan, folder: Path, probe: GpuProbe, say: Callable[[str], None]
     ) -> None:
-        """`folder` is empty, and somebody else removes it."""
+        """`folder` is empty, and the caller removes it."""
         self._settings = settings
         self._plan = plan
         self._folder = NodeFolder(folder)
@@ -193,7 +193,7 @@ class Trial:
         return BareNet.model_validate(report["net"])
 
     async def _done(self, child: Child, limit_s: float) -> Report:
-        """The last report of a job that ends by itself; TrialError when it fails or takes too long."""
+        """The last report of a job that ends on its own; TrialError when it fails or takes too long."""
         watch = JobWatch("", "", child)
         try:
             async with asyncio.timeout(limit_s):
