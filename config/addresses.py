@@ -1,4 +1,4 @@
-"""Parses addresses of nodes in the forms that people write into HOST:PORT, with an IPv6 address in brackets."""
+"""Parses node addresses, as people write them, into HOST:PORT, with IPv6 addresses in brackets."""
 
 import ipaddress
 import re

@@ -1,4 +1,4 @@
-"""Sections that `unified_loop.yaml` files of earlier programs have, and what does their work now."""
+"""Sections found in `unified_loop.yaml` files of earlier programs, and what replaces them."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""Keeps Python names importable that version 0.1.0 documented and that have moved since, with a DeprecationWarning.
+"""Keeps Python names that version 0.1.0 documented importable after they moved, with a DeprecationWarning.
 
     from managers.event_journal import EventJournal    # is managers.events.event_journal
 

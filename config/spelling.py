@@ -1,4 +1,4 @@
-"""Corrects values of settings that are written in another form than the schema expects.
+"""Normalizes setting values that are written in a different form than the schema expects.
 
 A number in quotes, a whole number written as `2.0` and a choice in capitals are unambiguous and accepted. A name that
 YAML reads as a number, and a number that people and YAML read differently, are errors that say what to write. The

@@ -1,4 +1,4 @@
-"""Decodes text files in the forms in which editors, Windows and spreadsheets save them.
+"""Decodes text files as editors, Windows and spreadsheets save them.
 
 A byte-order mark names the encoding; without one the file is UTF-8. Any other encoding is refused, since a file in a
 code page does not say which one it is.

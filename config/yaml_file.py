@@ -1,6 +1,6 @@
 """Reads YAML files into entries with their line numbers; every fault in a file is a ConfigError with its line.
 
-Plain data only: mappings, lists, texts, numbers, true, false, null. No anchors, aliases, tags or duplicate keys; size
+Plain data only: mappings, lists, strings, numbers, true, false, null. No anchors, aliases, tags or duplicate keys; size
 and depth are limited. `1e-3` is a number here (in YAML 1.1 it is a string), a date is a string, and a tab is accepted
 in place of a space, except in the indent of a block.
 """

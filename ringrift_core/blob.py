@@ -1,4 +1,4 @@
-"""Names files by digests of their content and of their chunks, so that each chunk can be verified whoever sends it."""
+"""Names files by digests of their content and of their chunks, so that each chunk can be verified on arrival."""
 
 import hashlib
 from dataclasses import dataclass

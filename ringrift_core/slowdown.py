@@ -1,4 +1,4 @@
-"""Measures what keeps the processor of this machine from computing: a CPU quota that stops processes, and heat."""
+"""Measures what throttles this machine's processor: CPU quotas and heat."""
 
 import time
 from collections.abc import Callable

@@ -1,9 +1,10 @@
-"""HealthCheckOrchestrator: how a node is, this one or another, in one record with its reasons.
+"""HealthCheckOrchestrator: the health of this node or another, as one record with its reasons.
 
     health = await checks.check_node_health("gpu-node-1")
 
-This node is judged by its services, its machine and whether its state can be written. Another one is asked, within
-PROBE_S; one that has not answered several times is left alone for a while (circuit_breaker.py) and unknown until then.
+This node is judged by its services, its machine and whether its state can be written. Other nodes are probed, with the
+timeout PROBE_S. One that fails to respond several times is skipped for a while (circuit_breaker.py) and reported as
+unknown.
 """
 
 import asyncio

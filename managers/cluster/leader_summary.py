@@ -1,4 +1,4 @@
-"""LeaderSummary: what the leader tells every node with the answer to its heartbeat, so that all show the same."""
+"""LeaderSummary: what the leader returns for each heartbeat, so that all nodes show the same status."""
 
 from collections.abc import Mapping
 from itertools import islice

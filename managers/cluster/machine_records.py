@@ -1,4 +1,4 @@
-"""What nodes say of their machines and versions, to each other and in `/status`."""
+"""What nodes report about their machines and versions, to each other and in `/status`."""
 
 from typing import Annotated
 

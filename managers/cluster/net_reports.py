@@ -1,4 +1,4 @@
-"""What the nodes report of the champions' nets: which they have installed, and how far the others are."""
+"""What nodes report about the champions' nets: which are installed, and the download progress of the rest."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

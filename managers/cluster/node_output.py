@@ -1,4 +1,4 @@
-"""NodeOutput: what each node makes over time, measured from the counts of games in the replicated state."""
+"""NodeOutput: what each node produces over time, measured from the counts of games in the replicated state."""
 
 from dataclasses import dataclass
 

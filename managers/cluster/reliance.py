@@ -1,4 +1,4 @@
-"""Reliance: members that the leader cannot rely on now, by what it has found out itself.
+"""Reliance: members that the leader cannot currently rely on, based on its own observations.
 
 Such nodes do not start jobs (unstarted.py), submit results that fail verification (managers/promotion/evidence.py),
 have trained nets that no node can fetch, or send games that do not match their net.

@@ -1,4 +1,4 @@
-"""Sightings: what the leader last heard of each node. Pure: times are arguments.
+"""Sightings: what the leader last heard from each node. Pure: times are arguments.
 
 A node reports its health with every heartbeat; only the latest report of its latest session counts. The leader's own
 report is not kept here.

@@ -1,7 +1,7 @@
-"""Silence: for how long each member has not been heard. Leases, `/status` and the choice of voters are judged by it.
+"""Silence: how long each member has been out of contact. Leases, `/status` and voter selection depend on it.
 
-Members are heard by gossip. Those that take no part in it, as nodes of version 0.1.0, are heard when they send the
-leader a heartbeat, and elsewhere when the leader says so. Pure: times are arguments, in monotonic seconds.
+Contact is normally observed through gossip. For members that do not gossip, such as nodes of version 0.1.0, the leader
+relies on their heartbeats, and other nodes on the leader's summary. Pure: times are arguments, in monotonic seconds.
 """
 
 from collections.abc import Mapping

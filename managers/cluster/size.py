@@ -1,4 +1,4 @@
-"""From which size on a cluster is large: its nodes then know the files of their neighbours only."""
+"""The size at which a cluster counts as large: its nodes then track only their neighbours' files."""
 
 from managers.state.cluster_state import ClusterState
 from managers.state.members import nodes_in

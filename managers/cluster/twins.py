@@ -1,4 +1,4 @@
-"""Twins: notices nodes of which two processes run, because a data folder was copied together with its key."""
+"""Twins: detects two processes running as the same node, because a data folder was copied with its key."""
 
 from managers.state.members import Member
 

@@ -1,7 +1,8 @@
-"""Unstarted jobs: takes jobs back that a node was given and does not start, so that another one gets them. Pure.
+"""Unstarted jobs: reclaims jobs that a node was assigned but does not start, so that another gets them. Pure.
 
-A node starts a job once it has fetched what the job needs, and names the job in its heartbeats meanwhile. One that does
-not even do that has SILENT_S. Who lets several jobs lapse in a row gets the next ones after growing pauses.
+A node starts a job once it has fetched what the job needs, and lists the job in its heartbeats in the meantime. A node
+that does not even list it loses the job after SILENT_S. A node that lets several jobs lapse in a row waits longer and
+longer for the next ones.
 """
 
 from collections.abc import Collection, Mapping

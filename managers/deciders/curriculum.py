@@ -1,7 +1,7 @@
 """Curriculum weights: a configuration that is improving gets more games, a stagnant one fewer.
 
-The weights are computed from the state on each call and stored nowhere. By an exponential average, each net moves the
-weight towards its largest value (promoted, passed) or its smallest one (not passed, rolled back).
+The weights are computed from the state on each call and stored nowhere. Through an exponential moving average, each net
+moves the weight towards its largest value (promoted, passed) or its smallest one (not passed, rolled back).
 """
 
 from collections.abc import Mapping

@@ -1,6 +1,6 @@
 """Decision: the commands that a controller proposes, and what it waits for and why.
 
-Every controller is a pure `decide(state, now)`: it compares the state with what it should be and returns the missing
+Every controller is a pure `decide(state, now)`: it compares the state with the desired state and returns the missing
 steps. It may be called at any time and repeatedly, because the state refuses a command that comes too late.
 """
 

@@ -1,4 +1,4 @@
-"""Dispatcher: assigns queued jobs to nodes, and ends selfplay jobs to make room for others.
+"""Dispatcher: assigns queued jobs to nodes, and cancels selfplay jobs to make room for others.
 
 Jobs are placed by priority, which rises while they wait. NodeSelector ranks the nodes, and the best one with room gets
 the job. A job that computes with a net goes to a free GPU slot first; selfplay by the heuristic leaves a core free for
@@ -6,8 +6,8 @@ each free GPU slot while there are other cores. A job that ran out of memory on 
 enough, if there is one.
 
 Selfplay keeps a share of every node's cores, except against canaries, which are short, and against a training run while
-a gauntlet is running, since training starts only after new games. A job that finds no free core takes that of the
-smallest selfplay job, of equal ones the youngest. That job is cancelled, not requeued: its games are on the disk and
+a gauntlet is running, since training starts only after new games. A job that finds no free core preempts the smallest
+selfplay job, or the newest if several are equal. That job is cancelled, not requeued: its games are on the disk and
 count, and which configuration plays next is decided again. A requeued job would start its time over with each
 interruption and never finish.
 """

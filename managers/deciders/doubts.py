@@ -1,7 +1,7 @@
 """Doubts: members whose results failed verification. The leader remembers them for a while.
 
-They train and judge nothing meanwhile (trust.py), and people read their names in the advice. A new leader knows nothing
-of them, and finds out by the same checks.
+In the meantime they get no training or testing jobs (trust.py), and `/advice` names them. A new leader starts without
+this list and rebuilds it through the same checks.
 """
 
 import logging

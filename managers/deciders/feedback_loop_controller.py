@@ -1,7 +1,7 @@
 """FeedbackLoopController: queues gauntlets of the newest net, and cancels outdated ones.
 
-Learning does not wait for verdicts: the newest net has a gauntlet whenever they have not taken more than their share of
-the time. Gauntlets that ended without a verdict or met a former champion are repeated.
+Learning does not wait for verdicts: the newest net gets a gauntlet whenever gauntlets have not taken more than their
+share of the time. Gauntlets that ended without a verdict or met a former champion are repeated.
 """
 
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""Decides when a configuration may have its next gauntlet: they get a share of the time, the rest is for learning."""
+"""Decides when a configuration may have its next gauntlet: gauntlets get only a share of the time."""
 
 from managers.state.cluster_state import ClusterState
 

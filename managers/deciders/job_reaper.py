@@ -1,6 +1,6 @@
 """JobReaper: expires the leases of silent nodes, which requeues their jobs.
 
-Leases belong to nodes, not to jobs, and are renewed outside the log: a node keeps its jobs as long as it is heard
+Leases belong to nodes, not to jobs, and are renewed outside the log: a node keeps its jobs as long as it is in contact
 (managers/cluster/silence.py).
 """
 

@@ -1,10 +1,10 @@
-"""LearningPace: chooses steps, batches and simulations by what the cluster's machines can do; pure.
+"""LearningPace: chooses steps, batches and simulations from the speed of the cluster's machines; pure.
 
-A loop learns best when each new row is drawn about PASSES times. So a run learns from all rows that are new since the
+A loop learns best when each new row is sampled about PASSES times. So a run learns from all rows that are new since the
 last one, unless that would take longer than RUN_S. Where training cannot keep up with selfplay, selfplay searches more
 deeply: it then makes fewer rows with better targets, at the same cost.
 
-All speeds come from the latest runs in the state. What a person has set is never changed.
+All speeds come from the latest runs in the state. Values that a user has set are never changed.
 """
 
 from collections.abc import Iterator, Mapping

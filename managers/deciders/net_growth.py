@@ -1,7 +1,7 @@
 """Decides when nets grow; pure.
 
-Now and then a run trains the next larger net as well, and the one that plays better in the same time continues
-(ringrift_core/jobs/contest.py). So nets grow when it pays, on any machines.
+Occasionally a run trains the next larger net as well, and the one that plays better in the same time continues
+(ringrift_core/jobs/contest.py). Nets therefore grow only when it pays off, on any hardware.
 """
 
 from config.schema import Settings

@@ -2,7 +2,7 @@
 
 Nodes that cannot take the job are ranked last, with a reason. The others get a weighted score of four parts in [0, 1]:
 throughput (the node's speed at such jobs, relative to the fastest node), reliability (how few of its latest jobs
-failed), free (its share of free cores) and locality (how much of the job's games or nets the node has made itself). A
+failed), free (its share of free cores) and locality (how much of the job's games or nets the node produced itself). A
 node that has not run such a job counts as fast; where the job computes on GPUs, one without a free GPU counts as slow.
 """
 

@@ -4,8 +4,8 @@ Selfplay jobs run until they are cancelled: when their time is up and another co
 the first net is ready, or when another job needs the core. Their node gives them each new net while they run. Nodes of
 older versions do not, so a job also ends when its first net has been outdated for a long time.
 
-In a large cluster a job has many cores (selfplay_teams.py). Such a team is made for the room that a machine has now; if
-that room is gone before the team gets there, it is cancelled.
+In a large cluster a job has many cores (selfplay_teams.py). Such a team is sized for a machine's current free capacity;
+if that capacity is gone before the team starts, it is cancelled.
 """
 
 from collections import Counter

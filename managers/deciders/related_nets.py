@@ -1,4 +1,4 @@
-"""Chooses what a configuration without a net begins with: the champion of a related one, if the cluster has any.
+"""Chooses the initial net of a configuration that has none: a related configuration's champion, if any.
 
 Nets work on every board of their shape and with any number of players, once they are adapted (ringrift_core/nn/
 adaptation.py). Such a net passes its gauntlet long before one that begins with games of the heuristic. Pure.

@@ -1,4 +1,4 @@
-"""RollbackManager: replaces a champion by the one before it when games show that it is weaker, or fails too often.
+"""RollbackManager: restores the previous champion when games show that the current one is weaker or fails too often.
 
 `RollbackPolicy` gets the champion's canary games and the failed games of its jobs; its test is valid after any number
 of games. The state applies the rollback as a compare-and-set and blocks the digest of the replaced net.

@@ -1,7 +1,7 @@
 """ShadowTournament: queues canary jobs, in which the champion plays the one before it and the heuristic.
 
 Right after a promotion one batch has enough games to detect a disaster; smaller tournaments follow at intervals. Their
-games decide about rollbacks and keep the ratings fresh. Canary jobs of a former champion are cancelled, so that the new
+games decide rollbacks and keep the ratings fresh. Canary jobs of a former champion are cancelled, so that the new
 one does not wait for them. When the results of a guest are withdrawn, the champion may have depended on them, so it
 plays the first batch again.
 """

@@ -1,8 +1,8 @@
 """TrainingCoordinator: decides when a candidate is trained, from which net, and for how many steps.
 
-A run is queued when enough new games have come since the previous run was queued, no run of the configuration is under
-way, and the rows allow it: each row may be used `training.passes` times, then new rows are needed. Where every net
-has a gauntlet (`evaluation.time_share` is 1) the next run waits for the last net's.
+A run is queued when enough new games have arrived since the previous run was queued, no run of the configuration is
+under way, and the rows allow it: each row may be used `training.passes` times, then new rows are needed. Where every
+net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the last net's gauntlet.
 """
 
 from config.schema import Settings

@@ -1,8 +1,7 @@
 """Who is trusted with what: the one table of machines and kinds of jobs. NodeSelector asks it.
 
 Every machine runs selfplay. A trained net is used by all nodes, and matches decide who is champion, so these jobs go to
-machines that someone is accountable for: your own, and those that the cluster pays for. Settings draw the line
-elsewhere.
+machines that someone is accountable for: your own, and those that the cluster pays for. Settings can move this line.
 """
 
 from collections.abc import Mapping

@@ -1,9 +1,9 @@
 """VoterPolicy: chooses the nodes that vote in the consensus.
 
-One, three or five nodes vote: an even number tolerates no more losses than the odd one below it. A group of three takes
-in only nodes that have proven to be stable, and grows only while all its voters are heard. A voter that is heard stays,
-unless it is a spot instance and a better node can take its place: every change costs a little safety, and a restarted
-machine is back sooner.
+One, three or five nodes vote: an even number tolerates no more losses than the odd one below it. A group of three
+admits only nodes that have proven to be stable, and grows only while all its voters are in contact. A voter that is in
+contact stays, unless it is a spot instance and a better node can take its place: every change costs a little safety,
+and a restarted machine is back sooner.
 """
 
 from collections.abc import Mapping, Sequence, Set

@@ -1,4 +1,4 @@
-"""Says in a sentence what an event means, and how much it matters to people; pure."""
+"""Describes an event in one sentence, and rates how much it matters to people; pure."""
 
 from collections.abc import Callable, Mapping
 from types import MappingProxyType

@@ -1,6 +1,6 @@
 """Publishes the events of a node: state changes, progress of its jobs, problems with its machine and files.
 
-An event that cannot be made is logged and left out, since nothing that must happen depends on events. service_events.py
+An event that cannot be built is logged and skipped, since nothing that must happen depends on events. service_events.py
 publishes those of services.
 """
 

@@ -1,6 +1,6 @@
 """Runs one of our modules as a child process whose standard input and output are a socket to this process.
 
-The child ends when the socket closes, so it also ends with this process. Nothing here blocks the event loop.
+The child exits when the socket closes, so it never outlives this process. Nothing here blocks the event loop.
 """
 
 import asyncio

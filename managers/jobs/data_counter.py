@@ -1,10 +1,10 @@
-"""DataCounter: reports to the state how many games and rows this node has ever made, and deletes abandoned files.
+"""DataCounter: reports to the state how many games and rows this node has ever produced, and deletes abandoned files.
 
 The counts come from the index of shards, which remembers deleted shards; the state keeps the largest counts that it
 got. When the index has fewer (it was lost, or shards were quarantined), nothing is reported until it has more than the
-state. In a cluster a shard counts once it is announced, which means stored on two nodes: so its games outlive the node
-that made them. Shards that were fetched from other nodes never count here, except those of guests: a node that has read
-them counts them on behalf of the guest (p2p/exchange/shard_source.py).
+state. In a cluster a shard counts once it is announced, that is, stored on two nodes, so its games outlive the node
+that produced them. Shards that were fetched from other nodes never count here, except those of guests: a node that has
+read them counts them on behalf of the guest (p2p/exchange/shard_source.py).
 """
 
 import time

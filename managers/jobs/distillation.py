@@ -1,7 +1,7 @@
 """DISTILLATION: trains a small net on the newest games once a larger one has become champion, at most once a day.
 
-Such a net plays quickly on a laptop. Only the node that holds the role DISTILLATION_LEADER does so, with a job of its
-own that is not in the state: no decision of the loop depends on this net.
+Such a net plays quickly on a laptop. Only the node that holds the role DISTILLATION_LEADER does so, with a local job
+that is not in the state: no decision of the loop depends on this net.
 """
 
 import asyncio

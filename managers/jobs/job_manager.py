@@ -3,8 +3,8 @@
 Level-triggered: on every state change it starts assigned jobs that do not run and stops jobs that it should no longer
 run (released, cancelled, reassigned, halted). Each running job has one task, which reads its reports and proposes
 its outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of
-its configuration (next_nets.py), and runs one process on each of its cores (team.py). A restart of the node begins with
-a sweep that ends leftover processes; training and gauntlets then resume from their folders.
+its configuration (next_nets.py), and runs one process on each of its cores (team.py). After a restart the node first
+runs a sweep that stops leftover processes; training and gauntlets then resume from their folders.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""JobMeter: measures how far a job is, how fast it works and when it will end, from its reports; pure.
+"""JobMeter: estimates a job's progress, speed and finish time from its reports; pure.
 
 Reports are not trusted: one without the expected numbers changes nothing.
 """

@@ -1,9 +1,9 @@
-"""Finds and ends job processes that earlier sessions of this node have left.
+"""Finds and stops job processes left behind by earlier sessions of this node.
 
 `job.json` is in the folder of a job from before its process starts until none of its processes is left, even if the
 node is killed in between. It holds a mark, random for each start, which is also in the environment of all the job's
-processes: so they are found even when the node was killed before it could record the process id. That id counts only
-together with the process's start time and command line. Everything here blocks, so it runs in a thread.
+processes: so they are found even when the node was killed before it could record the process id. That id is trusted
+only together with the process's start time and command line. Everything here blocks, so it runs in a thread.
 """
 
 import logging

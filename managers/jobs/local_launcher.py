@@ -1,8 +1,9 @@
 """LocalLauncher: runs jobs as child processes of this node.
 
 Rules of this file: the event loop starts no process, waits for none and touches no disk. One writer thread starts
-processes and writes files. It lives as long as the launcher, because the kernel ends jobs with the thread that started
-them (ringrift_core/jobs/parent.py). One thread per job waits for its end. One thread samples memory and CPU time.
+processes and writes files. It lives as long as the launcher, because the kernel terminates jobs along with the thread
+that started them (ringrift_core/jobs/parent.py). One thread per job waits for it to exit. One thread samples memory and
+CPU time.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
-"""MemoryKills: tells a process that the kernel has ended for lack of memory from one that a person has killed.
+"""MemoryKills: distinguishes a process killed by the kernel's OOM killer from one killed by a person.
 
-Both end with SIGKILL. The kernel counts what it ends, but not by process, so the time decides.
+Both end with SIGKILL. The kernel counts its kills, but not per process, so timing is used to attribute them.
 """
 
 import math

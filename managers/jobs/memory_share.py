@@ -1,4 +1,4 @@
-"""How much memory a job may use: by the settings, or what its cores have of the machine's memory."""
+"""How much memory a job may use: the configured limit, or its cores' share of the machine's memory."""
 
 from dataclasses import dataclass
 

@@ -1,9 +1,9 @@
 """MoveWorkers: the child processes that answer requests for moves (ringrift_core/serving).
 
-The requests of a game go to the same worker, whose cache has the previous search, unless another one has much less to
-do. A request is preceded by its champion's net unless the worker has that already. So a new champion needs no pause,
-and a worker that was started again needs no files. When a worker fails, only its open requests fail. Nothing here
-blocks the event loop.
+The requests of a game go to the same worker, whose cache has the previous search, unless another one is much less busy.
+A request is preceded by its champion's net unless the worker has that already. So a new champion needs no pause, and a
+worker that was restarted needs no files. When a worker fails, only its open requests fail. Nothing here blocks the
+event loop.
 """
 
 import asyncio

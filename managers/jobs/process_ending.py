@@ -1,4 +1,4 @@
-"""Derives from a process's exit and its standard error why a job ended; pure."""
+"""Determines why a job ended from its exit status and standard error; pure."""
 
 import signal
 from collections import deque

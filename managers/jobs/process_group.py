@@ -1,4 +1,4 @@
-"""ProcessGroup: starts, signals and reaps the processes of one job, and never hits any other process.
+"""ProcessGroup: starts, signals and reaps the processes of one job, and never touches any other process.
 
 Linux and macOS. A process belongs to a job by its group, by its ancestors, or by the mark in its environment, which
 children inherit even into a session of their own.

@@ -1,4 +1,4 @@
-"""Parses a job's standard output into lines and reports, queues the reports for a reader, and words them for the log.
+"""Parses a job's standard output into lines and reports, queues the reports for a reader, and formats them for the log.
 
 All sizes are bounded.
 """

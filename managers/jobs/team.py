@@ -1,6 +1,6 @@
 """Team: the processes of a selfplay job with several cores, which the JobManager treats as one child.
 
-They end together: when one ends, the others are stopped, and its ending is that of the job.
+They end together: when one ends, the others are stopped, and its exit reason becomes the job's.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
-"""The consensus of a cluster of one: writes commands to a durable log and applies them in the same order.
+"""The consensus of a single-node cluster: writes commands to a durable log and applies them in the same order.
 
 Commands that arrive during an fsync share the next one. A single writer thread does all disk I/O, encodes snapshots and
-reads the log back at the start. New commands are applied, and listeners called, on the event loop's thread.
+reads the log back at startup. New commands are applied, and listeners called, on the event loop's thread.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Reads a log folder back: finds the newest readable snapshot and the records after it, and detects damage.
 
-Only the end of the newest log file may be incomplete, after a crash; anything else is damage. For a log file is only
-created when all records before its first one are durable, and a frame is only written when all bytes before it are.
+Only the end of the newest log file may be incomplete, after a crash; anything else is damage. This holds because a log
+file is created only once all earlier records are durable, and a frame is written only once all bytes before it are.
 """
 
 import re

@@ -1,9 +1,10 @@
 """Evidence: verifies, on the leader, what guest machines have reported about nets.
 
-A net that others have made must be on this node before it becomes champion: it was read whole then (net_intake.py). A
-gauntlet that they have played, as a whole or in parts, is checked with its matches by a child process
-(ringrift_core/jobs/evidence.py), whether the net has passed or not. What machines of one's own have made and played
-needs neither. On every node, the matches of withdrawn guests and of refuted gauntlets are taken out of the ratings.
+A net trained by a guest must be on this node before it becomes champion, which means that it has been read in full
+(net_intake.py). A gauntlet that guests have played, in whole or in part, is checked with its matches by a child
+process (ringrift_core/jobs/evidence.py), whether the net has passed or not. Nets and games from the cluster's own
+machines need neither check. On every node, the matches of withdrawn guests and of refuted gauntlets are taken out of
+the ratings.
 """
 
 import asyncio

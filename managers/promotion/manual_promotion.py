@@ -2,8 +2,8 @@
 
     result = await pipeline.promotion.evaluate_and_promote("models/my_model.pth", "hex8", 2, gauntlet_games=50)
 
-There such a net has a gauntlet like any candidate, and every later leader finishes the request. Only a request that has
-not got that far, or was refused, is known to this leader alone.
+Once recorded, the net gets a gauntlet like any candidate, and any later leader can finish the request. Only a request
+that is not recorded yet, or was refused, is known to this leader alone.
 """
 
 import asyncio

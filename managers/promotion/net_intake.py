@@ -1,6 +1,6 @@
 """NetIntake: registers nets that people submit or other nodes send; a child process reads those not yet verified.
 
-A request can name only files below the node's `models/`, and the expert.
+A request can name only files under the node's `models/`, and the expert.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Ticket: a request to promote a net, as every node finds it in the replicated state.
 
-The number of a ticket is made from the digest of its net, so it outlives a leader, and no two nets share one.
+The number of a ticket is derived from the digest of its net, so it outlives a leader, and no two nets share one.
 """
 
 from enum import StrEnum

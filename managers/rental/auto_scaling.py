@@ -1,10 +1,10 @@
 """AutoScaling: decides whether to rent more machines, and which. Pure.
 
-Machines that drain for want of work are called back first. New ones are rented while the cluster has work for them in
+Machines that drain for lack of work are called back first. New ones are rented while the cluster has work for them in
 two checks in a row (the first ones at once), the lists of the providers are fresh, and the plan allows it. Every
 machine counts against the plan until lists have proven that it is gone.
 
-Offers are ranked by the games that their kind has played for its money so far. Of a kind that is not measured yet, a
+Offers are ranked by the games per dollar that their kind has delivered so far. Of a kind that is not measured yet, a
 few are tried as if it were the best.
 """
 

@@ -1,4 +1,4 @@
-"""Duties: the orders about rented machines that are due now; each is repeated until it shows an effect. Pure."""
+"""Duties: the orders for rented machines that are due now; each is repeated until it takes effect. Pure."""
 
 from managers.rental.ledger import Ledger, Phase, Rental
 from managers.rental.life_cycle import moved

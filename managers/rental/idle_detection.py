@@ -1,7 +1,8 @@
-"""IdleDetection: finds rented machines that do not start, are lost, or have had nothing to do for long. Pure.
+"""IdleDetection: finds rented machines that do not start, are lost, or have been idle for too long. Pure.
 
-A machine works while its node has finished games since the last check, or runs a job such as a training run. That a
-process exists proves nothing. Copying files, compiling and joining count as startup, which has its own limit.
+A machine counts as working while its node has finished games since the last check, or runs a job such as a training
+run. A running process alone proves nothing. Copying files, compiling and joining count as startup, which has its own
+limit.
 """
 
 from config.rental import RentalSettings

@@ -4,10 +4,10 @@
     ledger = rented(ledger, name, machine_id, now)      # or `refused`, or `unanswered`
     ledger = listed(ledger, "vast", machines, asked_at, lag_s)
 
-An order without an answer is never repeated: its machine is looked for by name until lists must have it. A machine that
-has this cluster's name and is not in the ledger, because its order took effect late or another node gave it, is
-adopted. So every machine of the cluster is in the ledger, counts against all limits, and ends like any other. Machines
-with other names are not touched.
+An order without an answer is never repeated: its machine is looked up by name until the lists would have to show it. A
+machine that has this cluster's name and is not in the ledger, because its order took effect late or another node gave
+it, is adopted. So every machine of the cluster is in the ledger, counts against all limits, and ends like any other.
+Machines with other names are not touched.
 """
 
 from collections.abc import Sequence

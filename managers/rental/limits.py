@@ -1,7 +1,7 @@
-"""Limits: returns machines when the budget is spent, or when they are too many or too expensive. Pure.
+"""Limits: releases machines when the budget is spent, or when they are too many or too expensive. Pure.
 
 Machines drain while there is money left for it, and are destroyed at once when there is only just enough for that. All
-of them count at their full price, whatever they do now.
+of them count at their full price, whatever their phase.
 """
 
 from config.rental import RentalSettings

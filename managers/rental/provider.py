@@ -1,4 +1,4 @@
-"""Provider: what a service that rents out machines can do for us, and what it says about machines.
+"""Provider: the operations of a service that rents out machines, and what it reports about them.
 
 p2p/rental has an adapter for each provider. No provider offers an idempotency key, so a machine is found again by its
 name, which is unique and chosen before the machine is asked for.

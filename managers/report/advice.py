@@ -1,7 +1,7 @@
 """Says what is wrong in a cluster, what that costs and what to do; pure.
 
-Alike troubles are one line with a number. Each finder gives the share of the cluster's work that a trouble costs, from
-0 (none, or unknown) to 1, and the lines are in that order.
+Similar problems are merged into one line with a count. Each finder gives the share of the cluster's work that a problem
+costs, from 0 (none, or unknown) to 1, and the lines are in that order.
 """
 
 from collections import defaultdict

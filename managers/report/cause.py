@@ -1,4 +1,4 @@
-"""Cause: why a machine plays less than it should."""
+"""Cause: why a machine is slower than it should be."""
 
 from typing import Literal
 

@@ -1,7 +1,7 @@
 """Curves: games, loss and the win rate against the heuristic of one configuration over time; pure.
 
 Finished training runs and gauntlets come from the replicated state. What changes from second to second is sampled by
-each node since its start, ever more thinly, so that a curve has at most POINTS_MAX points.
+each node since its start, at a decreasing rate, so that a curve has at most POINTS_MAX points.
 """
 
 from collections.abc import Iterator

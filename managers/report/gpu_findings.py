@@ -1,6 +1,6 @@
 """Finds problems with the GPUs of a cluster that a person should fix; pure.
 
-These are a GPU that idles while work waits for it, a job that computes elsewhere than on the GPU it was granted, and
+These are a GPU that idles while work waits for it, a job that is not running on the GPU it was granted, and
 what the nodes themselves have noticed (managers/runtime/gpu_lacks.py).
 """
 

@@ -1,4 +1,4 @@
-"""Says why a net became champion or did not, and what it comes from; from the state, else from files of this node."""
+"""Explains why a net was or was not promoted, and its lineage; from the state, or else from local files."""
 
 from collections.abc import Iterator
 from datetime import datetime

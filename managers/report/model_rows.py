@@ -1,4 +1,4 @@
-"""Nets and ratings as rows for people and scripts; pure but for `model_rows`, which reads the registry's index."""
+"""Nets and ratings as rows for people and scripts; pure except for `model_rows`, which reads the registry's index."""
 
 from collections.abc import Iterator
 from itertools import zip_longest

@@ -1,4 +1,4 @@
-"""Says where the next champion of a configuration is: in its games, in training, in its gauntlet or past it; pure."""
+"""Reports the stage of a configuration's next champion: games, training, gauntlet or passed; pure."""
 
 from collections.abc import Mapping
 

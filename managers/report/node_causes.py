@@ -1,4 +1,4 @@
-"""Says what each machine should play, and why it plays less; pure.
+"""Computes each machine's expected speed, and why it is slower; pure.
 
 A machine's expected speed is that of comparable machines that nothing holds back, or else its cores times what the
 other machines reach per core. Cores that train or test nets play nothing, so they are left out of both figures. Each

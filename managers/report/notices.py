@@ -1,4 +1,4 @@
-"""Notices: decides which messages a node sends to people outside, from one status after the other; pure."""
+"""Notices: decides which notifications a node sends, from successive statuses; pure."""
 
 from typing import Literal, NamedTuple
 

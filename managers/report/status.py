@@ -1,6 +1,6 @@
-"""Builds the status of a node from all that it is made of at one moment: `status_of(sight)`; pure.
+"""Builds the status of a node from a snapshot of its inputs: `status_of(sight)`; pure.
 
-Computes for some milliseconds per configuration, so call it in a thread.
+Takes a few milliseconds per configuration, so call it in a thread.
 """
 
 import math

@@ -1,6 +1,6 @@
 """The records of a node's status, for people and scripts: `/status`, `--status --json` (docs/formats/status.md).
 
-Times are unix seconds, `in_s` and `uptime_s` seconds; lists are bounded, texts are cut.
+Times are unix seconds, `in_s` and `uptime_s` seconds; lists are bounded, strings are truncated.
 """
 
 from typing import Literal

@@ -1,6 +1,6 @@
-"""Says why NVIDIA GPUs of this machine cannot be used, by the files in which the kernel shows cards and driver.
+"""Explains why NVIDIA GPUs cannot be used, from the kernel's files about cards and driver.
 
-The driver's own library only says that it fails. Each text has the cause, and what to do. Paths are below `root`,
+The driver's own library only says that it fails. Each message gives the cause and the remedy. Paths are below `root`,
 so that tests can plant them.
 """
 

@@ -1,6 +1,6 @@
 """GpuLacks: notices GPUs that are missing, that cannot be used, or that are idle although they have jobs.
 
-Each text has the cause with its figure, and what to do.
+Each message gives the cause, its figure and the remedy.
 """
 
 import time

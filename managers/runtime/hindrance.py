@@ -1,6 +1,6 @@
-"""Hindrance: why a node gets no jobs, as far as programs care.
+"""Hindrance: why a node gets no jobs, in a form that programs can read.
 
-Nodes of all versions tell each other the reason as a string. How it begins is agreed on, and read only here.
+Nodes of all versions tell each other the reason as a string. Its first words are fixed, and parsed only here.
 """
 
 from enum import StrEnum

@@ -1,6 +1,6 @@
-"""MachineLacks: notices what makes this machine play less than it could, each with the figure that proves it.
+"""MachineLacks: detects what slows this machine down, each cause with the figure that proves it.
 
-The node itself looks, because it knows since when; the others only pass its sentences on.
+The node checks this itself, because only it knows when a condition began; other nodes just forward its messages.
 """
 
 from collections.abc import Iterable, Iterator

@@ -1,6 +1,6 @@
 """NodeKeeper: regularly saves local facts that survive a restart: resource samples, the epoch, circuit breakers.
 
-Nothing depends on them: when the file cannot be written, this is logged once, and writing is tried again.
+Nothing depends on them: when the file cannot be written, this is logged once, and the write is retried.
 """
 
 import logging

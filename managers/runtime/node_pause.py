@@ -1,4 +1,4 @@
-"""NodePause: a node runs no jobs for a while, because the owner of its machine needs it, or because it is reclaimed.
+"""NodePause: a node runs no jobs for a while, because its owner needs the machine or it is being reclaimed.
 
 The node itself keeps the pause, so it needs no majority and outlives a restart. With its heartbeats the node reports it
 as the reason why it is unfit for jobs; leaders of every version give it none then.

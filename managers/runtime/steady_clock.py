@@ -1,6 +1,6 @@
 """The node's clock: unix seconds that never decrease and never jump.
 
-It is set once, at the start, and then follows the monotonic clock. So changing the machine's clock affects file times
+It is set once, at startup, and then follows the monotonic clock. So changing the machine's clock affects file times
 and log lines, but not the node's decisions. `apart_s` reports the difference, so that a person can correct the machine.
 """
 

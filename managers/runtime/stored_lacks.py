@@ -1,4 +1,4 @@
-"""Finds what a node lacks in what it has stored: a disk that fills, calls of other nodes that it refuses; pure."""
+"""Detects problems from a node's stored history: a disk that is filling up, refused calls from other nodes; pure."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from statistics import median

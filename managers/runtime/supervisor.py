@@ -1,7 +1,7 @@
 """The Supervisor: runs all long-running services in one task group, restarts failed ones and stops all in order.
 
-Restarts have a backoff and a budget; a service that exceeds its budget is given up and escalated. Time is that of the
-running event loop (tests use a loop with virtual time). States and guarantees: docs/design/runtime.md.
+Restarts have a backoff and a budget; a service that exceeds its budget is marked as failed and escalated. Time is that
+of the running event loop (tests use a loop with virtual time). States and guarantees: docs/design/runtime.md.
 """
 
 import asyncio

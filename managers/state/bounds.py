@@ -1,7 +1,7 @@
 """Upper bounds for fields that members write: plausible values for real machines and jobs, with a wide margin.
 
-`excess_of` is asked where a record of another member arrives, before it is proposed or used. Reducers never ask:
-voters of all versions must give the same answers to one log. Readers of the state therefore also cope with larger
+`excess_of` is called wherever a record from another member arrives, before it is proposed or used. Reducers never call
+it: voters of all versions must give the same answers to one log. Readers of the state therefore also cope with larger
 values.
 """
 

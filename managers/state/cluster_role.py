@@ -1,4 +1,4 @@
-"""ClusterRole: work that one node of the cluster does at a time, the one that holds the lease of a role."""
+"""ClusterRole: work that only one node does at a time, namely the node that holds the role's lease."""
 
 from collections.abc import Awaitable, Callable
 

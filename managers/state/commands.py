@@ -1,6 +1,6 @@
 """The commands that change the replicated state, as records and as bytes.
 
-A command carries the name of its client and that client's sequence number, so that a repetition is recognised, and the
+A command carries the name of its client and that client's sequence number, so that a retry is recognised, and the
 time on the proposer's clock.
 """
 

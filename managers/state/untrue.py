@@ -1,6 +1,6 @@
-"""Finds what members have written that no real machine or job writes.
+"""Finds implausible values that members have written to the state.
 
-Versions without bounds.py have let it into the state.
+Versions that predate bounds.py accepted such values.
 """
 
 from collections.abc import Mapping

@@ -1,7 +1,7 @@
 """Handler of `/advice`: how the cluster is doing in one sentence, and what is wrong, what it costs and what to do.
 
-The leader knows most, so other nodes pass on its advice and add what is wrong with themselves. If it gives none in
-time, a node says only what it knows itself.
+The leader has the fullest view, so other nodes forward its advice and add their own problems. If the leader does not
+respond in time, a node reports only what it knows itself.
 """
 
 import asyncio

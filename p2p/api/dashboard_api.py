@@ -1,7 +1,7 @@
 """Serves the files of the dashboard (docs/guide/dashboard.md).
 
 They are the same for everybody and hold no data: the page asks the node's other routes, which check who asks. The page
-names its parts below a folder that is called by the version of all files, so a browser loads them once.
+loads its assets from a folder named after the version of all files, so a browser fetches them only once.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Handler of `POST /admin/distribute-model`, which asks for the net of a file below `models/` to be on every node.
+"""Handler of `POST /admin/distribute-model`, which asks for the net of a file under `models/` to be on every node.
 
 Nodes install the champion automatically, so the result depends on the net:
 

@@ -1,6 +1,6 @@
-"""Elsewhere: asks the node that knows, when this one does not.
+"""Elsewhere: forwards a query to the node that has the information, when this one does not.
 
-A request that another node has signed is answered from here alone, so that no question goes round in circles.
+A request that another node has signed is answered locally, so that queries cannot loop.
 """
 
 from typing import TypeVar

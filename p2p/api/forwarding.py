@@ -8,8 +8,8 @@ session was opened with that token, and whoever may open the socket may also rea
 signed with the node's key, so a worker without an admin token cannot forward commands. Without any token, only a leader
 on this machine is called.
 
-The leader obeys only with the admin token of the cluster, if one is set. It may have another one itself, or none: then
-its own users have to show that of the cluster too.
+The leader accepts orders only with the cluster's admin token, if one is set. Its own token may be different or unset;
+its local users must then present the cluster's token too.
 
 Names that only this node knows (files, versions) are translated before a request is sent. A request is forwarded only
 once. This node stops waiting for the response when it learns that another node is the leader, or that no node can write

@@ -4,7 +4,7 @@ GET /games, /games/live             lists: this node asks some others and joins 
 GET /games/ID, /games/live/ID       one game: from this node, else from one that has it
 GET /models/NEW/against/OLD         positions that decided their gauntlet
 
-A node that is asked by another one answers for itself alone.
+A node that is queried by another node reports only its own games.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Handlers of nets: lists, single ones, the gauntlet that decided, and what a net comes from.
+"""Handlers of nets: lists, single ones, the gauntlet that decided, and a net's lineage.
 
 What the replicated state has forgotten may be in files of some node: of this one, else of one that holds them.
 """

@@ -1,6 +1,7 @@
-"""Handler of `GET /nodes`: the members, what each should play, and why it plays less.
+"""Handler of `GET /nodes`: the members, each one's expected speed, and why it is slower.
 
-Only the leader knows the machines of all nodes, so other nodes pass its answer on. Without one they say what they know.
+Only the leader knows the machines of all nodes, so other nodes forward its response. Without a leader they report what
+they know.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Translates file paths and version numbers of this node in commands that it forwards, and in the leader's responses.
 
-`model_path` names a file below `models/` of the node that received the command. The leader gets the digest of the file
+`model_path` names a file under `models/` of the node that received the command. The leader gets the digest of the file
 instead, as `versions/DIGEST.pth`, and fetches the net from this node. A version is sent as a digest too, because
 leaders of earlier versions use their own numbering. In responses, paths become those of this node.
 """

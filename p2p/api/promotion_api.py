@@ -9,7 +9,7 @@
     GET  /admin/rollback/{game}    whether the champion should be rolled back
     POST /admin/rollback/{game}/baseline   {"metrics"}: kept with the version in production
 
-`model_path` names a file below `models/` of the node that receives the request; a child process reads it. The ticket
+`model_path` names a file under `models/` of the node that receives the request; a child process reads it. The ticket
 names the net by its digest, so every leader knows its number.
 """
 

@@ -3,7 +3,7 @@
 GET /cluster/relay           the connection of the request is parked here, for others that call its sender
 GET /cluster/relay/{node}    the connection of the request becomes one to a node that has parked here
 
-Both are answered with 101, and what follows is no HTTP of this node.
+Both are answered with 101, and what follows is not HTTP for this node.
 """
 
 import socket

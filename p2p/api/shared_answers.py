@@ -1,4 +1,4 @@
-"""SharedAnswers: clients that ask the same at about the same time get the same answer.
+"""SharedAnswers: clients that make the same request at about the same time share one response.
 
 Fifty people who watch one game cost about as much as one.
 """

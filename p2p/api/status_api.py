@@ -1,6 +1,6 @@
 """Handlers for the status of the node: `/health`, `/status`, `/metrics`, and `/admin/state` for backups.
 
-They serve one status to all requests of a second. None of them accesses the disk or computes for long on the event
+All requests within one second share the same status. None of them accesses the disk or computes for long on the event
 loop's thread.
 """
 

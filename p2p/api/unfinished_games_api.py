@@ -1,4 +1,4 @@
-"""Handler of `POST /cluster/games/{sha256}`: takes the unfinished selfplay games of a node that leaves."""
+"""Handler of `POST /cluster/games/{sha256}`: takes the unfinished selfplay games of a node that is leaving."""
 
 from aiohttp import web
 

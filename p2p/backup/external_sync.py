@@ -1,7 +1,7 @@
-"""EXTERNAL_SYNC: backs this node up into a folder of a drive that comes and goes, such as a USB disk or a share.
+"""EXTERNAL_SYNC: backs this node up to a folder on a drive that is not always connected, such as a USB disk or a share.
 
 Nothing is written unless the folder exists: without its drive, the path would lead to the machine's own disk. A child
-process copies the files, so a slow drive delays neither the node nor its end.
+process copies the files, so a slow drive delays neither the node nor its shutdown.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Renders a status for a terminal: how it is going, champions, what is expected, what waits, jobs and events."""
+"""Renders a status for a terminal: headline, champions, forecasts, waits, jobs and events."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime

@@ -1,4 +1,4 @@
-"""Options that several commands share, and preparations that they begin with."""
+"""Options that several commands share, and their common setup."""
 
 from pathlib import Path
 from typing import Annotated

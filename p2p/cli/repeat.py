@@ -1,4 +1,4 @@
-"""Repeats the work of a command at intervals, for `--every`."""
+"""Repeats a command at intervals, for `--every`."""
 
 from collections.abc import Callable
 from time import monotonic, sleep

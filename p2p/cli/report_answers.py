@@ -1,6 +1,6 @@
 """Asks a node for what the views of its dashboard show, and keeps the answers for a report.
 
-What matters most is asked first, so that a large cluster leaves out old games and logs rather than a view.
+The most important data is requested first, so that a large cluster leaves out old games and logs rather than a view.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""`ringrift sync`: has a node fetch at once the files that it should have from other nodes."""
+"""`ringrift sync`: makes a node fetch its missing files from other nodes immediately."""
 
 from typing import Annotated
 

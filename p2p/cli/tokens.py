@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p tokens`: let others look, or join with a machine, without the cluster token."""
+"""The commands `ringrift-p2p tokens`: let others view the dashboard or add a machine, without the cluster token."""
 
 from datetime import UTC, datetime
 from pathlib import Path

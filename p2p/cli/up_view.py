@@ -1,4 +1,4 @@
-"""Renders a local cluster for a terminal: champions and jobs first, then the nodes, then what waits."""
+"""Renders a local cluster for a terminal: champions and jobs first, then the nodes, then what is waiting."""
 
 from collections.abc import Iterator
 

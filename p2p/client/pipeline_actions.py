@@ -1,6 +1,7 @@
 """Pipeline steps that users start by hand, as the RingRift documents name them; the loop runs them automatically.
 
-Each waits for its end. An exception means that the step could not begin, a result without `success` that it failed.
+Each call waits until its step is done. An exception means that the step could not start; a result without `success`
+means that it failed.
 """
 
 import asyncio

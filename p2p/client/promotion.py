@@ -1,4 +1,4 @@
-"""PromotionController, as the RingRift documents name it: that of the node in this process, or of one over HTTP."""
+"""PromotionController, as the RingRift documents name it: for the node in this process, or one over HTTP."""
 
 import asyncio
 from typing import Self

@@ -1,4 +1,4 @@
-"""RollbackManager, as the RingRift documents name it: that of the node in this process, or of one over HTTP.
+"""RollbackManager, as the RingRift documents name it: for the node in this process, or one over HTTP.
 
     manager = RollbackManager(ModelRegistry())
     should, reason = manager.should_rollback("square8_2p")

@@ -10,7 +10,7 @@ A proof is an Ed25519 signature by the node's key over both hellos and the signe
 part after the hellos is encrypted with ChaCha20-Poly1305, under one key per direction (X25519, HKDF-SHA256 over both
 hellos) with a counter as nonce. Its length is encrypted separately and sent first. So forged, replayed or reordered
 parts, and those of another connection, are never accepted: they raise a ChannelError at once, and the connection must
-end. A frame that is cut off by the end of the connection is lost silently.
+be closed. A frame that is cut off by the end of the connection is lost silently.
 
 docs/design/security.md.
 """

@@ -1,7 +1,7 @@
 """ConsensusSwitch: the consensus of a node, whose implementation can change while the node works.
 
-A cluster of one uses its own log, a voter uses Raft, and every other node follows a voter. During a change the visible
-state never goes backward, no listener gets a record twice, and proposals are refused so that they are retried.
+A single-node cluster uses its own log, a voter uses Raft, and every other node follows a voter. During a change the
+visible state never goes backward, no listener gets a record twice, and proposals are refused so that they are retried.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
 """Keeps a voter that has just started from voting with a folder that was restored from an old copy.
 
 Such a voter has forgotten entries that it had confirmed, but still votes. Nothing in its folder shows that, so every
-voter doubts itself at its start. The doubt ends when a leader's message matches its log. Without a leader the voter
-helps to elect only a node whose log reaches those of all voters: one of them has what it may have forgotten. If some
+voter doubts its own log at startup. The doubt ends when a leader's message matches its log. Without a leader the voter
+votes only for a node whose log is as long as that of every voter: one of them has what it may have forgotten. If some
 cannot be asked for DOUBT_S, it continues without them, but only in terms in which it cannot have voted before. So the
 entries of two leaders always differ in their terms, and a voter that returns with other entries is recognised. Pure.
 """

@@ -2,11 +2,11 @@
 
     async with FollowingConsensus(machine, calls, contacts, node, ...) as consensus: ...
 
-It sends long polls to one voter, one at a time, and turns to the next voter when that fails. A proposal is sent to one
-voter after the other while there is time; commands are numbered, so a repeated one takes effect once. After a lost
+It sends long polls to one voter, one at a time, and moves on to the next voter when that fails. A proposal is sent to
+one voter after the other while there is time; commands are numbered, so a repeated one takes effect once. After a lost
 answer the same command is sent again, not a new one. The result is returned once the command is applied here too.
 
-It keeps a copy of the state on the disk, for the case that the voters are lost, and tells the voters its version.
+It keeps a copy of the state on the disk, in case the voters are lost, and tells the voters its version.
 """
 
 import asyncio

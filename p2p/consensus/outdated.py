@@ -1,4 +1,4 @@
-"""Names nodes whose replicated state was not that of the cluster, for a while after they were brought up to date."""
+"""Reports nodes whose replicated state had diverged, for a while after they were brought up to date."""
 
 import logging
 import time

@@ -1,7 +1,7 @@
 """The raft process: runs one `Raft` with its connections, its log and the pipe to the control process.
 
 It has one thread, which also waits for the disk: a voter must not send anything before it has written. Whatever arrives
-triggers a tick, one for everything that arrived together, so what comes during an fsync shares the next one.
+triggers a tick, one for everything that arrived together, so whatever arrives during an fsync shares the next one.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """The replicated state of a voter in its control process, kept up to date by a separate raft process.
 
 The raft process puts bodies into the order that all voters share; this module applies them. Reads never wait for it.
-When it is restarted it sends bodies again; their versions show which of them are applied already.
+After a restart it resends bodies; their versions show which of them are applied already.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Collects, in a separate process, the facts that need the libraries of jobs.
+"""Collects, in a separate process, the facts that require the jobs' libraries.
 
 `python -m p2p.doctor learner` examines the libraries, `python -m p2p.doctor folder DIR held|free` a data folder. If a
 broken library kills this process, or a disk hangs, the doctor lacks only these facts.

@@ -1,4 +1,4 @@
-"""Checks of a node: settings, ports, tokens, its folder, the node that runs, its peers. Pure functions."""
+"""Checks of a node: settings, ports, tokens, its folder, the running node, its peers. Pure functions."""
 
 from collections.abc import Sequence
 

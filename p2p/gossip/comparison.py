@@ -1,4 +1,4 @@
-"""Makes two neighbours know the same about all members: compares digests, then summaries, then versions.
+"""Synchronizes two neighbours' views of all members: compares digests, then summaries, then versions.
 
 Each ping and each ack has a digest over all members. If it differs from a node's own, that node sends its `Summary`.
 The other one answers with a `VersionRange` for each part that differs. Then each sends what the other lacks.

@@ -1,8 +1,8 @@
 """Gossip: the membership protocol of one node as one door, `step`. Time, randomness and keys are arguments.
 
 A member that does not respond is suspected; all members hear of it, the suspect too. Unless it signs a newer record
-before the suspicion ends it is dead: each node judges by its own clock, from what all have found out. Another node's
-verdict is evidence, not an order, so one mistaken node cannot get a member declared dead.
+before the suspicion ends it is dead: each node decides by its own clock, using the evidence from all nodes. Another
+node's verdict is evidence, not an order, so one mistaken node cannot get a member declared dead.
 """
 
 from collections.abc import Mapping

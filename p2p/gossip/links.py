@@ -1,7 +1,7 @@
-"""The connections of one node: few that it keeps to its neighbours, and some for a while; and the news that they carry.
+"""One node's connections: a few permanent ones to its neighbours, some temporary ones, and the news they carry.
 
-A connection delivers everything in order or breaks, so each piece of news crosses it once. What a broken one has lost
-comes back when the two compare their members on the next one.
+A connection delivers everything in order or breaks, so each piece of news crosses it once. News lost with a broken
+connection is recovered when the two nodes compare their members on the next one.
 """
 
 from dataclasses import dataclass, field

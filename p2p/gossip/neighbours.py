@@ -1,6 +1,6 @@
 """Determines which members probe each other. It depends on the members alone, so nodes that know the same ones agree.
 
-Nodes that can be dialled are placed on RINGS rings, each sorted by another hash. Neighbours are the next and the
+Nodes that can be dialled are placed on RINGS rings, each sorted by a different hash. Neighbours are the next and the
 previous node on each ring: six at most in a cluster of any size, and such a random graph is hard to split. A node that
 cannot be dialled has as its only neighbours the next ANCHORS nodes on the first ring.
 """

@@ -1,4 +1,4 @@
-"""Probes neighbours in turn, directly and then through others, and measures how well this node itself works."""
+"""Probes neighbours in turn, directly and then through others, and measures this node's own health."""
 
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,6 +1,6 @@
 """The parameters of the protocol, each with its formula and its consequence. Modelled on memberlist's configuration.
 
-N is the number of members that are alive or suspect. The health score is 0 on a node that works well, see `score_max`.
+N is the number of members that are alive or suspect. The health score is 0 on a healthy node; see `score_max`.
 """
 
 from dataclasses import dataclass

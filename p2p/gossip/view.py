@@ -1,4 +1,4 @@
-"""What one node knows about all members, with a digest that is equal on nodes that know the same.
+"""What one node knows about all members, with a digest that is equal on nodes with the same view.
 
 Suspicions are not part of the digest: they end after a timeout, and the nodes that have one repeat it.
 """

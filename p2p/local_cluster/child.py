@@ -1,4 +1,4 @@
-"""Runs a process of a local cluster, in its own process group; it ends when this process ends (tether.py)."""
+"""Runs a process of a local cluster, in its own process group; it exits when this process does (tether.py)."""
 
 import asyncio
 import os

@@ -1,9 +1,9 @@
-"""Keeps a node running where systemd does not: starts it again when it ends, or when it stops working.
+"""Keeps a node running where systemd does not: restarts it when it exits or hangs.
 
     code = await guard(arguments, environment, screen)
 
 The node reports to the guard as it would to systemd (p2p/node/systemd.py): that it has started, and every few seconds
-that its event loop works. Only silence counts, so a node that is slow, or alone in its cluster, is left in peace.
+that its event loop works. Only silence counts, so a node that is slow, or alone in its cluster, is left alone.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
-"""Runs a module so that it ends with its parent: `python -m p2p.local_cluster.tether SECONDS MODULE ARGUMENTS...`.
+"""Runs a module so that it exits with its parent: `python -m p2p.local_cluster.tether SECONDS MODULE ARGUMENTS...`.
 
 The module runs as with `python -m`. Standard input is a pipe whose other end only the parent holds and never writes to:
-however the parent ends, kill -9 included, the kernel closes that end. Then this process sends itself SIGTERM, and
+however the parent exits, kill -9 included, the kernel closes that end. Then this process sends itself SIGTERM, and
 SIGKILL after SECONDS more. Unlike the parent-death signal of Linux, this works on every system and does not depend on
 which thread of the parent is alive.
 """

@@ -1,9 +1,9 @@
 """AdminToken: the cluster has one admin token, and the replicated state knows its digest (p2p/net/cluster_tokens.py).
 
-The first leader with an admin token sets it, as soon as there is another node. The role that has the digest in its name
-belongs to a node with this token: to the leader, if that has it. When all nodes get a new token, one after the other,
-that of the cluster changes as soon as the holder of the role has started with it. A node that joins with a token of its
-own changes nothing by that, even if it leads later.
+The first leader with an admin token sets it, as soon as there is another node. The role with the digest in its name is
+held by a node that has this token, preferably the leader. When the nodes get a new token one by one, the cluster's
+token changes as soon as the role's holder restarts with it. A node that joins with a different token changes nothing,
+even if it later becomes the leader.
 """
 
 import logging

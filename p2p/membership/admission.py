@@ -1,4 +1,4 @@
-"""Admission: a member lets a node into the cluster, by a record that the node has signed with its key.
+"""Admission: a member admits a node to the cluster, based on a record that the node has signed with its key.
 
 The signature covers the receiver, the time, a nonce and the record, so a request is valid once, for one member, for a
 short time. The guard has already checked the cluster token. In the state each node name belongs to one key.

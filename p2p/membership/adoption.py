@@ -1,6 +1,7 @@
-"""A node adopts at most one cluster id. It is stored in the replicated state and beside it, and both must agree.
+"""A node adopts at most one cluster id. It is stored in the replicated state and outside it, and both must agree.
 
-A node that finds none in either place founds a cluster of one. The id is on the disk before the node answers requests.
+A node that finds none in either place founds a single-node cluster. The id is on the disk before the node answers
+requests.
 """
 
 import logging

@@ -9,8 +9,8 @@ smaller name. Then the id is never founded, and nodes that had adopted it may ad
 shows this. The weak spot: if a proposer disappears permanently before it founds the cluster, the user must remove the
 adopted id from the other nodes (`ringrift-p2p voters forget-id`).
 
-Among the nodes that reach each other, the one with the smallest name proposes: at once if all peers have answered, else
-after a while. The others follow one after the other. If a peer is in a cluster already, the node joins that one.
+Among the nodes that reach each other, the one with the smallest name proposes: at once if all peers have answered,
+otherwise after a delay. The others follow in turn. If a peer is in a cluster already, the node joins that one.
 
 A node that no other one reaches (behind NAT) founds no cluster, since nobody could follow it. When it is its turn, it
 proposes on behalf of a peer that it reaches, and that one founds the cluster.

@@ -4,8 +4,8 @@ Each node tells the members that it gossips with, and they tell theirs. Event id
 an event on twice. Nodes that are away miss it: events inform, and nothing that must happen depends on them.
 
 A node speaks only for itself: an event counts if the node in its id has signed it (event_seal.py), names no other node
-as its source, and is dated now. Of each node there is a limited number of events, so that it cannot displace those of
-all others.
+as its source, and has a current timestamp. The number of events per node is limited, so that one node cannot crowd out
+the others.
 """
 
 import asyncio

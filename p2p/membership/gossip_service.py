@@ -1,11 +1,11 @@
-"""GossipService: runs the gossip of this node: its clock, its connections to other members, and what it says of itself.
+"""GossipService: runs the gossip of this node: its clock, its connections to other members, and its own record.
 
     gossip = GossipService(own, key, seat, calls, describe)
     Service(name="GOSSIP", run=gossip.run)
     gossip.observations()               # what this node knows of every member
 
-The protocol itself is p2p/gossip (docs/design/gossip.md). A node that knows nobody yet, or misses members of the
-replicated state, connects to one of them at a time; the members then tell each other the rest.
+The protocol itself is p2p/gossip (docs/design/gossip.md). A node that knows nobody yet, or has not heard from some
+members of the replicated state, connects to one of them at a time; the members then tell each other the rest.
 """
 
 import asyncio

@@ -3,8 +3,8 @@
     heartbeat = Heartbeat(node, calls, consensus, report, clocks, lease_s, hear=..., is_calm=...)
     Service(name="HEARTBEAT", run=heartbeat.run)
 
-They do so four times per lease, at once when the leader changes, and only twice per lease while they are calm: without
-jobs, and while gossip tells everybody who is online.
+They do so four times per lease, at once when the leader changes, and only twice per lease while they are calm, that is,
+while they have no jobs and gossip tells all nodes who is online.
 
 Older nodes refuse the gauges of jobs. So a node asks for them in its query, which older leaders ignore, and sends its
 own once the leader has answered that it reads them.

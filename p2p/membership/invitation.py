@@ -1,9 +1,9 @@
 """Invitations: guest machines join with their own token, without the cluster token.
 
-An invitation is the record of a member that has not come yet: the leader makes a name and a key and adds them to the
-members. The token holds both, and addresses of the cluster. Anyone who has it can use the key for calls like any
-member, so it is good for one node. The session of the record is the second at which the invitation ends; real sessions
-are counted in milliseconds, so the first one of the guest is higher.
+An invitation is the record of a member that has not joined yet: the leader generates a name and a key and adds them to
+the members. The token holds both, and addresses of the cluster. Anyone who has it can use the key for calls like any
+member, so it is good for one node. The session of the record is the second at which the invitation expires; real
+sessions are counted in milliseconds, so the first one of the guest is higher.
 """
 
 import secrets

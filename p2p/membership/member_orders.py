@@ -1,8 +1,8 @@
-"""MemberOrders: drains, pauses, resumes and removes members when people ask for it; the leader does that.
+"""MemberOrders: drains, pauses, resumes and removes members on request; runs on the leader.
 
 `drain` and `remove` take time, because jobs end, files are copied and another node takes over a vote. Each call does
 the next step that is possible and says what is left, so the caller repeats it until `done`. Nothing is remembered in
-between, and it makes no difference if another node leads by then.
+between, so a change of leader makes no difference.
 """
 
 import asyncio

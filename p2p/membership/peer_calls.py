@@ -1,4 +1,4 @@
-"""Requests by address of a node that is in no cluster yet: with the cluster token, since no member knows its key.
+"""Requests from a node that is not in a cluster yet; they use the cluster token, since no member knows its key.
 
 A PeerError names the peer and the problem. Redirects and proxies are not used, so the token reaches only that peer.
 """

@@ -1,7 +1,7 @@
 """PeerFinder: finds voters that have new addresses in the list of peers, and recognises them by their keys.
 
-If all machines get new addresses, the voters cannot agree on new member records, because they reach no majority. Then
-it is enough to restart them with a new list of peers. What is found here is used until a voter's record changes.
+If all machines get new addresses, the voters cannot agree on new member records, because they reach no majority.
+Restarting them with a new list of peers is then enough. What is found here is used until a voter's record changes.
 """
 
 import asyncio

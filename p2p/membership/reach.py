@@ -1,4 +1,4 @@
-"""Reach: finds out at which addresses others reach a node; the node proves with its key that it is the one there.
+"""Reach: finds out at which addresses others reach a node; the node proves with its key that it is really there.
 
 A node asks others to try its addresses, and puts those that work into its member record. The others dial only the host
 that the request comes from, and addresses that they know for that key or have in their own list of peers, so a request

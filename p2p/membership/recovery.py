@@ -3,8 +3,8 @@
 A voter has the state that its log leads to, any other node the latest copy that it made while it followed the voters.
 
 It becomes a *new* cluster with a new id. If the old voters come back they have the old id, and both sides refuse each
-other, so one cluster never has two leaders. All commands in the voter's log are applied, also those that were not known
-to be agreed on. The seq jumps ahead, so that fences, epochs and job names of lost commands are never used again.
+other, so one cluster never has two leaders. All commands in the voter's log are applied, even those not known to be
+committed. The seq jumps ahead, so that fences, epochs and job names of lost commands are never used again.
 
     write group.recovered -> rename group -> store the facts -> rename group.recovered to group
 

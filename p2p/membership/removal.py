@@ -2,8 +2,8 @@
 
 The other voters no longer connect to it, so it never gets the log entry that removed it. A voter without a leader
 therefore asks other members for their status. It was replaced if a voter of the same cluster lists it neither among the
-present voters nor among those that the state wants. That voter must have a leader and a majority, and a state at least
-as new as this node's. So one that is cut off with an old log cannot mislead.
+current voters nor among those that the state wants. That voter must have a leader and a majority, and a state at least
+as new as this node's. A voter that is cut off with an old log therefore cannot mislead it.
 """
 
 import logging

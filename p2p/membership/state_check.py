@@ -1,4 +1,4 @@
-"""StateCheck: finds out whether this node has the same replicated state as most voters, and takes theirs if not.
+"""StateCheck: finds out whether this node has the same replicated state as most voters, and adopts theirs if not.
 
 Raft keeps the logs equal, and equal logs give equal states. A state can still differ: if a node
 followed a voter whose latest commands the others had forgotten (p2p/consensus/doubt.py), after a voter of an earlier

@@ -1,4 +1,4 @@
-"""What endangers the state of the cluster. Pure."""
+"""Finds risks to the cluster's state. Pure."""
 
 from collections.abc import Iterator, Sequence, Set
 

@@ -1,8 +1,8 @@
-"""Keeps a copied data folder from running alongside its original, as after a machine was cloned.
+"""Keeps a copied data folder from running alongside its original, for example after a machine was cloned.
 
-Two processes with one key vote twice and end each other's jobs, and the lock of the folder protects it on one machine
-only. So a node calls the addresses of its last run, before it starts and for a minute after: only a twin can
-answer there with its key. If they cannot reach each other, the leader notices it (managers/cluster/twins.py) and
+Two processes with one key vote twice and cancel each other's jobs, and the folder's lock only protects against this on
+a single machine. So a node calls the addresses of its last run, before it starts and for a minute after: only a twin
+can answer there with its key. If they cannot reach each other, the leader notices it (managers/cluster/twins.py) and
 refuses the later one.
 """
 

@@ -1,11 +1,11 @@
 """AddressProofs: lets a node call a member only at addresses where it has proven its identity.
 
-A member names its addresses itself, and every node would call them. So before anything else is sent there, the node at
-the address signs a nonce with the key of the member, once in each session of the member. The question shows no token
-and says nothing about the cluster.
+A member declares its own addresses, and every node would call them. So before anything else is sent there, the node at
+the address signs a nonce with the key of the member, once in each session of the member. The request carries no token
+and reveals nothing about the cluster.
 
-A wrong address may belong to a stranger. It is tried again after pauses that get longer, especially in large clusters:
-in the end all nodes together ask there every two seconds. Other addresses and new sessions of a member are tried at
+A wrong address may belong to a stranger. It is retried with a growing backoff, especially in large clusters: eventually
+it gets one request every two seconds from the whole cluster. Other addresses and new sessions of a member are tried at
 once, but at most TRIES_MAX in a row. An address that was proven before needs no pauses at first: the member may be
 restarting.
 """

@@ -1,8 +1,8 @@
-"""ClusterTokens: checks tokens by what the replicated state says of them, so that every node of a cluster can.
+"""ClusterTokens: checks tokens against the replicated state, so that every node of a cluster can verify them.
 
 There are view tokens (view_token.py), and the admin token of the cluster. The state holds a slow, salted digest of it
 as the name of a role: the node that holds the role has set the token (p2p/membership/admin_token.py). Where the state
-has one, orders to the cluster need this token, also at nodes that have none or another one.
+has one, orders to the cluster need this token, even at nodes that have a different token or none.
 """
 
 import asyncio

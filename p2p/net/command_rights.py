@@ -3,7 +3,7 @@
 A node may send commands about itself and about jobs that it was given, under client names that begin with its own name.
 The games of guests are counted by the nodes that have read them, never by guests.
 The node that rents machines may also invite, drain and remove guests. Commands with an epoch are decisions of the
-leader and are refused, and so is what no real machine or job writes (managers/state/bounds.py). These limits also hold
+leader and are refused, as are implausible values (managers/state/bounds.py). These limits also hold
 for a voter that proposes through another voter.
 """
 

@@ -13,7 +13,7 @@ timeouts. A client that reads slowly keeps its connection, unless its credential
 A connection's first byte tells what it is: a voter of the Raft group begins with 0, TLS with 22, HTTP with a letter. So
 one port serves all, with and without TLS. Voters encrypt their connections themselves.
 
-The time for a request's body is limited in json_body.py. That of a handler is not limited, so that streams can last.
+The time for a request's body is limited in json_body.py. A handler's run time is not limited, so that streams can last.
 """
 
 import asyncio

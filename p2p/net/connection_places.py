@@ -3,9 +3,9 @@
 Every member of the cluster has reserved slots, which nobody else can take. A connection moves there with its first
 signed request. All other connections share the remaining places.
 
-A new connection always gets a shared place as long as another one is idle. Strangers make room first, and of these the
-one that has been idle for the longest time. So strangers with many idle connections cannot lock out cluster members,
-the cluster's users, local programs or `/health` checks.
+A new connection always gets a shared place as long as another one is idle. Strangers are evicted first, starting with
+the longest idle. So strangers with many idle connections cannot lock out cluster members, the cluster's users, local
+programs or `/health` checks.
 """
 
 from collections import Counter, defaultdict

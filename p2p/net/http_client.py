@@ -1,4 +1,4 @@
-"""HttpClient: sends HTTP requests to nodes at their addresses. All requests of this node to other nodes pass here.
+"""HttpClient: sends HTTP requests to nodes at their addresses. All requests of this node to other nodes go through it.
 
     async with HttpClient(tls) as http:
         answer = await http.ask("GET", "gpu-1:8770", "/health", limits=ClientTimeout(total=5.0), bytes_max=1 << 16)

@@ -1,8 +1,8 @@
 """Detects connections that a web server on this machine has opened for its visitors.
 
-A proxy with its shortest configuration adds no header, so its requests look like those of a local user. On Linux the
-kernel tells who holds the other end of a local connection. Elsewhere, and for a proxy in another container, nothing is
-detected: `node.public_url` covers these.
+A proxy with a minimal configuration adds no header, so its requests look like those of a local user. On Linux the
+kernel reports who holds the other end of a local connection. Elsewhere, and for a proxy in another container, nothing
+is detected: `node.public_url` covers these.
 """
 
 import asyncio

@@ -10,18 +10,18 @@
       CallTimedOut        no complete response in time; the node may have carried out the request or not
 
 Addresses: those of a node are tried in order, but first the one that answered last. If an error code shows that another
-node has the address now (ELSEWHERE), the next one is tried. Last comes the way through other nodes (relays.py), also
-for nodes without an address; if it works, it is kept for RELAYED_S before the addresses are tried again. An
-address gets calls only after the node has proven its identity there (address_proofs.py).
+node has the address now (ELSEWHERE), the next one is tried. The last resort is a relay (relays.py), which also serves
+nodes without an address; if it works, it is kept for RELAYED_S before the addresses are tried again. An address gets
+calls only after the node has proven its identity there (address_proofs.py).
 
-Retries: after a connection breaks off, only GET and HEAD requests are sent again. Every attempt is signed again, even
+Retries: after a connection is lost, only GET and HEAD requests are sent again. Every attempt is signed again, even
 when aiohttp repeats a request because the node had closed the idle connection.
 
 Circuit breaker: connection errors and timeouts count as failures, refusals do not. While a node's addresses wait for
 their proofs, calls fail without reaching it; they count once in UNPROVEN_S, because a node that starts needs a moment.
 
-Clocks: if a node refuses a call with `clock_off`, calls to it are dated by its clock from then on, if that differs by
-at most OFFSET_MAX_S. The clock of this machine is never changed.
+Clocks: if a node refuses a call with `clock_off`, calls to it are timestamped by its clock from then on, if that
+differs by at most OFFSET_MAX_S. The clock of this machine is never changed.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Answers plain HTTP requests on a port with TLS with an error that says what to do, instead of a failed handshake.
 
-curl, browsers and nodes of every version show it.
+curl, browsers and nodes of every version display the error.
 """
 
 from aiohttp import web

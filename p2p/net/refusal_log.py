@@ -1,7 +1,7 @@
 """Logs refused requests, one line each, with a rate limit so that they cannot fill the disk.
 
 There is one token bucket for each peer and one for all of them. Refusals that get no line are counted, and a later line
-has their number. Beyond PEERS_MAX peers, the one with the oldest refusal loses its bucket; its count is kept.
+reports the count. Beyond PEERS_MAX peers, the one with the oldest refusal loses its bucket; its count is kept.
 """
 
 import logging

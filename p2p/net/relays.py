@@ -1,6 +1,6 @@
 """Relays: how a node uses others as relays, to call nodes that it cannot dial and to be called itself.
 
-relay.py has the part in the middle. A relay is asked in plain HTTP, also in a cluster with TLS: the requests are signed
+relay.py has the part in the middle. A relay is asked in plain HTTP, even in a cluster with TLS: the requests are signed
 and hold no secret, and what is sent through the connection afterwards is encrypted from end to end.
 """
 

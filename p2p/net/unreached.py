@@ -1,4 +1,4 @@
-"""Says in one phrase why another node gives no answer, with advice if a missing TLS setting is the reason."""
+"""Says in one phrase why another node is not responding, with advice if a missing TLS setting is the reason."""
 
 import aiohttp
 

@@ -1,4 +1,4 @@
-"""Handlers about rented machines.
+"""Handlers for rented machines.
 
 GET  /costs
 POST /admin/budget         {"budget_dollars": 20, "max_nodes": 12}

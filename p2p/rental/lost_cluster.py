@@ -1,8 +1,8 @@
 """LOST_CLUSTER: shuts down a rented machine that has lost contact with its owner's machines, since it costs money.
 
-The order for a machine says after how long (p2p/rental/order.py), so the owner's machines keep playing. Rented ones
-hear each other when all others are gone, and would do so for ever: they do not count as contact with the cluster. While
-a node has not joined yet, or does not stay up, deploy/bootstrap/node.sh ends its machine.
+The timeout comes with the order for a machine (p2p/rental/order.py), so the owner's own machines are not affected.
+Contact with other rented machines does not count, or they would keep each other running forever. While a node has not
+joined yet, or does not stay up, deploy/bootstrap/node.sh shuts down its machine.
 """
 
 import asyncio

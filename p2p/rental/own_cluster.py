@@ -1,4 +1,4 @@
-"""OwnCluster: what renting needs of the cluster, on a running node.
+"""OwnCluster: what renting needs from the cluster, on a running node.
 
 Rented machines join as guests, each with its own token: they compute, and never vote. Their owners can read
 everything on them, so the cluster token never goes there.

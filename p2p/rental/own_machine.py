@@ -2,8 +2,9 @@
 
     env | python3 own_machine.py
 
-An order takes the text of this file to the machine. It needs nothing but Python, so it also works where RingRift could
-not be installed. A process that exits does not stop a machine, which costs money until its provider is told.
+The source of this file is sent to the machine with its order. It needs nothing but Python, so it also works where
+RingRift could not be installed. A process that exits does not stop a machine, which costs money until its provider is
+told.
 """
 
 import json

@@ -3,9 +3,9 @@
     async with ProviderCalls("vast", "https://console.vast.ai", key) as calls:
         reply = await calls.ask(LIST, query={"limit": "25"})
 
-Calls of an endpoint take turns, with the least time between two that the provider wants. A question is repeated when
-the provider is busy, broken or out of reach. An order is sent once: it may have taken effect whatever comes back. The
-key is sent in a header and appears in no address, log or message.
+Calls of an endpoint take turns, spaced by the provider's minimum interval. A query is retried when the provider is
+busy, failing or unreachable. An order is sent only once: it may have taken effect whatever the response. The key is
+sent in a header and appears in no address, log or message.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Renter: carries out what managers/rental decides: it rents machines, watches them and destroys them.
 
 It exists on one node of the cluster at a time (renting.py). Each intent is on the disk before the order is sent.
-The ledger is only replaced as a whole, between two waits, so orders may be under way while machines are watched.
+The ledger is only replaced atomically, between two awaits, so orders may be under way while machines are watched.
 """
 
 import asyncio

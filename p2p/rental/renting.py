@@ -1,8 +1,8 @@
 """Renting: the services of a node that has keys for providers of machines.
 
 One node rents at a time: it holds the role RENTER, a lease in the replicated state. Others with keys copy its ledger,
-and one of them takes over when the lease ends. A copy may lack the latest machines, so the new node first waits until
-lists have all of them.
+and one of them takes over when the lease expires. A copy may lack the latest machines, so the new node first waits
+until lists have all of them.
 """
 
 import asyncio

@@ -2,7 +2,7 @@
 
 The provider stops a machine at a time that is postponed for as long as its cluster wants it. Only the volume with the
 folder of the node is left then, at twice its price, until the machine is destroyed. Spot machines and those without
-GPUs are not offered. The list of machines does not say where they are reached, so each is asked once.
+GPUs are not offered. The list of machines does not say where they are reached, so each is queried once.
 """
 
 import base64

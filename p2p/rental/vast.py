@@ -1,7 +1,7 @@
 """Vast.ai: machines of many owners in containers, on demand or for the highest bid.
 
 An order can be refused and still leave a stopped machine, whose disk costs money: it is destroyed at once. Only
-destroying a machine ends its costs; nothing ends one automatically.
+destroying a machine ends its costs; nothing destroys one automatically.
 """
 
 import base64

@@ -1,4 +1,4 @@
-"""Orders of people for rented machines while the node that has rented them does not run."""
+"""Carries out users' orders for rented machines while the node that rented them is not running."""
 
 import asyncio
 from collections.abc import Callable, Mapping

@@ -1,7 +1,7 @@
 """Rolls out a release to all machines of a running cluster.
 
-It is installed on all of them first, which changes nothing that runs. Then the nodes are restarted: one alone, the
-others in groups, the leader last. If a node does not become healthy, all restarted nodes are rolled back.
+It is installed on all of them first, without affecting anything that is running. Then the nodes are restarted: one
+alone, the others in groups, the leader last. If a node does not become healthy, all restarted nodes are rolled back.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Follower: copies the champions of a cluster into a folder, from the first of some nodes that answers.
+"""Follower: copies the champions of a cluster into a folder, from the first of several nodes to respond.
 
 The folder outlives the process, so a server that starts while the cluster is down has the champions it saw last.
 """

@@ -1,7 +1,7 @@
 """Puts the server together and runs it until a signal stops it.
 
 It listens only after a worker has started and the champions are loaded, so no request gets a weaker player because of
-a restart. At the end it stops listening, answers the open requests, and exits.
+a restart. On shutdown it stops listening, finishes open requests, and exits.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""`ringrift gauntlet`: tests a candidate against one opponent after the other."""
+"""`ringrift gauntlet`: tests a candidate against each opponent in turn."""
 
 import signal
 from dataclasses import dataclass

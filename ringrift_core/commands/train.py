@@ -1,4 +1,4 @@
-"""`ringrift train`: runs a training run as a job, in one process or in several."""
+"""`ringrift train`: runs training as a job, in one process or in several."""
 
 import json
 import secrets

@@ -1,6 +1,6 @@
-"""Checks whether one rating per agent explains the games: tests the residuals and counts rings of agents.
+"""Checks whether one rating per agent explains the games: tests the residuals and counts cycles of agents.
 
-In a ring, each of three agents beats the next. Both figures are warnings, not verdicts: a small p value means that
+In a cycle, each of three agents beats the next. Both figures are warnings, not verdicts: a small p value means that
 strengths are not transitive, or that some games come from a faulty player. Openings played in every rotation make
 residuals smaller than independent games would, never larger.
 """

@@ -1,8 +1,8 @@
 """Learning curves: the strength of a configuration's nets over the cost of the selfplay that produced them.
 
 Each point is a net that played in stored matches. It has the net's wins against two players that never change (random
-and heuristic-v1) and its Elo from the fit of all games. Its x value is the number of positions that nets had judged in
-selfplay when the net was made.
+and heuristic-v1) and its Elo from the fit of all games. Its x value is the number of positions that nets had evaluated
+in selfplay when the net was made.
 """
 
 from collections.abc import Iterable

@@ -1,6 +1,6 @@
 """Compares two nets of different sizes: each has the same time for a decision, so the faster one searches more deeply.
 
-How fast they are is measured at the beginning, with as many games at once as the match itself has.
+Their speeds are measured first, with as many games at once as the match itself has.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,8 @@
 """Checks a gauntlet that a guest machine has submitted against the gauntlet that was requested.
 
-`check_gauntlet` shows that the games are legal and give the stored figures. This module adds that they are the games
-that were asked for, with the same agents, openings and test, and that the agents have made the decisions: those of some
-games, chosen unpredictably, are recomputed.
+`check_gauntlet` shows that the games are legal and give the stored figures. This module also checks that they are the
+games that were asked for, with the same agents, openings and test, and that the agents have made the decisions: those
+of some games, chosen unpredictably, are recomputed.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -1,8 +1,8 @@
-"""GameGauntlet tests a candidate against one opponent after the other, cheap ones first, until it fails against one.
+"""GameGauntlet tests a candidate against each opponent in turn, cheap ones first, until it fails against one.
 
 The match against one opponent is a row. It starts from the opening book and is played in chunks; after each chunk a
 sequential test (sprt.py) decides whether to continue. A GPU plays several chunks at once, and the test still stops at
-the first one that decides. thresholds.py has the numbers, docs/design/evaluation.md the reasons.
+the first one that decides. The numbers are in thresholds.py, and the rationale in docs/design/evaluation.md.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,6 +1,6 @@
 """Plays matches: every player plays in every seat, and all games advance in lockstep as one batch.
 
-Games come in blocks: one opening, played once in every rotation of the seats. So no player profits from a lucky
+Games come in blocks: one opening, played once in every rotation of the seats. So no player benefits from a lucky
 opening or seat.
 """
 

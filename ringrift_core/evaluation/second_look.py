@@ -1,4 +1,4 @@
-"""Examines whether the named agents have made the decisions of stored games, by making them again.
+"""Checks that the named agents really made the decisions in stored games, by recomputing them.
 
 A search of a fixed length without noise finds the same decision again, except where two are almost equally good and
 another machine has rounded differently. So a decision of a net counts as odd only if the new search gives it less than

@@ -4,18 +4,19 @@ A block is one opening played once in every seat rotation; the candidate wins k 
 depend on one another in unknown ways, so the test asks of blocks only that their mean share k / P is at most h0
 (H0) or at least h1 (H1), and holds its error rates for every distribution of k with such a mean.
 
-Two gamblers play against the hypotheses. The one who doubts H0 stakes a fraction f of his wealth on each block: a block
-of share x multiplies it by 1 - f + f * x / h0. While the mean is at most h0 no such factor has a mean above 1, so the
-bettor's wealth is a non-negative supermartingale and ever reaches 1 / alpha with a probability of at most alpha (Ville
-1939), however often it is checked and however few the losses are: no pseudo-counts, no minimum number of blocks. The
-one who doubts H1 stakes on losses in the same way. For single games and f = (h1 - h0) / (1 - h0) the first is Wald's
-likelihood ratio and the second its inverse; the generalised test of fishtest is the pair with f chosen in hindsight,
-whose error rates only simulation vouches for, and in its normal approximation they do not hold where losses are few.
+Two gamblers play against the hypotheses. The one who doubts H0 stakes a fraction f of their wealth on each block: a
+block of share x multiplies it by 1 - f + f * x / h0. While the mean is at most h0 no such factor has a mean above 1, so
+the bettor's wealth is a non-negative supermartingale and ever reaches 1 / alpha with a probability of at most alpha
+(Ville 1939), however often it is checked and however few the losses are: no pseudo-counts, no minimum number of blocks.
+The one who doubts H1 stakes on losses in the same way. For single games and f = (h1 - h0) / (1 - h0) the first is
+Wald's likelihood ratio and the second its inverse; the generalised test of fishtest is the pair with f chosen in
+hindsight, whose error rates only simulation vouches for, and in its normal approximation they do not hold where losses
+are few.
 
-Each gambler divides his wealth among four fractions, each the best (Kelly) against one alternative of mean h1 or more:
-games of an opening independent, some openings decided alike in all their games, all openings so, a candidate better by
-the same odds again. The third makes the test end for certain: log is concave, so under any distribution of mean h1 its
-wealth grows by at least kl(h1, h0) a block. What the test needs in games: docs/measurements.md.
+Each gambler divides their wealth among four fractions, each the best (Kelly) against one alternative of mean h1 or
+more: games of an opening independent, some openings decided alike in all their games, all openings so, a candidate
+better by the same odds again. The third guarantees that the test terminates: log is concave, so under any distribution
+of mean h1 its wealth grows by at least kl(h1, h0) a block. docs/measurements.md has the number of games needed.
 """
 
 import operator

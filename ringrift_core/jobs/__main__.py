@@ -2,8 +2,8 @@
 
 A job runs in this process, except for a training run on several GPUs, which has a process for each (torchrun.py).
 
-SIGTERM and SIGINT stop it gracefully: finished work is written first. So does the end of the process that reads the
-reports, and of the one that started the job.
+SIGTERM and SIGINT stop it gracefully: finished work is written first. It also stops when the process that reads its
+reports, or the one that started it, exits.
 """
 
 import argparse

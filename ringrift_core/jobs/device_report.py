@@ -3,7 +3,7 @@
 The node that granted the job a GPU compares this report with its grant. So the name comes from the tensors that a net
 has returned, never from the environment or from the device that was requested.
 
-A job that continues for a while on a GPU changes to compiled nets where they are faster.
+Switches a long-running GPU job to compiled nets where they are faster.
 """
 
 from collections.abc import Callable, Iterable

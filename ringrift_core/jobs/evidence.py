@@ -1,4 +1,4 @@
-"""The evidence job: checks a stored gauntlet that machines of others have played, as a whole or in part."""
+"""The evidence job: checks a stored gauntlet that guest machines have played, in whole or in part."""
 
 from collections.abc import Callable, Mapping
 from pathlib import Path

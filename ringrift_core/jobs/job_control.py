@@ -1,4 +1,4 @@
-"""Lets a job notice that it should end, and writes its reports and heartbeats.
+"""Lets a job notice that it should stop, and writes its reports and heartbeats.
 
 The job calls its `JobControl` after each unit of work (a tick of games, a training step, a decision of a match). That
 call also sends the heartbeat, so a job that hangs sends none.

@@ -1,7 +1,7 @@
 """NextNet: lets a selfplay job continue with the next net of its configuration, in the same process.
 
-A node gives the job its net as a symbolic link, and later lets the link lead to the next net. The job looks where it
-leads, so this also works for a job on another machine that only shares the node's folders.
+A node gives the job its net as a symbolic link, and later points the link at the next net. The job polls the link's
+target, so this also works for a job on another machine that only shares the node's folders.
 """
 
 import logging

@@ -1,6 +1,6 @@
 """Marks the reason of a job that has ended because memory ran out, so that its next attempt goes to another machine.
 
-The mark is how the reason begins. A reason is plain text on all its ways: from the job to its node on standard error,
+The mark is a prefix of the reason. A reason is plain text all the way: from the job to its node on standard error,
 and on to the leader in the replicated state. No other module may look for words in it.
 """
 

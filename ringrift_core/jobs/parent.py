@@ -1,4 +1,4 @@
-"""Ends a job when the process that started it ends.
+"""Stops a job when the process that started it exits.
 
 Linux sends SIGTERM as soon as the thread that started the job ends, so that thread must live as long as the job should
 run. On other systems the job notices at its next report that nobody is reading it.

@@ -1,4 +1,4 @@
-"""The processes of one training: joins those that torchrun started, and lets them stop at the same step."""
+"""The processes of one training run: joins those that torchrun started, and lets them stop at the same step."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

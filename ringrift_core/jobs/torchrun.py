@@ -1,4 +1,4 @@
-"""Runs a training run as several processes, one on each GPU of its job, with PyTorch's launcher as a child.
+"""Runs training as several processes, one on each GPU of its job, with PyTorch's launcher as a child.
 
 The job passes on signals, errors and the exit code of these processes. They write their reports to its standard output,
 and none of them outlives it. `python -m ringrift_core.jobs.torchrun` is PyTorch's launcher, which ends with the job.

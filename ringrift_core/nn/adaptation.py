@@ -1,4 +1,4 @@
-"""Makes a net for another board or number of players from a trained one, so that it knows what it can from the start.
+"""Adapts a trained net to another board or number of players, so that it keeps what it has learned.
 
 All weights carry over, since none depends on the size of a board. A seat that the net has never seen begins as a copy
 of the last one that it knows: to a net for two players, every other player is the opponent.

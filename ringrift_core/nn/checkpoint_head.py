@@ -1,6 +1,6 @@
-"""The head of a checkpoint: all that it says of its net besides the weights (docs/formats/checkpoint.md).
+"""The head of a checkpoint: everything it records about its net except the weights (docs/formats/checkpoint.md).
 
-It stands twice in the file: with the weights, and as JSON in the comment of the container, which is read without torch.
+It is stored twice: with the weights, and as JSON in the ZIP comment, which can be read without torch.
 """
 
 import json

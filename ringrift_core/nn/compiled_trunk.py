@@ -1,7 +1,7 @@
 """CompiledTrunk: the trunk of a net with its operations fused by torch.compile.
 
-The first layer and the heads stay as they are. They read lists of decisions, and the compiler starts again for lists
-without or with a single entry; of the trunk's input only the number of positions varies.
+The first layer and the heads stay as they are. They read lists of decisions, and the compiler would recompile for empty
+or single-entry lists; in the trunk's input only the number of positions varies.
 """
 
 import logging

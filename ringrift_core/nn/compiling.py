@@ -1,7 +1,7 @@
 """Lets a job use a compiled net on a GPU where that is faster.
 
-Compiling takes up to minutes the first time on a machine, and seconds from then on. So a job starts with the plain net,
-and reports activity while it compiles.
+Compiling can take minutes the first time on a machine, and takes seconds after that. So a job starts with the plain
+net, and reports activity while it compiles.
 """
 
 from collections.abc import Callable, Iterator

@@ -1,7 +1,7 @@
 """CpuNet: evaluates positions with our own kernels, on a CPU in fp32.
 
 torch convolves a whole grid, with the places around a hex board and the two taps that are not neighbours there: half of
-its work is wasted. The layers of small nets are also so short that the time between them counts.
+its work is wasted. The layers of small nets are also so short that the overhead between them matters.
 """
 
 import numpy as np

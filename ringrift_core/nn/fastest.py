@@ -1,4 +1,4 @@
-"""Measures how fast a way to run a net is on this machine; stored_choice.py keeps what was found to be the fastest."""
+"""Measures the speed of one way to run a net on this machine; stored_choice.py caches the fastest."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,6 +1,6 @@
 """Makes a larger net from a smaller one; both give the same results until the larger one is trained.
 
-What is new begins with random weights, so that new channels learn different things, and nothing reads them yet. The
+New parts start with random weights, so that new channels learn different things, and nothing reads them yet. The
 first steps of a training run change what reads them, and from then on they learn, too. A channel that is negative on
 all cells of all positions would never learn, since its ReLU passes no gradient; the random weights avoid that.
 """

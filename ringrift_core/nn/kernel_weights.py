@@ -1,4 +1,4 @@
-"""The weights of a net as our kernels read them; kernels/layers.py says what stands where."""
+"""The weights of a net as our kernels read them; kernels/layers.py describes the layout."""
 
 from typing import Any
 

@@ -1,8 +1,8 @@
 """NetEvaluator: evaluates positions with a net, on a CPU or a GPU.
 
 It encodes the state rows of the search as raw fields (int8 per cell), legal ids and the cells of lines and regions. It
-gets back one logit per legal id and one win probability per seat, from one of three: our own kernels (cpu_net.py),
-PyTorch on a CPU, or a GPU (card_net.py).
+gets back one logit per legal id and one win probability per seat, from one of three backends: our own kernels
+(cpu_net.py), PyTorch on a CPU, or a GPU (card_net.py).
 """
 
 import logging

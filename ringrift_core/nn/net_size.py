@@ -1,4 +1,4 @@
-"""How large and how slow the nets of each size are, known without torch and without a net.
+"""The size and cost of each net size, computed without torch or a net.
 
 The cluster's state knows only how many bytes a net's file has. `layers_of` repeats the shapes of net.py;
 tests/unit/nn/test_net_size.py compares them.

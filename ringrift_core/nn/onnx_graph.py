@@ -1,8 +1,8 @@
 """Writes a net as an ONNX graph (docs/formats/exported-net.md).
 
 The graph computes what net.py does, but for all action ids at once, so that the caller needs no lists of legal
-ids. It is built node by node: PyTorch's exporter would need further packages, and follows lists of varying length
-badly. tests/unit/nn/test_export.py compares the two.
+ids. It is built node by node: PyTorch's exporter would need further packages, and handles variable-length lists badly.
+tests/unit/nn/test_export.py compares the two.
 """
 
 from typing import Any

@@ -1,7 +1,7 @@
 """Keeps measured choices in files, so that not every job has to measure.
 
 A file has the `question` that its choice answers: a string with everything that affects the speed, such as the work,
-the net, the processor, the instructions that torch uses of it, and the version of torch. A choice for another question
+the net, the processor, the instructions that torch uses on it, and the version of torch. A choice for another question
 is ignored, for example one from another machine with the same home folder.
 
 A measurement can be disturbed by other work on the machine. So a choice in the cache folder is valid for VALID_S only,

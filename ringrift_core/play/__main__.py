@@ -2,7 +2,7 @@
 
 Each line on standard input is a request: a JSON object with `do` and the arguments. Each answer is a line with an HTTP
 status and a number of bytes, followed by as many bytes of JSON; the answers come in the order of the requests. The
-process ends with its standard input.
+process exits when its standard input closes.
 """
 
 import json

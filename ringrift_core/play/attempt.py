@@ -1,4 +1,4 @@
-"""Attempt: a learner's way through one lesson, judged ply by ply."""
+"""Attempt: a learner's progress through one lesson, judged ply by ply."""
 
 from collections.abc import Sequence
 from fnmatch import fnmatchcase

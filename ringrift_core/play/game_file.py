@@ -1,7 +1,7 @@
 """Reads and writes recorded games: one game in a file, with what the search saw (docs/formats/recorded-game.md).
 
-Jobs keep a sample of their games in this form, and people save theirs. The files are for looking at: nothing is learned
-or rated from them, so a damaged one is left out, and none is synced to the disk.
+Jobs keep a sample of their games in this form, and people save theirs. The files are only for viewing: nothing is
+learned or rated from them, so a damaged one is left out, and none is synced to the disk.
 """
 
 import gzip

@@ -1,8 +1,8 @@
 """Finds puzzles in a finished game: positions in which one ply wins and no other comes close.
 
 A short search picks positions that look decisive. There the position after every legal ply gets its own search,
-so that no second solution is missed; a longer one then has to agree. A puzzle is the harder, the less the net likes its
-solution before any search.
+so that no second solution is missed; a longer one then has to agree. The lower the net's prior for the solution, the
+harder the puzzle.
 """
 
 from collections.abc import Sequence

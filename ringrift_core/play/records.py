@@ -1,4 +1,4 @@
-"""What the HTTP API tells of recorded games and of games in play; other nodes send the same records.
+"""The HTTP API's records for recorded games and games in progress; other nodes send the same records.
 
 Cells are numbered as in `ringrift_core.game.board`. The state of a cell is a string: "" empty, `s112` a stack with its
 owner digits from bottom to top, `m1` a marker, `c2` territory. Seats are counted from 1, lists are by seat.

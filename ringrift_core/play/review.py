@@ -1,4 +1,4 @@
-"""Reviews a finished game: the chances before each ply, and the plies that threw away the most.
+"""Reviews a finished game: the chances before each ply, and the plies that lost the most.
 
 A short search of every position gives the chances. A drop from one position to the next may only mean that the search
 saw something late. So a ply counts as a mistake only if a longer search prefers another one, and the positions after

@@ -1,4 +1,4 @@
-"""Tables: the games that people play now.
+"""Tables: the games that people are playing.
 
 Requests change and show them in the main thread. One other thread computes the decisions of the computer players, each
 from a copy of the position; a decision for a position that has changed meanwhile is dropped.

@@ -1,6 +1,7 @@
 """Finds the decisions of computer players, the hints for people, and the chances in the positions of a game.
 
-Nets stay loaded, the latest few. Each search gets its own arrays and frees them, so that idle games take no memory.
+The most recently used nets stay loaded. Each search gets its own arrays and frees them, so that idle games take no
+memory.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,7 @@
 """Admits a net from a file that a user provides: checks its game and rules, registers it, and describes it.
 
-Reading a net whole needs torch, so the node does it in a child process: `python -m ringrift_core.registry`. A net that
-another node has read is registered by what its file says of itself.
+Reading a net in full needs torch, so the node does it in a child process: `python -m ringrift_core.registry`. A net
+that another node has read is registered from its file's own metadata.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,4 +1,4 @@
-"""Decides whether a candidate becomes champion, from nothing but its stored gauntlet and the present state.
+"""Decides whether a candidate becomes champion, from nothing but its stored gauntlet and the current state.
 
 A decision is valid against one champion only and names it, so that the caller can compare and set. Anything missing or
 doubtful is a refusal with a reason, never an exception. `check_gauntlet` checks that the games were played as the

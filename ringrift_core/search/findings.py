@@ -1,4 +1,4 @@
-"""What a finished search found at one root, in few numbers: for people who look at a game."""
+"""A compact summary of what a finished search found at one root, for people viewing a game."""
 
 from dataclasses import dataclass
 

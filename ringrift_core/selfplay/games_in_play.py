@@ -1,9 +1,9 @@
 """GamesInPlay: how many games a selfplay job plays at the same time.
 
 Many games make large batches, which a GPU computes faster. But each game then takes longer, and on a large board each
-one needs memory. So there are as many as end within GAME_S on average, and as fit into the job's memory. Both follow
+one needs memory. So the job plays as many as can finish within GAME_S on average and fit in its memory. Both follow
 from what the job has measured. On a GPU it starts with few games: other jobs that start on the GPU at the same time
-have yet to take their part of its speed.
+have yet to take their share of its throughput.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,8 @@
-"""Says which shards are merged, and when: shared by merge.py and the node, which loads no code that computes.
+"""Says which shards are merged, and when: shared by merge.py and the node, which loads no numerical code.
 
-A training run reads whole shards, of which it chooses some from its window (training/shard_choice.py). So that they
-come from many parts of the window, merged shards stay small. Only shards that are large themselves, as those of GPUs,
-make large ones, and only a day later: machines that play so fast have no window as long as that.
+A training run reads whole shards, of which it chooses some from its window (training/shard_choice.py). Merged shards
+stay small, so that the chosen ones come from many parts of the window. Only shards that are large themselves, such as
+those from GPUs, make large ones, and only a day later: machines that play so fast have no window as long as that.
 """
 
 PARTS_LEAST = 8  # fewer are not worth the copying

@@ -1,6 +1,7 @@
-"""`python -m ringrift_core.selfplay.reader` reads shards for a node, which loads no code that computes.
+"""`python -m ringrift_core.selfplay.reader` reads shards for a node, which loads no numerical code.
 
-Each line on standard input is a `Question`, each line of output its `Answer`. The process ends with its standard input.
+Each line on standard input is a `Question`, each line of output its `Answer`. The process exits when its standard input
+closes.
 """
 
 import os

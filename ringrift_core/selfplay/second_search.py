@@ -1,9 +1,9 @@
 """Searches the last positions of games again, to find out whether they were played as their shard says.
 
-A search has noise, so two honest searches of a position differ, too. But what an honest shard says of it and two new
-searches are three of a kind: whichever of them one is compared with, each of the other two is the farther one equally
-often. So each position is searched twice and counts for or against the shard, unless rounding explains the
-difference. Over many positions these counts tell honest players from one that plays or reports something else.
+A search has noise, so two honest searches of a position differ, too. But an honest shard's record and two new searches
+are exchangeable: whichever of them one is compared with, each of the other two is the farther one equally often. So
+each position is searched twice and counts for or against the shard, unless rounding explains the difference. Over many
+positions these counts distinguish honest players from one that plays or reports something else.
 
 Only the last positions count, because a game that is continued by a newer net is recorded under that one.
 """

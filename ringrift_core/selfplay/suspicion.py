@@ -1,4 +1,4 @@
-"""Tells from games that were searched again (second_search.py) whether a player is the one that it claims to be."""
+"""Decides from repeated searches (second_search.py) whether a player is the one that it claims to be."""
 
 from dataclasses import dataclass
 

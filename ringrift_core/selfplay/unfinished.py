@@ -4,7 +4,7 @@
     selfplay.resume(take_unfinished(folder, key, players, now_s))  # in the next job
 
 Without them every stop would lose long games more often than short ones. A file has one line with the manifest of a
-shard and then its arrays (docs/formats/shard.md); the endings in it mean nothing. It may come from another node.
+shard and then its arrays (docs/formats/shard.md); the endings in it are placeholders. It may come from another node.
 """
 
 import json

@@ -3,7 +3,7 @@
 A request on standard input is a line `NUMBER TASK BYTES`, followed by as many bytes: an order as JSON, or for the task
 `net` the name of a game, a line end and the file of its champion. An answer is a line `NUMBER STATUS BYTES`, followed
 by as many bytes of JSON. Answers come when they are ready; the first has the number 0 and says that the worker has
-started. The process ends with its standard input.
+started. The process exits when its standard input closes.
 """
 
 import json

@@ -1,6 +1,6 @@
 """BatchEncoder: turns rows into the arrays of a batch, each row mapped by a random symmetry of the board.
 
-Only symmetries that keep every rule are used (`Board.exact_symmetries`): under the others the decisions in a policy
+Only symmetries that preserve every rule are used (`Board.exact_symmetries`): under the others the decisions in a policy
 target would not match the legal decisions of the mapped position. Nothing here imports torch, which takes more memory
 than everything else in a loader process.
 """

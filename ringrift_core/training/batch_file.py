@@ -1,8 +1,8 @@
 """BatchFile: passes batches between processes through a file in memory.
 
-The file has no name, so it vanishes with the last process that has it open, however that ends. It needs no room in
-/dev/shm, which is limited to 64 MB in many containers. It is read and written by system calls and never mapped, so its
-memory counts once and not for each process.
+The file has no name, so it vanishes with the last process that has it open, however that process exits. It needs no
+room in /dev/shm, which is limited to 64 MB in many containers. It is read and written by system calls and never mapped,
+so its memory counts once and not for each process.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""`python -m ringrift_core.training.loader FILE RING_IN RING_OUT`: prepares batches for the process that trains.
+"""`python -m ringrift_core.training.loader FILE RING_IN RING_OUT`: prepares batches for the training process.
 
 The arguments are descriptors, inherited from that process (loader_pool.py). FILE holds the order at first, and batches
 from then on. Several loaders take blocks in turn. The symmetries of a batch depend on the number of its step, and so on
@@ -6,7 +6,7 @@ the number of batches in all blocks before it. Each loader therefore passes the 
 loader through the ring of pipes, as soon as the rows of the block are drawn.
 
 A loader writes the slot of each batch to standard output, and reads a byte from standard input for each batch that was
-taken. It ends when the process that trains does.
+taken. It exits when the training process does.
 """
 
 import os

@@ -1,6 +1,6 @@
 """LoaderPool: processes that prepare the batches of a run, so that the one that trains only copies and computes.
 
-PyTorch's DataLoader does not fit: its workers take turns by batch, so each would replay all blocks, and they pass
+PyTorch's DataLoader is not suitable: its workers take turns by batch, so each would replay all blocks, and they pass
 tensors through /dev/shm, which is limited to 64 MB in many containers.
 """
 

@@ -1,4 +1,4 @@
-"""A training run as one file, with which it continues on another machine (docs/formats/training.md).
+"""A training run as one file, from which it resumes on another machine (docs/formats/training.md).
 
 The file is a ZIP archive without compression: a head, and the files of the run that do not depend on the machine.
 Nothing here needs torch.

@@ -1,8 +1,8 @@
 """Finds the shards of one configuration in several folders, and reads no more manifests than a choice among them needs.
 
 Folders may hold 100,000 shards after months, and reading a manifest takes longer than replaying 40 rows. The names of
-the files tell which shards are drawn, and their times in which order to read: a manifest is written after the games in
-its shard, so it is newer than they are.
+the files determine which shards are drawn, and their modification times the reading order: a manifest is written after
+the games in its shard, so it is newer than they are.
 """
 
 import os

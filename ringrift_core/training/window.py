@@ -1,6 +1,6 @@
 """Commits the window of a training run: the list of shards that it reads (docs/formats/training.md).
 
-shard_choice.py chooses them; here they are checked, and an unfit one is replaced by the next. Rows of the heuristic
+shard_choice.py chooses them; here they are checked, and an unusable one is replaced by the next. Rows of the heuristic
 count only while nets have made few. The list names its shards by digest and a run reads exactly those, so the same
 window and seed give the same net.
 """

@@ -1,4 +1,4 @@
-"""Judges what was measured on GPUs: pass marks, and causes with the figure that proves each. Pure functions."""
+"""Judges what was measured on GPUs: pass thresholds, and causes with the figure that proves each. Pure functions."""
 
 from collections.abc import Iterator
 from math import ceil

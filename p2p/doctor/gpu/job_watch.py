@@ -1,4 +1,4 @@
-"""JobWatch: reads the reports of a running job, and tells how much it did between two moments."""
+"""JobWatch: reads the reports of a running job, and measures how much it did in an interval."""
 
 import asyncio
 import time
