@@ -84,7 +84,7 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
     if sources.trouble:
         raise ConfigError(sources.trouble)
     if size not in NET_SIZES:
-        raise typer.BadParameter(f"Unknown size: {size}. Choose {', '.join(NET_SIZES)}.")
+        raise typer.BadParameter(f"unknown net size {size!r}; choose from {', '.join(NET_SIZES)}")
     if count := running_jobs():
         raise RulesError(
             f"RingRift is running {count} job{'' if count == 1 else 's'} on this machine, which would distort the "

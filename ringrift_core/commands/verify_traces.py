@@ -107,7 +107,7 @@ def _verify_ply(game: Game, ply: object) -> None:
         raise MismatchError(f"legal list: {_list_difference(listed, set(legal))}")
     index = ply.get("i")
     if type(index) is not int or not 0 <= index < len(listed):
-        raise MismatchError(f"i is {index!r}, but the list has only {len(listed)} plies")
+        raise MismatchError(f"the index i is {index!r}, but the list has only {len(listed)} plies")
     for action_id in legal[listed[index]]:
         game.decide_legal(action_id)
     after = game.state()

@@ -72,8 +72,8 @@ def read_history(path: Path) -> tuple[RollbackEvent, ...]:
         found = error.errors()[0]
         place = ".".join(map(str, found["loc"]))
         raise StorageError(
-            f"{path}: not a valid rollback history: {place}: {found['msg']}; delete it: it is rebuilt from the events"
+            f"{path}: not a valid rollback history: {place}: {found['msg']}; delete it to have it rebuilt"
         ) from None
     if any(newer.timestamp < older.timestamp for newer, older in pairwise(events)):
-        raise StorageError(f"{path}: not newest first; delete it: it is rebuilt from the events")
+        raise StorageError(f"{path}: not sorted newest first; delete it to have it rebuilt from the events")
     return events

@@ -12,6 +12,8 @@ from managers.state.reason_text import reason_text
         ("gpu-1 is no member", "gpu-1 is not a member of the cluster"),
         ("there is no job training-7", "unknown job training-7"),
         ("training-7 was assigned anew: fence 9, not 8", "training-7 was reassigned: fence 9, not 8"),
+        ("a rollback leads to another net", "cannot roll back to the current champion"),
+        ("b cannot be a voter: it listens to no other voter", "b cannot be a voter: it has no Raft address"),
         (r"halted already by a \1 b", r"already halted by a \1 b"),
     ],
 )
