@@ -11,7 +11,7 @@ import asyncio
 import json
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import TypeVar, get_args
+from typing import TypeVar, cast, get_args
 from urllib.parse import urlencode
 
 from aiohttp import web
@@ -27,7 +27,8 @@ from p2p.exchange.exchange import Exchange
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, json_answer, limit_of, number_of, serialized_answer
 from p2p.net.node_calls import CallError
-from ringrift_core.play.records import GameRow, GamesAnswer, LiveAnswer, Result, after_cursor, order, page_of
+from ringrift_core.play.games_query import GamesQuery, is_asked
+from ringrift_core.play.records import GameRow, GamesAnswer, Kind, LiveAnswer, Result, after_cursor, order, page_of
 
 KINDS = ("selfplay", "gauntlet", "person")
 ASKED_MAX = 16  # other nodes that are asked for a list
@@ -61,34 +62,16 @@ class Games:
         }
 
     async def _list(self, request: web.Request) -> web.Response:
-        limit, cursor = limit_of(request), request.query.get("cursor")
-        model = request.query.get("model")
-        try:
-            after = None if cursor is None else after_cursor(cursor)
-        except ValueError:
-            raise RequestError(f"cursor is {str(cursor)[:20]!r}; use `next` from an earlier response") from None
-        result = one_of(request, "result", get_args(Result))
-        if result in {"won", "lost"} and model is None:
-            raise RequestError(f"result={result} needs a net; add model=DIGEST")
-        wanted = {
-            "game": game_of(request),
-            "kind": one_of(request, "kind", KINDS),
-            "result": result,
-            "plies_min": number_of(request, "plies_min", 0, PLIES_MAX),
-            "plies_max": number_of(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
-        }
-        own = found_in(
-            await self._play.ask(
-                "games", after=after, limit=limit, model=None if model is None else digits_of(model), **wanted
-            )
-        )
+        query = query_of(request)
+        own = found_in(await self._play.ask("games", **query._asdict()))
         if SENDER in request:
             return serialized_answer(own)
         others = self._holders_of_games()
         answers = [GamesAnswer.model_validate_json(own), *await self._ask_all(others, request, GamesAnswer)]
         ends = (answer.next for answer in answers if answer.next is not None)
         end = max(ends, key=lambda it: after_cursor(it)[0], default="")  # older games of that node are still missing
-        return json_answer(page_of(unique(row for answer in answers for row in answer.games), end, limit))
+        rows = (row for answer in answers for row in answer.games if is_asked(row, query))  # older nodes filter less
+        return json_answer(page_of(unique(rows), end, query.limit))
 
     async def _live(self, request: web.Request) -> web.Response:
         make = self._live_here if SENDER in request else partial(self._live_everywhere, request)
@@ -173,6 +156,29 @@ class Games:
         for job in reversed(self._state().jobs.finished.values()):
             if isinstance(job.task, GauntletTask) and job.task.candidate.startswith(candidate) and job.node:
                 yield job.node
+
+
+def query_of(request: web.Request) -> GamesQuery:
+    """The games that a request asks for; RequestError if a parameter is not valid."""
+    cursor, model = request.query.get("cursor"), request.query.get("model")
+    try:
+        after = None if cursor is None else after_cursor(cursor)
+    except ValueError:
+        raise RequestError(f"cursor is {str(cursor)[:20]!r}; use `next` from an earlier response") from None
+    result = one_of(request, "result", get_args(Result))
+    if result in {"won", "lost"} and model is None:
+        raise RequestError(f"result={result} needs a net; add model=DIGEST")
+    return GamesQuery(
+        game=game_of(request),
+        kind=cast("Kind | None", one_of(request, "kind", KINDS)),
+        model=None if model is None else digits_of(model),
+        after=after,
+        limit=limit_of(request),
+        result=cast("Result | None", result),
+        plies_min=number_of(request, "plies_min", 0, PLIES_MAX),
+        plies_max=number_of(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
+        surprise_min=number_of(request, "surprise_min", 0, 100),
+    )
 
 
 def found_in(answer: PlayAnswer) -> bytes:

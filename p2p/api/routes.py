@@ -157,6 +157,7 @@ GAMES = (
     Query("result", "won or lost (by `model`), or what decided the game: ring, territory or other"),
     Query("plies_min", "only games at least this long", number=True),
     Query("plies_max", "only games at most this long", number=True),
+    Query("surprise_min", "0 to 100; with 90, only games whose winner was down to a 10% chance or less", number=True),
     Query("cursor", "cursor for the next page: `next` from an earlier response"),
     Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
 )

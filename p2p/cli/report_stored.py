@@ -25,7 +25,8 @@ from p2p.membership.recovery import recoverable
 from p2p.membership.resting import facts_of
 from p2p.node.data_folder import ConsensusMode, kind_of, named_as_before, opened_state
 from ringrift_core.errors import RingriftError
-from ringrift_core.play.shelf import Folders, GamesQuery, Shelf
+from ringrift_core.play.games_query import GamesQuery
+from ringrift_core.play.shelf import Folders, Shelf
 from ringrift_core.registry import ModelRegistry
 
 FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`

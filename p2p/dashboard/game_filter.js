@@ -1,4 +1,4 @@
-// Which recorded games are listed: by board, net, result and length.
+// Which recorded games are listed: by board, net, result, length and surprise.
 import { useState } from './vendor/hooks.mjs';
 import { useAnswer } from './node.js';
 import { html } from './parts.js';
@@ -13,10 +13,11 @@ const LENGTHS = [ // with their part of the query
   ['plies_min=200&plies_max=499', '200 to 499 moves'],
   ['plies_min=500', '500 moves or more'],
 ];
+const SURPRISES = [75, 90, 98].map((it) => [`surprise_min=${it}`, `winner fell to ${100 - it}% or less`]);
 
 /** A filter as the end of a query; '' if it lets all games pass. */
-export const queryOf = ({ length, ...named }) =>
-  [...Object.entries(named).map(([name, value]) => value && `${name}=${encodeURIComponent(value)}`), length]
+export const queryOf = ({ length, surprise, ...named }) =>
+  [...Object.entries(named).map(([name, value]) => value && `${name}=${encodeURIComponent(value)}`), length, surprise]
     .filter(Boolean).map((it) => `&${it}`).join('');
 
 export function Filter({ filter, games, onChange }) {
@@ -37,6 +38,6 @@ export function Filter({ filter, games, onChange }) {
     <summary>Filter games${queryOf(filter) && ' (on)'}</summary>
     ${field('Board', 'game', games.map((it) => [it, it]))}
     ${!record && html`${field('Net', 'model', nets)}${field('Result', 'result', [...(filter.model ? OF_NET : []), ...REASONS])}
-      ${field('Length', 'length', LENGTHS)}`}
+      ${field('Length', 'length', LENGTHS)}${field('Surprise', 'surprise', SURPRISES)}`}
   </details>`;
 }

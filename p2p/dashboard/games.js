@@ -9,6 +9,7 @@ import { record } from './recorded.js';
 import { isKnown, plural } from './words.js';
 
 const KINDS = { selfplay: 'selfplay', gauntlet: 'gauntlet', person: 'played by a person' };
+const COMEBACK = 75; // the surprise from which on a row mentions it
 const LATER = {
   NewGame: () => import('./new_game.js'),
   Play: () => import('./play.js'),
@@ -21,7 +22,8 @@ const PARTS = new Map([['new', 'NewGame'], ['play', 'Play'], ['puzzles', 'Puzzle
 const placeOf = (row) => `games/${isKnown(row.winner) || !row.isLive ? row.id : `live/${row.id}`}`;
 
 function result(row, names) {
-  if (isKnown(row.winner)) return `${names[row.winner - 1]} won`;
+  const comeback = row.surprise >= COMEBACK ? ` from ${row.surprise < 100 ? 100 - row.surprise : 'under 1'}%` : '';
+  if (isKnown(row.winner)) return `${names[row.winner - 1]} won${comeback}`;
   if (!row.isLive) return 'unfinished';
   return isKnown(row.turns) ? `turn ${row.turns}` : 'in progress';
 }
@@ -98,13 +100,13 @@ function Shown({ place, say, onGone }) {
 
 /** The list and a game. `net`: digest of the net whose games are listed at first, or ''. */
 function Library({ asked, net, status, say }) {
-  const [filter, setFilter] = useState({ game: '', model: net, result: '', length: '' });
+  const [filter, setFilter] = useState({ game: '', model: net, result: '', length: '', surprise: '' });
   const [gone, setGone] = useState(null); // a live game that had ended before it was shown
   const [limit, setLimit] = useState(20);
   const live = useAnswer('games/live', 3);
   const recorded = useAnswer(`games?limit=${limit}${queryOf(filter)}`, 15);
   const games = (status.data?.games ?? []).map((it) => it.game);
-  const isWanted = (row) => (!filter.game || row.game === filter.game) && !(filter.model || filter.result || filter.length);
+  const isWanted = (row) => (!filter.game || row.game === filter.game) && !queryOf({ ...filter, game: '' });
   const running = (live.data?.games ?? []).filter((it) => isWanted(it) && it.id !== gone).slice(0, 5)
     .map((it) => ({ ...it, isLive: true }));
   const rows = recorded.data?.games ?? [];

@@ -25,9 +25,10 @@ from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled, progress
 from ringrift_core.play.against import decided, match_of
 from ringrift_core.play.attempt import lesson_state
+from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.lessons import lesson_named
 from ringrift_core.play.records import GamesAnswer, LiveAnswer, PlayEndAnswer, Recording, SeatRow
-from ringrift_core.play.shelf import Folders, GamesQuery, MissingGameError, Shelf
+from ringrift_core.play.shelf import Folders, MissingGameError, Shelf
 from ringrift_core.play.studies import MissingStudyError, Studies
 from ringrift_core.play.tables import ConflictError, MissingTableError, Seated, Tables
 from ringrift_core.play.thinker import Thinker

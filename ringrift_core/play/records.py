@@ -59,6 +59,7 @@ class GameRow(GameHead):
     """A game in a list."""
 
     plies: int
+    surprise: int | None = None  # 100 minus the winner's lowest chance in percent; None: no chances were recorded
 
 
 class GamesAnswer(PlayRecord):

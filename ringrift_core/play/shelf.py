@@ -5,7 +5,7 @@ STEM.NUMBER    a game of a shard or a stored match, on every node that has the f
 """
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,17 +18,15 @@ from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, read_
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state import REASONS
 from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, Findings, GameFile, read_game
+from ringrift_core.play.games_query import GamesQuery, is_asked
 from ringrift_core.play.records import (
     RESIGNED,
     GameHead,
     GameRow,
     GamesAnswer,
-    Kind,
     Recording,
-    Result,
     SeatRow,
     cursor_at,
-    order,
     page_of,
 )
 from ringrift_core.play.tape import Tape, ending_of, limits_of, shape_of
@@ -56,19 +54,6 @@ class Folders:
     results: Path
     shards: Path
     fetched: Path  # shards of other nodes, which list them themselves
-
-
-class GamesQuery(NamedTuple):
-    """Which games to list; None: any."""
-
-    game: str | None = None
-    kind: Kind | None = None
-    model: str | None = None  # first digits of a digest
-    after: tuple[float, str] | None = None  # time and id of the last game of the page before
-    limit: int = 50
-    result: Result | None = None  # won or lost by `model`, or what decided the game
-    plies_min: int = 0
-    plies_max: int | None = None
 
 
 class Source(NamedTuple):
@@ -103,7 +88,7 @@ class Shelf:
                 end = cursor_at(source.at, "")
                 break
             unread -= source.path not in self._rows
-            found += (row for row in self._rows_of(source, query) if _is_asked(row, query))
+            found += self._rows_of(source, query)
         return page_of(found, end, query.limit)
 
     def live(self) -> tuple[GameRow, ...]:
@@ -153,7 +138,7 @@ class Shelf:
         self._rows[source.path] = source.at, rows
         while len(self._rows) > FILES_KEPT:
             del self._rows[next(iter(self._rows))]
-        return rows if query.model else rows[-PER_FILE:]
+        return tuple(row for row in (rows if query.model else rows[-PER_FILE:]) if is_asked(row, query))
 
     def _game_rows(self, source: Source) -> tuple[GameRow, ...]:
         game = read_game(source.path)
@@ -161,7 +146,8 @@ class Shelf:
         if end is None:
             return ()
         head = self._file_head(source.path, game, source.at)
-        return (GameRow(**dict(head), plies=end.plies),)
+        chances = (it.values[end.winner - 1] for it in game.findings.values())
+        return (GameRow(**dict(head), plies=end.plies, surprise=_surprise(chances)),)
 
     def _match_rows(self, source: Source) -> tuple[GameRow, ...]:
         match = read_match(source.path)
@@ -172,9 +158,16 @@ class Shelf:
 
     def _shard_rows(self, source: Source) -> tuple[GameRow, ...]:
         shard = read_shard(source.path)
-        heads = (self._shard_head(shard, number, source.at) for number in range(len(shard)))
+        columns = shard.columns
+        searched = np.cumsum(np.append(0, columns.flags & FULL != 0))  # before each choice
+        values = np.split(columns.root_values, searched[np.cumsum(columns.counts[:-1], dtype=np.int64)])
         return tuple(
-            GameRow(**dict(head), plies=plies) for head, plies in zip(heads, shard.columns.plies.tolist(), strict=True)
+            GameRow(
+                **dict(self._shard_head(shard, number, source.at)),
+                plies=plies,
+                surprise=_surprise(values[number][:, columns.winners[number] - 1].tolist()),
+            )
+            for number, plies in enumerate(columns.plies.tolist())
         )
 
     # ---- one game ----
@@ -380,20 +373,10 @@ def _files(
             yield Source(path.stat().st_mtime, path, game or path.name.partition("-")[0], read)
 
 
-def _is_asked(row: GameRow, query: GamesQuery) -> bool:
-    models = (seat.sha256 or "" for seat in row.seats)
-    is_of_model = query.model is None or any(it.startswith(query.model) for it in models)
-    is_later = query.after is None or order(row) > (-query.after[0], query.after[1])
-    is_of_length = query.plies_min <= row.plies and (query.plies_max is None or row.plies <= query.plies_max)
-    return is_of_model and is_later and is_of_length and _has_result(row, query)
-
-
-def _has_result(row: GameRow, query: GamesQuery) -> bool:
-    """A net that played against itself has both won and lost."""
-    if query.result in {"won", "lost"}:
-        seats = (seat for number, seat in enumerate(row.seats, 1) if (number == row.winner) == (query.result == "won"))
-        return any((seat.sha256 or "").startswith(query.model or "") for seat in seats)
-    return query.result in {None, row.reason if row.reason in {"ring", "territory"} else "other"}
+def _surprise(chances: Iterable[float]) -> int | None:
+    """`GameRow.surprise`, from the winner's chances in the positions that were searched."""
+    least = min(chances, default=None)
+    return None if least is None else round(100 * (1 - least))
 
 
 def _checked(head: GameHead, tape: Tape, plies: int | None) -> tuple[GameHead, Tape]:

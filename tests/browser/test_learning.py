@@ -164,12 +164,14 @@ def test_a_review_leads_to_the_better_move_a_puzzle_is_solved_and_games_are_filt
         await page.click(cell(right))
         await page.until(shows("Correct. Red runs."))
         await go(page, f"games/net/{'e' * 64}")
-        for name, value in (("result", "lost"), ("length", "plies_min=500")):
+        for name, value in (("result", "lost"), ("length", "plies_min=500"), ("surprise", "surprise_min=90")):
             field = f"document.querySelector('.filter [name={name}]')"
             await page.until(field)
             await page.js(f"{field}.value = '{value}'; {field}.dispatchEvent(new Event('change'))")
-        await page.until("performance.getEntries().some(it => it.name.endsWith('plies_min=500'))")
-        assert {"limit": "20", "model": "e" * 64, "result": "lost", "plies_min": "500"} in prepared.played.queries
+        await page.until("performance.getEntries().some(it => it.name.endsWith('surprise_min=90'))")
+        asked = {"limit": "20", "model": "e" * 64, "result": "lost", "plies_min": "500", "surprise_min": "90"}
+        assert asked in prepared.played.queries
+        await page.until(shows("won from 8%", ".list .index"))
 
     browse(use)
 

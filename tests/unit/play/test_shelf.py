@@ -9,8 +9,9 @@ import pytest
 from ringrift_core.errors import StorageError
 from ringrift_core.play import shelf as shelf_module
 from ringrift_core.play.game_file import FORM, LIVE, path_of, write_game
+from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.records import GameRow, SeatRow, after_cursor, cursor_at, page_of
-from ringrift_core.play.shelf import LIVE_S, Folders, GamesQuery, MissingGameError, Shelf
+from ringrift_core.play.shelf import LIVE_S, Folders, MissingGameError, Shelf
 from ringrift_core.selfplay import merge
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
@@ -56,6 +57,24 @@ def test_a_live_game_goes_on_and_keeps_its_id_when_it_is_recorded(tmp_path: Path
     assert (len(tape.plies), head.reason) == (game.ending.plies, game.ending.reason)
     assert tape.game.hash() == game.ending.hash
     assert shelf.live() == ()
+
+
+def test_the_surprise_of_a_game_is_how_far_behind_its_winner_was(tmp_path: Path):
+    shelf, games = shelf_in(tmp_path), played_games("hex8_2p", 3)
+    end = {"winner": 2, "reason": "ring", "plies": 99}
+    for number, chances in enumerate(([0.5, 0.08, 1.0], [0.5, 0.97], [])):
+        findings = {at: {"values": [1 - it, it]} for at, it in enumerate(chances)}
+        path = path_of(tmp_path / "games", "gauntlet", "hex8_2p", f"{number:016x}")
+        write_game(path, form(games[0], kind="gauntlet", findings=findings, end=end))
+    write_shard(tmp_path / "shards" / "hex8_2p", games, shard_head())
+
+    def surprises(**wanted: object) -> list[int | None]:
+        return [it.surprise for it in sorted(shelf.page(GamesQuery(**wanted)).games, key=lambda it: it.id)]
+
+    assert surprises(kind="gauntlet") == [92, 50, None]
+    assert surprises(kind="gauntlet", surprise_min=92) == [92]
+    lowest = [it.root_values[:, it.ending.winner - 1].min() for it in games]
+    assert surprises(kind="selfplay") == pytest.approx([100 - 100 * it for it in lowest], abs=0.6)
 
 
 def test_a_live_game_that_ends_while_it_is_read_is_listed_or_left_out(tmp_path: Path, monkeypatch):

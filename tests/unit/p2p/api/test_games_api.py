@@ -160,6 +160,7 @@ def test_a_player_may_search_for_a_time(tmp_path: Path):
 async def is_filtered(node: GamesClient, rows: list[Json]) -> None:
     """Each filter lets just the right games of a net pass."""
     middle = sorted(it["plies"] for it in rows)[len(rows) // 2]
+    most = max(it["surprise"] for it in rows)
 
     def won(row: Json) -> list[bool]:
         return [seat == row["winner"] for seat, it in enumerate(row["seats"], 1) if it["sha256"].startswith("abab")]
@@ -171,11 +172,12 @@ async def is_filtered(node: GamesClient, rows: list[Json]) -> None:
         "result=other": lambda it: it["reason"] not in {"ring", "territory"},
         f"plies_min={middle}": lambda it: it["plies"] >= middle,
         f"plies_max={middle}": lambda it: it["plies"] <= middle,
+        f"surprise_min={most}": lambda it: it["surprise"] == most,
     }
     for query, passes in filters.items():
         found = (await node.ask("GET", f"/games?model=abababab&{query}"))["games"]
         assert found == [it for it in rows if passes(it)] != rows, query
-    for query in ("result=won", "result=drawn", "plies_min=-1"):
+    for query in ("result=won", "result=drawn", "plies_min=-1", "surprise_min=101"):
         await node.ask("GET", f"/games?{query}", status=400)
 
 
