@@ -80,14 +80,15 @@ def with_blunder(player: Player, rng: np.random.Generator) -> Iterator[tuple[lis
 
 def measure_reviews(games: int, player: Player, rng: np.random.Generator) -> bool:
     """Review games with a planted blunder; whether all were marked in time."""
-    thinker, marked, seconds = Thinker(rng), 0, []
+    thinker, marked, marks, seconds = Thinker(rng), 0, 0, []
     for plies, number, cost in islice(with_blunder(player, rng), games):
         begun = process_time()
         mistakes = [it.ply for it in review_of(str(KEY), plies, thinker, lambda _: None).mistakes]
         seconds.append(round(process_time() - begun, 1))
         marked += number in mistakes
+        marks += len(mistakes)
         show(plies=len(plies), planted=number, cost=round(cost, 2), marked=mistakes, cpu_s=seconds[-1])
-    show(games=games, blunders_marked=marked, cpu_s_max=max(seconds))
+    show(games=games, blunders_marked=marked, marks_per_game=round(marks / games, 1), cpu_s_max=max(seconds))
     return marked == games and max(seconds) <= REVIEW_S_MAX
 
 

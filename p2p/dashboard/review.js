@@ -50,10 +50,12 @@ export function useReview(recording) {
 function Mistakes({ game, mistakes, names, number, onShow }) {
   if (mistakes.length === 0) return html`<p class="s">The search found no serious mistakes.</p>`;
   const shown = mistakes.find((it) => it.ply === number);
+  const level = mistakes.find((it) => it.level)?.level;
   return html`<p class="s">The costliest moves, with the chance of winning after the best move and after the one played:</p>
     <ol class="mistakes">${mistakes.map((it) => html`<li key=${it.ply}><button class="b" aria-pressed=${it === shown}
       onClick=${() => onShow(it.ply)}><${SeatSign} seat=${it.seat} />${names[it.seat - 1]}, turn ${game.plies[it.ply].turn}
-      <b>${percent(it.better_chance)} → ${percent(it.chance)}</b></button></li>`)}</ol>
+      <b>${percent(it.better_chance)} → ${percent(it.chance)}${it.level && '*'}</b></button></li>`)}</ol>
+    ${level && html`<p class="t f">* Between ${level} players. The other chances assume expert play.</p>`}
     <div aria-live="polite">${shown && html`<p><b>Played</b> (outlined): ${game.plies[number].says}.</p>
       <p><b>Better</b> (A): ${shown.better_says}.</p>
       <a class="b p" href="#games/new/${game.id}/${number}">Try it from here</a>`}</div>`;

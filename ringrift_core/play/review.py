@@ -3,15 +3,19 @@
 A short search of every position gives the chances. A drop from one position to the next may only mean that the search
 saw something late. So a ply counts as a mistake only if a longer search prefers another one, and the positions after
 the two differ enough when both are searched equally long.
+
+The search assumes that the expert plays on, so it calls many games decided that are wide open between lesser players,
+and sees no mistakes in them. On small boards some more plies are therefore compared by playing the game out many times.
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from math import log
 from typing import NamedTuple
 
 from ringrift_core.game import Game
-from ringrift_core.play.records import Mistake, ReviewAnswer
+from ringrift_core.play.records import Mistake, PlyRow, ReviewAnswer
 from ringrift_core.play.tape import Tape, in_a_row, turn_along
-from ringrift_core.play.thinker import Snapshot, Thinker
+from ringrift_core.play.thinker import Assessment, Snapshot, Thinker
 
 SMALL_CELLS = 100
 SIMS = 192  # for each position of a small board
@@ -20,7 +24,12 @@ LONGER = 4  # times as many simulations for the plies that are suspected
 SUSPECTS_MAX = 12
 LOSS_MIN = 0.15  # of the chance to win
 MISTAKES_MAX = 6
-FIRST_SHARE = 0.45  # of the work, in the search of every position
+PLAYOUT_LEVEL = "intermediate"
+DOUBTED_MAX = 4  # plies that are played out, for each of the two reasons to doubt one
+SIMS_PER_PLAYOUT = 4  # 48 games after a ply, and three times as many new ones if it looks like a mistake
+PLAYOUT_LOSS_MIN = 0.25  # four standard errors of the second round
+FIRST_SHARE = 0.25  # of the work, in the search of every position
+SEARCH_SHARE = 0.55  # in all searches
 
 Progress = Callable[[float], None]  # gets the share of the work that is done
 
@@ -33,21 +42,35 @@ class Played(NamedTuple):
     before: Game
 
 
+class Step(NamedTuple):
+    """A ply as the short search sees it."""
+
+    played: Played
+    chance: float  # of its player before it
+    next_chance: float
+    liking: float  # its prior, as a share of the highest one
+    best: Sequence[PlyRow]  # the search's choice, and the rest of that turn
+
+
 def review_of(
     key: str, plies: Sequence[str], thinker: Thinker, note: Progress, sims: int | None = None
 ) -> ReviewAnswer:
     """The review of a game; RulesError if a ply is not legal."""
     choices, end = choices_of(key, plies)
-    sims = sims or (SIMS if end.board.cell_count <= SMALL_CELLS else LARGE_SIMS)
-    values = []
+    is_small = end.board.cell_count <= SMALL_CELLS
+    sims = sims or (SIMS if is_small else LARGE_SIMS)
+    searched = []
     for found in thinker.assess([Snapshot.of(it.before) for it in choices], sims):
-        values.append(found.values)
-        note(FIRST_SHARE * len(values) / len(choices))
-    values += values_of([end], thinker, sims)
-    agents = [Snapshot.of(it.before).agent - 1 for it in choices]
-    drops = [values[i][agent] - values[i + 1][agent] for i, agent in enumerate(agents)]
-    suspects = sorted(range(len(choices)), key=lambda i: -drops[i])[:SUSPECTS_MAX]
-    mistakes = _mistakes([choices[i] for i in suspects], thinker, LONGER * sims, note)
+        searched.append(found)
+        note(FIRST_SHARE * len(searched) / len(choices))
+    values = [*(it.values for it in searched), *values_of([end], thinker, sims)]
+    steps = [_step(played, searched[i], values[i + 1]) for i, played in enumerate(choices)]
+    suspects = sorted(steps, key=lambda it: it.next_chance - it.chance)[:SUSPECTS_MAX]
+    mistakes = _searched_mistakes([it.played for it in suspects], thinker, LONGER * sims, note)
+    if is_small:
+        marked = {it.ply for it in mistakes}
+        doubted = _doubted([it for it in steps if it.played.number not in marked])
+        mistakes += _played_out_mistakes(doubted, thinker, max(1, sims // SIMS_PER_PLAYOUT), note)
     worst = sorted(mistakes, key=lambda it: it.chance - it.better_chance)[:MISTAKES_MAX]
     curve: list[tuple[float, ...]] = []
     for number, by_agent in zip([*(it.number for it in choices), len(plies)], values, strict=True):
@@ -86,25 +109,64 @@ def values_of(games: Sequence[Game], thinker: Thinker, sims: int) -> list[Sequen
     ]
 
 
-def _mistakes(suspects: Sequence[Played], thinker: Thinker, sims: int, note: Progress) -> list[Mistake]:
+def _step(played: Played, found: Assessment, next_values: Sequence[float]) -> Step:
+    agent = Snapshot.of(played.before).agent - 1
+    liking = found.priors[played.before.ids_of(played.text)[0]] / max(found.priors.values())
+    return Step(played, found.values[agent], next_values[agent], liking, turn_along(played.before, found.line))
+
+
+def _searched_mistakes(suspects: Sequence[Played], thinker: Thinker, sims: int, note: Progress) -> list[Mistake]:
     found = thinker.assess([Snapshot.of(it.before) for it in suspects], sims)
     turns = ((played, turn_along(played.before, it.line)) for played, it in zip(suspects, found, strict=True))
     differing = [(played, turn) for played, turn in turns if turn[0].text != played.text]
-    note(FIRST_SHARE + (1 - FIRST_SHARE) / 3)
+    note((FIRST_SHARE + SEARCH_SHARE) / 2)
     ends = [after(played.before, [text]) for played, turn in differing for text in (played.text, turn[0].text)]
     values = values_of(ends, thinker, sims)
     mistakes = []
     for (played, turn), worse, better in zip(differing, values[::2], values[1::2], strict=True):
         agent = Snapshot.of(played.before).agent - 1
         if better[agent] - worse[agent] >= LOSS_MIN:
-            mistakes.append(
-                Mistake(
-                    ply=played.number,
-                    seat=played.before.player,
-                    chance=round(worse[agent], 3),
-                    better=turn[0].text,
-                    better_chance=round(better[agent], 3),
-                    better_says=in_a_row(turn),
-                )
-            )
+            mistakes.append(_mistake(played, worse[agent], turn, better[agent]))
     return mistakes
+
+
+def _doubted(steps: Sequence[Step]) -> list[Step]:
+    """The plies that the net likes least, and those that cost the most in odds, which still move near 0 and 100 %."""
+    differing = [it for it in steps if it.best[0].text != it.played.text]
+    unlikely = sorted(differing, key=lambda it: it.liking)
+    costly = sorted(unlikely[DOUBTED_MAX:], key=lambda it: _log_odds(it.next_chance) - _log_odds(it.chance))
+    return unlikely[:DOUBTED_MAX] + costly[:DOUBTED_MAX]
+
+
+def _log_odds(chance: float) -> float:
+    return log((chance + 0.005) / (1.005 - chance))  # finite in games that are decided
+
+
+def _played_out_mistakes(doubted: Sequence[Step], thinker: Thinker, games: int, note: Progress) -> list[Mistake]:
+    def shares(step: Step, count: int) -> list[float]:
+        start, texts = step.played.before, (step.played.text, step.best[0].text)
+        agent = Snapshot.of(start).agent
+        return [thinker.share_won(after(start, [text]), agent, PLAYOUT_LEVEL, count) for text in texts]
+
+    mistakes = []
+    for number, step in enumerate(doubted):
+        note(SEARCH_SHARE + (1 - SEARCH_SHARE) * number / len(doubted))
+        worse, better = shares(step, games)
+        if better - worse < LOSS_MIN:
+            continue
+        worse, better = shares(step, 3 * games)  # the first round has selected for luck, so it does not count
+        if better - worse >= PLAYOUT_LOSS_MIN:
+            mistakes.append(_mistake(step.played, worse, step.best, better, PLAYOUT_LEVEL))
+    return mistakes
+
+
+def _mistake(played: Played, chance: float, turn: Sequence[PlyRow], better: float, level: str = "") -> Mistake:
+    return Mistake(
+        ply=played.number,
+        seat=played.before.player,
+        chance=round(chance, 3),
+        better=turn[0].text,
+        better_chance=round(better, 3),
+        better_says=in_a_row(turn),
+        level=level,
+    )

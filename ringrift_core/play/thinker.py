@@ -91,7 +91,7 @@ class Thinker:
         """
         if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(PREFIX)):
             batch = GameBatch(position.board, position.variant, position.row[None].copy())
-            return Found(int(self._player(who, position.key).choose(batch, ONLY)[0]), None)
+            return Found(int(self._player(who, position.key, self._rng).choose(batch, ONLY)[0]), None)
         judge = self._judge(who, position.key)
         search = GumbelSearch(position.board, position.variant.players, 1, SearchSettings(cache_entries=CACHE_ENTRIES))
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
@@ -115,10 +115,22 @@ class Thinker:
             roots = SearchLimit(sims).run(search, evaluator, np.arange(len(part)), rows, seeds)
             yield from (_assessment(search, roots, slot, it) for slot, it in enumerate(part))
 
-    def _player(self, who: str, key: ConfigKey) -> Player:
+    def share_won(self, start: Game, agent: int, level: str, games: int) -> float:
+        """How often an agent wins when a level plays a game out for all seats; equal calls give equal results.
+
+        `start` is at a choice, or over.
+        """
+        player = self._player(PREFIX + level, Snapshot.of(start).key, np.random.default_rng(games))
+        batch = GameBatch.of(start, games)
+        while len(rows := np.flatnonzero(~batch.over)):
+            batch.apply(player.choose(batch, rows), rows)
+            batch.advance()
+        return float(np.mean(batch.agent_of_seat[np.arange(games), batch.winner - 1] == agent))
+
+    def _player(self, who: str, key: ConfigKey, rng: np.random.Generator) -> Player:
         if who in BUILT_IN_PLAYERS:
-            return player_of(who, key, self._rng)
-        return level_player(level_of(key, who.removeprefix(PREFIX)), self._judge(EXPERT, key).evaluator, self._rng)
+            return player_of(who, key, rng)
+        return level_player(level_of(key, who.removeprefix(PREFIX)), self._judge(EXPERT, key).evaluator, rng)
 
     def _judge(self, who: str, key: ConfigKey) -> NamedEvaluator:
         with self._loading:

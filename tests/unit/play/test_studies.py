@@ -1,11 +1,13 @@
 """Reviews and puzzles, with the expert's net, in a race that the first player wins by one turn or throws away."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import numpy as np
 import pytest
 
 from ringrift_core.errors import StorageError
+from ringrift_core.play import review
 from ringrift_core.play.puzzles import puzzles_in
 from ringrift_core.play.review import review_of
 from ringrift_core.play.studies import WAITING_MAX, MissingStudyError, Studies
@@ -39,6 +41,17 @@ def test_a_review_marks_the_ply_that_threw_the_game_away_and_names_the_one_that_
     assert (len(found.values), found.values[len(RACE)], found.values[-1]) == (len(plies) + 1, (1, 0), (0, 1))
     assert progress == sorted(progress)
     assert 0 < progress[0] < progress[-1] < 1
+
+
+def test_a_blunder_in_a_game_that_the_expert_has_given_up_is_found_by_playing_it_out(monkeypatch: pytest.MonkeyPatch):
+    plies = Path(__file__).with_name("lost_for_the_expert.txt").read_text().strip().split("; ")
+    choices, end = review.choices_of(GAME, plies)
+    monkeypatch.setattr(review, "choices_of", lambda *_: (choices[-1:], end))  # the earlier plies would only cost time
+    found = review_of(GAME, plies, THINKER, lambda _: None)
+    (mistake,) = found.mistakes
+    assert found.values[-2][mistake.seat - 1] < review.LOSS_MIN, "the search sees nothing left to lose"
+    assert (mistake.ply, mistake.level) == (len(plies) - 1, "intermediate")
+    assert mistake.better_chance - mistake.chance > 0.3
 
 
 def test_a_ply_that_wins_is_not_a_mistake_and_as_the_only_one_it_is_a_puzzle():
