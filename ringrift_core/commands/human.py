@@ -12,7 +12,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.explain import MEANINGS, ply_letters
 from ringrift_core.game.svg import SEAT_COLOURS
-from ringrift_core.game.text_board import LEGEND, text_board
+from ringrift_core.game.text_board import CELL_WIDTH, LEGEND, cell_width_within, text_board
 from ringrift_core.game.typed_ply import normalise_ply, plies_meant
 from ringrift_core.game.words import describe, question
 from ringrift_core.play.hint import hint_in
@@ -118,8 +118,8 @@ class Human:
 
 
 def say(console: Console, text: str, style: str | None = None) -> None:
-    """Print a string as it is; the terminal wraps long lines."""
-    console.print(text, style=style, highlight=False, markup=False, emoji=False, soft_wrap=True)
+    """Print a string as it is; in a terminal, long lines break between words."""
+    console.print(text, style=style, highlight=False, markup=False, emoji=False, soft_wrap=not console.is_terminal)
 
 
 def explain_phase(game: Game, prefix: str) -> str:
@@ -138,13 +138,16 @@ def explain_phase(game: Game, prefix: str) -> str:
 
 def show_board(console: Console, game: Game) -> None:
     """Print the board, with each seat in its colour."""
-    text = Text(text_board(game, named=True))
+    cell_width = cell_width_within(game, console.width) if console.is_terminal else CELL_WIDTH
+    text = Text(text_board(game, named=True, cell_width=cell_width))
     text.highlight_regex(r"-?\d+,-?\d+", "dim")
     for seat, style in SEAT_STYLES.items():
         text.highlight_regex(rf"(?<=[\s])([*#]{seat}|[1-4]{{0,3}}{seat}|{seat}:\d+/\d+)(?=\s)", style)
         text.highlight_regex(rf"seat {seat} .*", style.removeprefix("bold "))
+    if cell_width < CELL_WIDTH:
+        text.highlight_regex(r"(?m)^ +(-?\d+ +)+-?\d+ *$", "not bold dim default")  # lines of x, which look like rings
     console.print()
-    console.print(text, no_wrap=True, crop=False)
+    console.print(text, soft_wrap=not console.is_terminal)
 
 
 def write_file(path: Path, kind: str, game: Game) -> str:

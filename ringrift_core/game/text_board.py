@@ -1,5 +1,6 @@
 """Draws a position as plain text for the terminal."""
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from ringrift_core.game.rules import layout as at
@@ -9,6 +10,7 @@ if TYPE_CHECKING:
     from ringrift_core.game.game import Game
 
 CELL_WIDTH = 6
+CELL_WIDTH_MIN = 4
 SHOWN_RINGS = 4  # a taller stack is shown as controller:height/cap
 
 LEGEND = (
@@ -31,26 +33,40 @@ def cell_token(game: "Game", cell: int) -> str:
     return f"{rings[-1]}:{len(rings)}/{len(rings) - len(rings.rstrip(rings[-1]))}"
 
 
-def text_board(game: "Game", *, named: bool = False) -> str:
+def text_board(game: "Game", *, named: bool = False, cell_width: int = CELL_WIDTH) -> str:
     """The board with its coordinates (x to the right, y downwards, hex rows shifted), hands and counts below.
 
-    With `named`, each cell of a hex board has its name below it.
+    With `named`, each cell of a hex board has its name below it, or only its x if cells are narrower than usual.
     """
-    board = game.board
+    board, is_narrow = game.board, cell_width < CELL_WIDTH
     columns = sorted({x for x, _ in board.cells})
-    lines = [] if board.shape.hexagonal else [" " * 6 + "".join(f"x={x}".center(CELL_WIDTH) for x in columns)]
+
+    def spread(texts: Iterable[object]) -> str:
+        return "".join(str(it).center(cell_width) for it in texts)
+
+    lines = [] if board.shape.hexagonal else [" " * 6 + spread(x if is_narrow else f"x={x}" for x in columns)]
     for y in sorted({y for _, y in board.cells}):
         row = [x for x in columns if (x, y) in board.index]
-        tokens = "".join(cell_token(game, board.index[x, y]).center(CELL_WIDTH) for x in row)
-        indent = ""
-        if board.shape.hexagonal:
-            indent = " " * (CELL_WIDTH // 2 * abs(y))
-            if named:
-                lines += [indent + tokens, indent + "".join(f"{x},{y}".center(CELL_WIDTH) for x in row)]
-                continue
-            tokens += f"  x={row[0]}..{row[-1]}"
-        lines.append(f"y={y}".ljust(6) + indent + tokens)
+        tokens = spread(cell_token(game, board.index[x, y]) for x in row)
+        indent = " " * (cell_width * abs(y) // 2)
+        if not board.shape.hexagonal:
+            lines.append(f"y={y}".ljust(6) + tokens)
+        elif not named:
+            lines.append(f"y={y}".ljust(6) + f"{indent}{tokens}  x={row[0]}..{row[-1]}")
+        elif is_narrow:
+            lines += [f"y={y}".ljust(3 + len(indent)) + tokens, f"   {indent}{spread(row)}"]
+        else:
+            lines += [indent + tokens, indent + spread(f"{x},{y}" for x in row)]
     return "\n".join([*lines, "", *seat_lines(game)])
+
+
+def cell_width_within(game: "Game", columns: int) -> int:
+    """The widest cells with which a named board fits into a terminal, but at least CELL_WIDTH_MIN."""
+    board = game.board
+    cells = len({x for x, _ in board.cells})
+    if board.shape.hexagonal and cells * CELL_WIDTH <= columns:  # no labels at the left
+        return CELL_WIDTH
+    return max(CELL_WIDTH_MIN, min(CELL_WIDTH, (columns - (3 if board.shape.hexagonal else 6)) // cells))
 
 
 def seat_lines(game: "Game") -> list[str]:

@@ -9,6 +9,7 @@ import pytest
 from rich.console import Console
 
 from ringrift_core.commands import play as play_command
+from ringrift_core.commands.human import show_board
 from ringrift_core.commands.play import TerminalTable, make_agents
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
@@ -42,6 +43,17 @@ def test_a_person_plays_against_random():
     assert "automatic: has no line (NL); has no region to claim (NT)" in shown
     assert game.player == 1  # the computer has answered
     assert "stopped after" in shown
+
+
+@pytest.mark.parametrize(
+    ("key", "columns"), [("hex8_2p", 48), ("square8_2p", 48), ("hexagonal_2p", 118), ("square19_2p", 118)]
+)
+def test_a_narrow_terminal_shows_every_cell_and_count(key: str, columns: int):
+    game, out = Game.start(key), io.StringIO()
+    show_board(Console(file=out, width=columns, color_system=None, force_terminal=True), game)
+    rows = [line for line in out.getvalue().splitlines() if "." in line]
+    assert (len(rows), "".join(rows).count(".")) == (len({y for _, y in game.board.cells}), game.board.cell_count)
+    assert out.getvalue().count("territory") == 2
 
 
 def test_a_question_mark_explains_phase_and_legal_plies():
