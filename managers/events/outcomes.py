@@ -86,7 +86,7 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
     match job.task, job.outcome:
         case _, GauntletOutcome() as outcome:
             assert isinstance(job.task, GauntletTask)
-            return "outcome", f"gauntlet of {name(job.task.candidate)}: {outcome.verdict}: {outcome.reason}"
+            return "outcome", f"gauntlet of {name(job.task.candidate)}: {verdict_text(outcome)}"
         case _, TrainingOutcome() as outcome:
             losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
             return "step", f"trained {short(outcome.candidate)}: {outcome.steps} steps, {losses or 'no validation'}"
@@ -94,14 +94,17 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
             return "outcome", f"gauntlet of {name(task.candidate)} started"
         case TrainingTask() as task, _ if what is TransitionKind.JOB_STARTED:
             if _may_have_run(state, job):
-                return "outcome", (
-                    f"a {task.steps:,}-step training run is in progress, resumed from its last checkpoint if it has one"
-                )
+                return "outcome", f"training of {task.steps:,} steps restarted, from its last checkpoint if it has one"
             parent = name(task.parent) if task.parent else "random weights"
             return "outcome", f"training started: {task.steps:,} steps from {parent}"
         case _:
             reason = f": {reason_text(job.reason)}" if job.reason else ""
             return "step", f"{job.id} {what.removeprefix('job_')}{reason}"
+
+
+def verdict_text(outcome: GauntletOutcome) -> str:
+    """The verdict of a gauntlet with its reason, which may already begin with it."""
+    return outcome.reason if outcome.reason.startswith(outcome.verdict) else f"{outcome.verdict}: {outcome.reason}"
 
 
 def _may_have_run(state: ClusterState, job: Job) -> bool:

@@ -77,7 +77,9 @@ def progress_text(kind: str, report: Mapping[str, object]) -> str:
             return _gauntlet(report)
         case _:
             met, opponents = number(report, "met"), number(report, "opponents")
-            return "" if met is None or opponents is None else f"{met:.0f} of {opponents:.0f} opponents played"
+            if met is None or opponents is None:
+                return "playing" if "device" in report else ""
+            return f"{met:.0f} of {opponents:.0f} opponents played"
 
 
 def number(report: Mapping[str, object], name: str) -> float | None:
@@ -101,4 +103,4 @@ def _gauntlet(report: Mapping[str, object]) -> str:
         return "playing its first games" if "device" in report else ""
     parts = number(report, "parts")
     helped = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other nodes" if parts else ""
-    return f"{opponent[:40]}: {wins:.0f} of {games:.0f} games won (up to {cap:.0f} are played){helped}"
+    return f"won {wins:.0f} of {games:.0f} games against {opponent[:40]} (up to {cap:.0f} are played){helped}"

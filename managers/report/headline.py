@@ -51,7 +51,7 @@ def named(champion: ChampionStatus) -> str:
 def rated(champion: ChampionStatus) -> str:
     """The Elo of a champion with its 95 % margin."""
     margin = "" if champion.elo_margin is None else f" ± {champion.elo_margin:.0f}"
-    return "Elo unknown" if champion.elo is None else f"Elo {champion.elo:.0f}{margin}"
+    return "not rated yet" if champion.elo is None else f"Elo {champion.elo:.0f}{margin}"
 
 
 def new_champion(game: str, champion: ChampionStatus) -> str:
@@ -148,8 +148,9 @@ def _training(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | Non
 def _beginning(status: Status, _troubles: Sequence[AdviceLine]) -> Headline:
     """What happens before there is a champion, in the configuration that is nearest to one."""
     found = max(status.games, key=lambda it: (0, 0.0) if it.step is None else (it.step.number, it.step.share or 0.0))
-    now = "" if found.step is None else f" {found.game}: {ended(found.step.text)}"
-    return Headline(id="beginning", level="quiet", text=f"No champion yet.{now}", second=_first_champion(found))
+    now = "" if found.step is None else f" {ended(found.step.text)}"
+    text = f"No champion yet for {found.game}.{now}"
+    return Headline(id="beginning", level="quiet", text=text, second=_first_champion(found))
 
 
 def _first_champion(game: GameStatus) -> str:

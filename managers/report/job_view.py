@@ -10,6 +10,7 @@ from managers.deciders.gauntlet_parts import played_by
 from managers.deciders.room import NodeCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import Entry, EventRow
+from managers.events.outcomes import verdict_text
 from managers.report.milestones import Outlook
 from managers.report.status import JobActivity, job_row, net_of, outlook_of, running_first
 from managers.report.status_records import JobStatusRow
@@ -109,7 +110,7 @@ def why_of(job: Job, around: Surroundings) -> str:
         case JobStatus.SUCCEEDED:
             found = job.outcome
             if isinstance(found, GauntletOutcome):
-                return f"{found.verdict}: {found.reason}{_helped(job, around.state)}"
+                return f"{verdict_text(found)}{_helped(job, around.state)}"
             return "finished successfully"
         case _:
             return f"{job.status}: {reason_text(job.reason) or 'no reason given'}"
@@ -168,7 +169,7 @@ def _aim(job: Job) -> str:
 def _helped(job: Job, state: ClusterState) -> str:
     """How many chunks of a gauntlet each other node has played; "" for other jobs, and when there are none."""
     helpers = played_by(state, job) if isinstance(job.task, GauntletTask) else {}
-    named = ", ".join(f"{node} {count}" for node, count in list(helpers.items())[:NAMES_MAX])
+    named = ", ".join(f"{count} by {node}" for node, count in list(helpers.items())[:NAMES_MAX])
     return f"; parts played by other nodes: {named}" if named else ""
 
 

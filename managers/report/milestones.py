@@ -122,7 +122,7 @@ def _milestones(outlook: Outlook, game: str, missing: int, rate: GamesRate, *, h
     gauntlet = next(iter(outlook.state.jobs.of_game(game, "gauntlet")), None)
     if training is not None:
         trained = outlook.left(training)
-        yield _milestone("candidate", f"{first} is ready", trained)
+        yield _milestone("candidate", first, trained)
         yield _milestone("verdict", "gauntlet result", trained.then(judging), chance)
         return
     judged = NOW
@@ -135,7 +135,7 @@ def _milestones(outlook: Outlook, game: str, missing: int, rate: GamesRate, *, h
     begins = played.together(judged)
     trained = begins.then(outlook.duration(game, "training"))
     yield _milestone("training", "next training starts" if learner.nets else "first training starts", begins)
-    yield _milestone("candidate", f"{first} is ready", trained)
+    yield _milestone("candidate", first, trained)
     if gauntlet is None:
         yield _milestone("verdict", "gauntlet result", trained.then(judging), chance)
 

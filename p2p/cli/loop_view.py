@@ -99,7 +99,7 @@ def games_table(status: Status) -> Table:
         champion = game.champion
         table.add(
             game.game,
-            f"none ({game.phase})" if champion is None else f"{short(champion.sha256)} ({champion.kind})",
+            f"none ({game.phase})" if champion is None else _champion_text(champion),
             NOTHING if champion is None else elo_text(champion),
             NOTHING if champion is None else _win_rates(champion),
             f"{game.games}",
@@ -108,6 +108,12 @@ def games_table(status: Status) -> Table:
             f"{game.rows_per_new_row:.1f}",
         )
     return table
+
+
+def _champion_text(champion: ChampionStatus) -> str:
+    """Its name as everywhere else, and how it became champion unless by a gauntlet."""
+    how = "" if champion.kind == "gate" else f", {champion.kind}"
+    return f"v{champion.version} ({short(champion.sha256)}{how})"
 
 
 def _win_rates(champion: ChampionStatus) -> list[str]:

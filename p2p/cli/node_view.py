@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
 from managers.events.event_journal import EventRow
+from managers.report.milestones import span
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, Status
 from managers.state.line import one_line
@@ -36,9 +37,10 @@ def place_line(status: Status) -> str:
 
 def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> Table:
     """Jobs, a line each, and how many more there are."""
-    table = Table("job", "game", "status", "node", "attempts", "progress or reason")
+    table = Table("job", "game", "status", "node", "attempts", "left", "details")
     for job in jobs:
-        table.add(job.id, job.game, job.status, job.node, job.attempts, job.progress or job.reason)
+        left = None if job.left_s is None else span(job.left_s)
+        table.add(job.id, job.game, job.status, job.node, job.attempts, left, job.progress or job.reason)
     if total > len(table.rows):
         table.add(f"and {total - len(table.rows)} more")
     return table
@@ -53,7 +55,7 @@ def job_lines(content: Mapping[str, object]) -> list[str]:
 def nodes_table(nodes: Iterable[NodeRow]) -> Table:
     """Members, a line each."""
     table = Table("node", "alive", "cores", "GPUs", "memory", "session", "versions")
-    for node in nodes:
+    for node in sorted(nodes, key=lambda it: (not it.self, it.node_id)):
         name = f"{node.node_id} (this one)" if node.self else node.node_id
         state = "yes" if node.alive else "no"
         state = f"{state}, draining" if node.draining else state

@@ -189,8 +189,8 @@ class LocalCluster:
 
     @property
     def _ready_text(self) -> str:
-        address = f"{self._order.plans[0].url}/dashboard#games/new"
-        return f"Your champion is ready: play it at {address}. Training continues until you press Ctrl-C."
+        address = f"{self._order.plans[0].url}/dashboard#games/new/against/{self._order.games[0]}/champion"
+        return f"Your champion is ready: play it at {address} (training continues until you press Ctrl-C)"
 
     async def _until(self, *events: asyncio.Event, minutes: float | None = None) -> None:
         tasks = [asyncio.create_task(event.wait()) for event in events]

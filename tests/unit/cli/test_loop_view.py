@@ -59,7 +59,7 @@ def test_outcomes_stand_first():
     assert lines[0].startswith("RingRift loop here  process 77, up 3 min, seq ")
     assert lines[1].startswith(f"Training {GAME}: champion v1, Elo 1410, ")
     assert lines[2].split() == ["game", "champion", "Elo", "won", "against", "games", "per", "h", "newest", "reuse"]
-    assert lines[3].split()[:4] == [GAME, "0000000000", "(gate)", "1410"]
+    assert lines[3].split()[:4] == [GAME, "v1", "(0000000000)", "1410"]
     assert "random 96 % (88-99)" in lines[3]
     assert any(line.startswith("expected  hex8_2p: next training starts:") for line in lines)
     assert any(line == "waiting   hex8_2p: training: 12 of 1500 new games" for line in lines)

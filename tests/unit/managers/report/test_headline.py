@@ -150,7 +150,7 @@ def test_before_the_first_champion_it_says_what_happens_and_when_one_can_be_ther
     found = status(board(step=step, milestones=(verdict,)))
     assert (
         words(found)
-        == "No champion yet. hex8_2p: 3,120 of 8,000 new games. The first champion is expected in 1 to 2 hours."
+        == "No champion yet for hex8_2p. 3,120 of 8,000 new games. The first champion is expected in 1 to 2 hours."
     )
     begins = Milestone(what="training", in_s=600, text="first candidate begins to train: in about 10 min")
     assert headline(status(board(step=step, milestones=(begins,)))).second == (
@@ -159,7 +159,7 @@ def test_before_the_first_champion_it_says_what_happens_and_when_one_can_be_ther
     unknown = status(board(step=step, milestones=()))
     assert headline(unknown).second == "It is too early to say when the first champion will be ready."
     ahead = board("square8_2p", step=Step(number=1, share=None, text="Training a candidate"))
-    assert "square8_2p: Training a candidate." in words(status(board(step=step), ahead))
+    assert "square8_2p. Training a candidate." in words(status(board(step=step), ahead))
 
 
 def test_of_several_sentences_the_first_of_the_list_wins():

@@ -110,7 +110,7 @@ def test_a_gauntlet_that_has_ended_says_its_verdict():
     loop = Loop()
     gauntlet = loop.train(1)
     loop.judge(gauntlet, 1, "failed")
-    assert why(loop, gauntlet) == "failed: failed as it is"
+    assert why(loop, gauntlet) == "failed as it is"
     training = next(name for name, job in loop.state.jobs.finished.items() if job.kind == "training")
     assert why(loop, training) == "finished successfully"
 
@@ -127,4 +127,4 @@ def test_a_part_says_what_it_plays_and_its_gauntlet_who_has_played():
     assert why_of(cluster.job(part), around) == f"running on b: part of {gauntlet.id}, played here to save time"
     cluster.do(Complete(job=part, fence=fence, outcome=PLAYED))
     around = Surroundings(cluster.state, cluster.now)
-    assert why_of(cluster.gauntlet(), around).endswith("); parts played by other nodes: b 1")
+    assert why_of(cluster.gauntlet(), around).endswith("); parts played by other nodes: 1 by b")

@@ -160,7 +160,8 @@ def test_progress_in_words():
     assert progress_text("training", {"step": 3, "steps": 9, "total": 2.0}) == "step 3 of 9, loss 2.000"
     assert progress_text("canary", {"met": 1, "opponents": 2}) == "1 of 2 opponents played"
     report = {"opponent": "random", "games": 20, "wins": 18, "cap": 300}
-    assert progress_text("gauntlet", report) == "random: 18 of 20 games won (up to 300 are played)"
+    assert progress_text("gauntlet", report) == "won 18 of 20 games against random (up to 300 are played)"
+    assert progress_text("canary", {"device": "cpu"}) == "playing"
     assert all(progress_text(kind, {}) == "" for kind in ("selfplay", "training", "gauntlet", "canary"))
 
 

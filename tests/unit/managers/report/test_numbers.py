@@ -91,7 +91,7 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
     started = loop.do(Start(job=job, fence=loop.do(Assign(job=job, node=NODE, session=2)).seq))
     (second,) = outcomes_of(loop.state, started)
     assert first.text == "training started: 100 steps from random weights"
-    assert second.text == "a 100-step training run is in progress, resumed from its last checkpoint if it has one"
+    assert second.text == "training of 100 steps restarted, from its last checkpoint if it has one"
 
 
 def test_curves_begin_with_the_first_status_and_stay_short():

@@ -51,5 +51,6 @@ def test_only_a_cluster_that_stays_outlives_its_champion_and_its_time_limit(tmp_
 
     run_virtual(body())
     assert (results[0].code, results[0].reached) == (0, True)
-    assert (f"Your champion is ready: play it at {plans[0].url}/dashboard" in screen.messages[0]) is stays
+    address = f"{plans[0].url}/dashboard#games/new/against/hex8_2p/champion"
+    assert (f"Your champion is ready: play it at {address} " in screen.messages[0]) is stays
     assert bool(results[0].view.ready) is stays
