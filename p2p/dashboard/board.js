@@ -216,7 +216,7 @@ export function Board({ board, cells, label, last, search = [], arrows = [], cho
   const { box, outline, centres } = geometryOf(board);
   const [frame, width] = useWidth(600);
   const isLarge = board.cells.length > LARGE;
-  const [zoom, setZoom] = useState(isLarge && isGrid && matchMedia('(max-width: 760px)').matches ? 2 : 1);
+  const [zoom, setZoom] = useState(isLarge && onPick && matchMedia('(max-width: 760px)').matches ? 2 : 1);
   const hasNames = isGrid && width > 480;
   const [left, top, right, bottom] = box;
   const room = hasNames ? Math.max(NAMES, (NAMES * (right - left)) / (width * zoom)) : 0;

@@ -17,11 +17,11 @@ const ratedPoint = (net, x, what) => ({ x, y: net.elo, low: net.elo - (net.elo_m
  * Champions as steps with their 95 %, candidates that did not pass as hollow rings, the next verdict as a band.
  * All boards get the same `heightElo`, so that 20 Elo look like 20 Elo. With an infinite `sinceS` it fits all nets.
  */
-export function EloChart({ game, reigns, failed, next, sinceS, heightElo, height = 176 }) {
+export function EloChart({ game, reigns, failed, next, sinceS, heightElo, empty, height = 176 }) {
   const end = now();
   const shown = reigns.filter((it) => (it.until ?? end) > end - sinceS);
   const rejected = failed.filter((it) => it.at > end - sinceS && isKnown(it.elo));
-  if (shown.length + rejected.length === 0) return html`<div class="chart none f">No rating in this period</div>`;
+  if (shown.length + rejected.length === 0) return html`<div class="chart none f">${empty}</div>`;
   const isAll = sinceS === Infinity;
   const oldest = Math.min(...shown.map((it) => it.from), ...rejected.map((it) => it.at));
   const lengthS = isAll ? Math.max(LEAST_S, 1.05 * (end - oldest)) : sinceS;

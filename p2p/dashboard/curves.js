@@ -51,7 +51,7 @@ function Charts({ curves: { samples, trainings, gauntlets, heuristic_needed: nee
       line=${sampled(samples, 'games_per_h', (it) => `${num(it)} games per hour`)} />
     <${Curve} title="Training loss" empty="Appears when training starts" whole=${whole} marks=${losses}
       valueText=${(it) => it.toFixed(2)} line=${sampled(samples, 'loss', (it) => `loss ${it.toFixed(3)}`)} />
-    <${Curve} title="Wins against the heuristic" empty="Appears when a net is tested" whole=${whole} marks=${results}
+    <${Curve} title="Wins vs heuristic" empty="Appears when a net is tested" whole=${whole} marks=${results}
       valueText=${percent} level=${isKnown(needed) && { value: needed, name: 'needed' }}
       line=${sampled(samples, 'heuristic_share', (it) => `${percent(it)} won so far`)} />
   </div>`;

@@ -25,6 +25,8 @@ const HALT = {
 /** Waits for no machine: the job is there, but something else must come first. */
 const isWaiting = (job) => job.status === 'queued';
 
+const titleOf = (job) => `${job.kind === 'part' ? 'gauntlet part' : job.kind} ${job.game}`;
+
 const Machine = ({ name }) => html`<a href="#machines/${name}">${name}</a>`;
 
 /** When a job has ended or will end; else when it began to run or to wait. */
@@ -44,7 +46,7 @@ const Done = ({ share }) => isKnown(share) && html`<span class="done"><${Bar} sh
 
 function Job({ job, isShown, note }) {
   return html`<tr class=${isShown ? 'shown' : ''}>
-    <td><a href="#jobs/${job.id}" aria-current=${isShown ? 'true' : undefined}><b>${job.kind} ${job.game}</b></a><br
+    <td><a href="#jobs/${job.id}" aria-current=${isShown ? 'true' : undefined}><b>${titleOf(job)}</b></a><br
       /><span class="t f">${job.node ? html`<${Machine} name=${job.node} />` : isWaiting(job) ? 'not assigned yet'
         : job.id}</span></td>
     <td class="wy s">${note}<${Done} share=${job.share} /></td>
@@ -157,17 +159,19 @@ function Detail({ id }) {
     ['Net', job.net && html`<${NetLink} sha256=${job.net} />`],
     ['Continues from', job.spec.parent && html`<${NetLink} sha256=${job.spec.parent} />`],
     ['Part of', job.spec.gauntlet && html`<a href="#jobs/${job.spec.gauntlet}">${job.spec.gauntlet}</a>`],
-    ['Progress', html`${job.progress || capital(job.status)}<${Done} share=${job.share} />`],
+    [job.ended_at ? 'Status' : 'Progress', html`${job.progress || capital(job.status)}<${Done} share=${job.share} />`],
     ['Speed', isKnown(job.per_s) && speedOf(job)],
     [job.started_at ? 'Started' : 'Queued', html`<${Ago} at=${job.started_at ?? job.queued_at} />`],
-    ['End', (job.ended_at || isKnown(job.left_s)) && html`<${When} job=${job} />`],
+    ['Ended', job.ended_at && html`<${Ago} at=${job.ended_at} />`],
+    ['Ran for', job.ended_at && job.started_at && span(job.ended_at - job.started_at)],
+    ['End', isKnown(job.left_s) && html`<${When} job=${job} />`],
     ['Failed attempts', job.attempts ? `${num(job.attempts)} of ${num(job.attempts_max)}` : null],
     ['Last activity', isKnown(job.silent_s) ? `${span(job.silent_s)} ago` : null],
     ['Device', job.device],
   ].filter(([, value]) => value);
   const mayEnd = !job.ended_at && !['succeeded', 'failed', 'cancelled'].includes(job.status);
   return html`<section class="panel pad job" aria-label=${job.id}>
-    <div class="head"><h2>${job.kind} ${job.game}</h2><a class="b q" href="#jobs" aria-label="Close">✕</a></div>
+    <div class="head"><h2>${titleOf(job)}</h2><a class="b q" href="#jobs" aria-label="Close">✕</a></div>
     <p class="mono f">${job.id}</p>
     <p>${capital(job.why || job.reason)}</p>
     <dl class="facts">${facts.map(([key, value]) => html`<dt>${key}</dt><dd>${value}</dd>`)}</dl>

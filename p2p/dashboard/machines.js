@@ -145,9 +145,9 @@ function show(node) {
 function Speed({ actual, expected, share }) {
   return html`<td class="speed r ${share !== null && share < LOW ? 'low' : ''}">
     ${share === null
-      ? isKnown(actual) ? html`<b>${num(actual)}</b>` : html`<span class="f">not measured yet</span>`
-      : html`<span class="nw"><b>${percent(share)}</b> ${expected ? html`<span
-      class="t f">${num(actual)} of ${num(expected)}</span>` : ''}</span>
+      ? isKnown(actual) ? html`<b>${num(actual)}</b> <span class="t f">games/h</span>` : html`<span class="f">not measured yet</span>`
+      : html`<span class="nw"><b>${percent(share)}</b> <span
+          class="t f">${expected ? `${num(actual)} of ${num(expected)} games/h` : 'of the fastest machine'}</span></span>
           <${Bar} share=${share * LOW} mark=${LOW} />`}
   </td>`;
 }
@@ -210,7 +210,7 @@ function AddOne({ status, isAsked }) {
     ${!isReached
       && html`<p>This node accepts local connections only. Restart it with <code>--host 0.0.0.0</code>, an admin token and a cluster token.</p>`}
     <p class="s">Run this command on the other machine, with the same two tokens set. The nodes then share the work automatically.</p>
-    <pre class="mono" tabindex="0">${command}</pre>
+    <pre class="mono command">${command}</pre>
     <div><button class="b" onClick=${(event) => copy(event.target.closest('section').querySelector('pre'))}>Copy</button></div></section>`;
 }
 
@@ -271,7 +271,7 @@ export function Machines({ place, status }) {
       <input type="search" aria-label="Find a machine" placeholder="Find a machine" value=${text}
         onInput=${(event) => setText(event.target.value)} /></div>
     <section class="panel rows" ...${calm}><table>
-      <thead><tr><th>Machine</th><th class="r">Games per hour</th><th>Why</th><th><span
+      <thead><tr><th>Machine</th><th class="r">Speed</th><th>Why</th><th><span
         class="vh">What to do</span></th></tr></thead>
       <tbody>
         ${isGrouped

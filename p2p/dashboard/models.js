@@ -111,21 +111,23 @@ function standing(net) {
   return net.reigns?.length ? 'was champion' : net.status === 'not passed' ? 'did not pass' : net.status;
 }
 
+const machines = (number) => (isKnown(number) ? `${num(number)} ${plural(number, 'machine')}` : '–');
+
 function Versions({ nets, champion, shown, distribution, pace }) {
-  return html`<${Head} title="Nets" note="machines: number of machines that have it installed" />
-    ${pace && html`<p class="s">${pace}</p>`}
+  return html`<${Head} title="Nets" />
+    ${pace && html`<p class="s pace">${pace}</p>`}
     <section class="panel rows"><table>
       <thead><tr><th>Net</th><th class="hid">Digest</th><th class="r">Elo</th><th class="r hid">Champion for</th><th
-        class="r hid">Machines</th><th><span class="vh">What to do</span></th></tr></thead>
+        class="r hid">Installed on</th><th><span class="vh">What to do</span></th></tr></thead>
       <tbody>
         ${nets.slice(0, SHOWN).map((net) => html`<tr key=${net.sha256}
           class=${net.sha256 === shown.sha256 ? 'shown' : ''}>
           <td><a href="#models/${net.sha256}"><b>${netName(net)}</b></a> <span class="s">${standing(net)}</span></td>
           <td class="mono s hid">${digits(net.sha256)}</td>
           <td class="r nw">${isKnown(net.elo) ? rating(net.elo, net.elo_margin) : html`<span
-            class="f">unknown</span>`}</td>
+            class="f">not rated yet</span>`}</td>
           <td class="r s hid">${net.reigns?.length ? span(reignedS(net)) : '–'}</td>
-          <td class="r hid">${distribution[net.sha256]?.nodes.length ?? '–'}</td>
+          <td class="r hid">${machines(distribution[net.sha256]?.nodes.length)}</td>
           <td class="r act">${champion && net.reigns?.length > 0 && net.role !== 'champion' && net.role !== 'blocked'
             && html`<${Act} kind="q" label="Roll back to ${netName(net)}" request=${rollbackOf(net, champion)}
             />`}</td></tr>`)}

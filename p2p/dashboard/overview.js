@@ -102,11 +102,15 @@ function GameCard({ game, history, sinceS, heightElo, isSmall }) {
     <div class="head"><h3><a href="#models/${game.game}">${game.game}</a></h3>${champion && html`<${Gain}
       champion=${champion} reigns=${history.reigns} />`}</div>
     ${champion
-      ? html`<div class="big"><strong>${elo(champion.elo)}</strong>
-            <span class="s">${isKnown(champion.elo_margin) ? `± ${num(champion.elo_margin)} ` : ''}Elo</span>
-            <a class="f" href="#models/${champion.sha256}">v${champion.version}</a></div>
+      ? html`<div class="big"><strong>${isKnown(champion.elo) ? elo(champion.elo) : 'Not rated yet'}</strong>
+            ${isKnown(champion.elo) && html`<span
+              class="s">${isKnown(champion.elo_margin) ? `± ${num(champion.elo_margin)} ` : ''}Elo</span>`}
+            <a class="f" href="#models/${champion.sha256}">v${champion.version}</a>
+            ${!isSmall && html`<a class="b" href="#games/new/against/${game.game}/champion"
+              aria-label="Play against ${game.game} v${champion.version}">Play</a>`}</div>
           <${EloChart} game=${game.game} ...${history} next=${next} sinceS=${sinceS} heightElo=${heightElo}
-            height=${isSmall ? 112 : 176} />`
+            height=${isSmall ? 112 : 176} empty=${isKnown(champion.elo) ? 'No rating in this period'
+              : `v${champion.version} is champion. Its rating appears after some more test games.`} />`
       : html`<div class="big"><strong class="f">No champion yet</strong></div>`}
     ${game.step && html`<${Steps} step=${game.step} />`}
     <p class="next"><${Doing} game=${game} />${!isSmall && html`<br /><span
@@ -137,7 +141,8 @@ function LiveBoard({ otherwise = null }) {
 
 /** Replays the latest recorded game, and after it the one that is the latest then. */
 function LatestGame() {
-  const latest = useAnswer('games?limit=1', 10).data?.games[0]?.id;
+  const listed = useAnswer('games?limit=1', 10);
+  const latest = listed.data?.games[0]?.id;
   const [{ id, plies }, setShown] = useState({ id: null, plies: 0 });
   const answer = useAnswer(id ? `games/${id}` : null, 3600);
   const game = answer.data;
@@ -151,7 +156,8 @@ function LatestGame() {
   if (game) return html`<${SmallGame} title="A recent game" note=${game.game} game=${game} place="games/${id}"
     plies=${isStill ? game.plies.length : plies} />`;
   return html`<section class="panel pad small"><h2>A recent game</h2>
-    <p class="chart none f">${answer.error?.message ?? 'The first game appears here as soon as it has been played.'}</p>
+    <p class="chart none f">${answer.error?.message ?? (latest || !(listed.data || listed.error) ? 'Loading a game…'
+      : 'The first game appears here as soon as it has been played.')}</p>
   </section>`;
 }
 
@@ -182,7 +188,8 @@ const FirstMinutes = ({ games }) => html`<div class="two lower start">
       <ul class="s">${game.milestones.map((it) => html`<li>${capital(it.text)}</li>`)}</ul></div>`)}
     <p>The machines play against themselves and learn from these games. Then a new net has to beat the heuristic in a gauntlet. The first net that wins becomes champion.</p>
     ${!record && html`<p class="s">You can close this page and stop the node at any time. It continues where it left off.</p>
-      <div class="acts"><a class="b p" href="#games/new">Play a game while you wait</a><a class="b"
+      <div class="acts"><a class="b p" href="#games/learn">Learn the game while you wait</a><a class="b"
+        href="#games/new">Play a game</a><a class="b"
         href="#machines/+">Add a machine</a></div>`}
   </section>
   <${LiveBoard} otherwise=${html`<${LatestGame} />`} />
@@ -240,7 +247,7 @@ export function Overview({ status, advice }) {
           </div>
           <${Curves} games=${names} />
           <${Money} />
-          <div class="two lower"><${Lately} status=${data} /><${LiveBoard} /></div>`}
+          <div class="two lower"><${Lately} status=${data} /><${LiveBoard} otherwise=${html`<${LatestGame} />`} /></div>`}
   `;
 }
 

@@ -27,7 +27,7 @@ export const Ago = ({ at }) =>
 
 export const Lead = ({ text, second }) => html`
   <div class="lead">
-    <h1>${text}</h1>
+    <h1>${text.replace(/Elo \d+ ± /g, (it) => it.replaceAll(' ', '\u00a0'))}</h1>
     ${second && html`<p>${second}</p>`}
   </div>`;
 

@@ -9,9 +9,10 @@ const RIGHT = 12;
 const TOP = 10;
 const BOTTOM = 20;
 const DRAG_PX = 12; // a shorter drag is a click
-const LABEL_PX = 90; // between two labels of the horizontal axis
+const LABEL_PX = 64; // between two labels of the horizontal axis
+const LABELS_MAX = 8;
 const ZOOM_MAX = 1000;
-const MINUTES = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 5760, 10080, 20160, 43200];
+const MINUTES = [1, 2, 3, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 5760, 10080, 20160, 43200];
 
 function multiples(low, high, step, offset = 0) {
   const first = Math.ceil((low - offset) / step);
@@ -40,7 +41,8 @@ function rangeOf(points, [from, until], also, tall) {
   const isNear = (_, index) => (points[index + 1]?.x ?? Infinity) >= from && (points[index - 1]?.x ?? -Infinity) <= until;
   const values = [...points.filter(isNear).flatMap((it) => [it.y, it.low, it.high]), ...also].filter(isKnown);
   const [low, high] = [Math.min(...values), Math.max(...values)];
-  const half = Math.max(tall, 1.08 * (high - low) || Math.abs(high) / 10 || 1) / 2;
+  if (low === 0 && high === 0) return [0, 1]; // nothing that is drawn can be negative
+  const half = Math.max(tall, 1.08 * (high - low) || Math.abs(high) / 10) / 2;
   return [(low + high) / 2 - half, (low + high) / 2 + half];
 }
 
@@ -98,7 +100,7 @@ export function Plot({ points, whole, label, draw, across = TIME, valueText = St
       onBlur=${() => point(null)}>
       ${ticks(low, high, 4).map((value) => html`<path d="M${LEFT} ${y(value)}H${width - RIGHT}" class="grid" /><text
         x=${LEFT - 6} y=${y(value) + 4} class="end">${valueText(+value.toPrecision(10))}</text>`)}
-      ${across.ticks(from, until, Math.max(2, inner / LABEL_PX)).filter((it) => x(it) < width - 18).map((it) => html`<text
+      ${across.ticks(from, until, Math.min(LABELS_MAX, Math.max(2, inner / LABEL_PX))).filter((it) => x(it) < width - 18).map((it) => html`<text
         x=${x(it)} y=${height - 3} class="mid">${across.text(it)}</text>`)}
       <svg x=${LEFT - 5} width=${inner + 10} height=${bottom + 4} viewBox="${LEFT - 5} 0 ${inner + 10} ${bottom + 4}">
         ${draw({ x, y, top: TOP, bottom, right: width - RIGHT })}

@@ -21,10 +21,10 @@ export function seatNames(game) {
     : `${name} ${COLOURS[seat]}`));
 }
 
-/** "v14 : v13", "v14 against itself". */
+/** "v14 vs v13", "v14 against itself". */
 export function titleOf(game) {
   const names = game.seats.map(nameOf);
-  return names.every((it) => it === names[0]) ? `${names[0]} against itself` : names.join(' : ');
+  return names.every((it) => it === names[0]) ? `${names[0]} against itself` : names.join(' vs ');
 }
 
 const numbers = new WeakMap(); // of the cells of a board, by name

@@ -5,7 +5,7 @@ import { Bar, html, useKept, useWidth } from './parts.js';
 import { PHASES, PHASE_NAMES, brief, didSomething, endingOf, partsOf, seatNames, stateAt, valuesAt } from './record.js';
 import { Review, useReview } from './review.js';
 import { Share } from './share.js';
-import { isKnown, num, percent } from './words.js';
+import { isKnown, netName, num, percent } from './words.js';
 
 const LETTERS = 'ABCDEFGH';
 const RUN_MS = 900;
@@ -39,6 +39,7 @@ export function turnBefore(game, number) {
 /** Each seat: name, chance to win, and how far it is on the two ways to win. */
 export function SeatPanel({ game, names, standing, values, notes = [] }) {
   const { limits } = game;
+  const upTo = (seats) => Math.round(100 * values.slice(0, seats).reduce((sum, it) => sum + it, 0)); // so they add up to 100
   const race = (seat, name, value, limit) => html`<span>${name}</span><${Bar} share=${value / limit} seat=${seat}
     /><span class="r">${num(value)} of ${num(limit)}</span>`;
   return html`<section class="panel" aria-label="Seats">
@@ -48,7 +49,7 @@ export function SeatPanel({ game, names, standing, values, notes = [] }) {
         <div class="top">
           <${SeatSign} seat=${index + 1} /><b>${titled(name)}</b>
           <span class="t f">${notes[index] ?? (isKnown(it.hand) ? `${num(it.hand)} in hand` : '')}</span>
-          ${values && html`<strong>${percent(values[index])}</strong><span class="t f">to win</span>`}
+          ${values && html`<strong>${upTo(index + 1) - upTo(index)}%</strong><span class="t f">to win</span>`}
         </div>
         <div class="race">${race(index + 1, 'rings scored', it.eliminated, limits.eliminated)}${race(index + 1,
           'territory', it.territory, limits.territory)}</div>
@@ -75,6 +76,7 @@ function Chances({ game, number, onChange, names, mistakes }) {
     let latest = game.seats.map(() => 1 / game.seats.length);
     return game.plies.map((ply) => (latest = ply.values ?? latest));
   }, [game]);
+  const hasChances = game.plies.some((ply) => ply.values);
   const x = (ply) => (ply / Math.max(1, total)) * width;
   const band = (seat) => {
     const below = (values) => values.slice(0, seat).reduce((sum, it) => sum + it, 0) * CURVE_PX;
@@ -87,7 +89,8 @@ function Chances({ game, number, onChange, names, mistakes }) {
   const marks = game.plies.flatMap((ply, index) => (didSomething(ply) && ['line', 'region'].includes(ply.phase)
     ? [index] : []));
   return html`<div ref=${box} class="chances">
-    ${total > 0 &&
+    ${!hasChances && html`<p class="t f">No chances were recorded.</p>`}
+    ${hasChances &&
     html`<svg width=${width} height=${CURVE_PX} aria-hidden="true">
       ${game.seats.map((_, seat) => html`<path d=${band(seat)} class="band" /><path d=${band(seat)}
         class="band s${seat + 1}" />`)}
@@ -155,6 +158,13 @@ function Explained({ game, ply, latest, names, number }) {
   const done = turnBefore(game, number).filter(didSomething);
   return html`${shown && html`<${TurnSteps} phase=${shown.phase} done=${new Set(done.map((it) => it.phase))} />`}<p
     class="say">${text}</p>`;
+}
+
+/** Links to the nets of a game, and to the machine that has it. */
+function Origin({ game }) {
+  const nets = new Map(game.seats.filter((it) => it.sha256 && isKnown(it.version)).map((it) => [it.sha256, netName(it)]));
+  return html`<p class="acts links s">${[...nets].map(([digest, name]) => html`<a href="#models/${digest}">Net ${name}</a>`)}
+    <a href="#machines/${game.node}">Machine ${game.node}</a></p>`;
 }
 
 /** Plays a game back. `first`: the ply to begin with; null: the latest, which is followed while the game runs. */
@@ -238,6 +248,7 @@ export function Replay({ game: recording, first = null, isLive = false, say }) {
       ${!mistake && (game.searched || !review.values) && html`<${Searched} game=${game}
         ply=${ply ?? (isLive ? latest : null)} />`}
       <${TurnSoFar} plies=${turnBefore(game, number).filter(didSomething)} name=${names[seat - 1]} />
+      <${Origin} game=${game} />
       <${Share} game=${game} frame=${middle} place=${isLive ? `games/live/${game.id}` : `games/${game.id}/${number}`} say=${say} />
       <${Legend}><span><kbd>?</kbd> keys</span><//>
     </aside>`;

@@ -53,7 +53,7 @@ function Mistakes({ game, mistakes, names, number, onShow }) {
   const level = mistakes.find((it) => it.level)?.level;
   return html`<p class="s">The costliest moves, with the chance of winning after the best move and after the one played:</p>
     <ol class="mistakes">${mistakes.map((it) => html`<li key=${it.ply}><button class="b" aria-pressed=${it === shown}
-      onClick=${() => onShow(it.ply)}><${SeatSign} seat=${it.seat} />${names[it.seat - 1]}, turn ${game.plies[it.ply].turn}
+      onClick=${() => onShow(it.ply)}><${SeatSign} seat=${it.seat} />${names[it.seat - 1]}, move ${it.ply}
       <b>${percent(it.better_chance)} → ${percent(it.chance)}${it.level && '*'}</b></button></li>`)}</ol>
     ${level && html`<p class="t f">* Between ${level} players. The other chances assume expert play.</p>`}
     <div aria-live="polite">${shown && html`<p><b>Played</b> (outlined): ${game.plies[number].says}.</p>

@@ -18,7 +18,7 @@ def hint_in(game: Game, thinker: Thinker, who: str) -> HintAnswer:
     return HintAnswer(
         values=values,
         searched=searched(Position(position.board, position.row), found.findings),
-        says=f"In your place, the computer {in_a_row(plies)}. It estimates your chance of winning at "
-        f"{values[game.player - 1]:.0%}.",
+        says=f"In your place, the computer {in_a_row(plies)}. Against itself it would win "
+        f"{values[game.player - 1]:.0%} of the games from here.",
         plies=tuple(ply.text for ply in plies),
     )

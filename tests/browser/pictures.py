@@ -1,4 +1,7 @@
-"""`python -m tests.browser.pictures URL`: makes the pictures of the dashboard in docs/images from a running node."""
+"""`python -m tests.browser.pictures URL`: makes the pictures of the dashboard in docs/images from a running node.
+
+The overview shows prepared answers, because a cluster needs days to fill its charts.
+"""
 
 import asyncio
 import base64
@@ -7,10 +10,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from p2p.cli.report import report
-from tests.browser.chromium import chromium
+from tests.browser.chromium import Page, chromium
+from tests.browser.server import prepared_server
 
 IMAGES = Path(__file__).parents[2] / "docs" / "images"
 SIZE = (1280, 900)
+OVERVIEW_SIZE = (1280, 1135)
 QUALITY = 80
 BYTES_MAX = 150_000
 CHOICES = 4  # that the search looked at, at least
@@ -25,23 +30,31 @@ PLY = """(() => {
 })()""".replace("CHOICES", str(CHOICES))
 
 
+async def save(page: Page, name: str) -> None:
+    """Write the picture of a view, once it is complete."""
+    await page.until("document.querySelector('.board') && !document.querySelector('[aria-busy]')")
+    found = await page.call("Page.captureScreenshot", format="webp", quality=QUALITY)
+    content = base64.b64decode(found["data"])
+    assert len(content) < BYTES_MAX, f"{name} has {len(content)} bytes"
+    (IMAGES / f"{name}.webp").write_bytes(content)
+
+
 async def main(url: str) -> None:
     """Write both pictures."""
     with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         page_file = Path(folder) / "run.html"
         await asyncio.to_thread(report, page_file, url)
-        async with chromium(Path(folder) / "profile") as page:
+        async with prepared_server(Path(folder)) as prepared, chromium(Path(folder) / "profile") as page:
             await page.look(*SIZE)
             await page.open(page_file.as_uri())
             place = await page.js(PLY)
             assert place, "no recorded game has search data yet; wait for some games"
-            for name, shown in (("dashboard", "overview"), ("game", place)):
-                await page.js(f"location.hash = '{shown}'")
-                await page.until("document.querySelector('.board') && !document.querySelector('[aria-busy]')")
-                found = await page.call("Page.captureScreenshot", format="webp", quality=QUALITY)
-                content = base64.b64decode(found["data"])
-                assert len(content) < BYTES_MAX, f"{name} has {len(content)} bytes"
-                (IMAGES / f"{name}.webp").write_bytes(content)
+            await page.js(f"location.hash = '{place}'")
+            await page.until("document.querySelector('.cand')")
+            await save(page, "game")
+            await page.look(*OVERVIEW_SIZE)
+            await page.open(prepared.url)
+            await save(page, "dashboard")
 
 
 if __name__ == "__main__":

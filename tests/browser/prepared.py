@@ -81,8 +81,8 @@ FAILED = {  # candidates that did not pass
 }
 STEPS = {
     "hex8_2p": Step(number=0, share=0.39, text="3,120 of 8,000 new games."),
-    "square8_2p": Step(number=2, share=0.52, text="412 games against v4: 54 % ± 4."),
-    "square19_2p": Step(number=1, share=0.61, text="Candidate 8 trains: 61 %."),
+    "square8_2p": Step(number=2, share=0.52, text="Testing v5: won 222 of 412 games against champion"),
+    "square19_2p": Step(number=1, share=0.61, text="Training a candidate: step 3660 of 6000"),
 }
 VERDICTS = {"hex8_2p": (1.1, 1.9, 0.58), "square8_2p": (0.2, 0.7, 0.71)}  # hours from now, chance to pass
 GATE = (  # opponent, share, its 95 %, what it must exceed, games
@@ -148,7 +148,7 @@ class Cluster:
             head = Headline(id="beginning", level="quiet", text=text, second="The first can be there in 10 minutes.")
             return Advice(at=self.now, headline=head, advice=(), more=0)
         head = Headline(
-            id="stronger", level="news", text="hex8_2p and square8_2p got stronger in the last 6 hours.",
+            id="stronger", level="news", text="hex8_2p and square8_2p improved in the last 6 hours.",
             second="square19_2p has not for 9 hours.",
         )  # fmt: skip
         if self.state == "split":
@@ -158,18 +158,18 @@ class Cluster:
             AdviceLine(
                 id="still", level="bad", cost="a third of all games", game="square19_2p",
                 text="square19_2p is not improving: five candidates in a row did not beat v2." + self.stranger,
-                why="Each game was learned from 3.9 times; 4 is the limit. It needs new games, not more training.",
-                remedy=Button(label="See its nets", view="models/square19_2p"),
+                why="Each game has been used 3.9 times; the limit is 4. It needs new games, not more training.",
+                remedy=Button(label="View models", view="models/square19_2p"),
             ),
             AdviceLine(
                 id="slow", level="warn", text="Seven machines are slower than they should be.",
                 cost="6,100 games per hour",
-                why="One runs hot, two share a machine, one gets half its cores; disk and silence explain the rest.",
-                remedy=Button(label="Look at them", view="machines"),
+                why="Causes: heat, a CPU quota, a slow disk, and two nodes on one machine.",
+                remedy=Button(label="View machines", view="machines"),
             ),
             AdviceLine(
                 id="silent", level="warn", text="node-028 is not responding.", cost="1,240 games per hour",
-                why="Its selfplay went to node-004.", node="node-028",
+                why="Its selfplay job was moved to node-004.", node="node-028",
                 remedy=Button(label="Remove node-028", method="POST", path="/admin/nodes/node-028/remove", body={}),
             ),
         )  # fmt: skip

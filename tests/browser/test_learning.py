@@ -133,7 +133,8 @@ def studied(prepared: Prepared) -> None:
         tape.play(text)
     prepared.played.more["short"] = recorded(tape, "short").model_copy(update={"winner": 1, "searched": True})
     mistake = Mistake(ply=5, seat=2, chance=0.1, better="M 2,2>2,0", better_chance=0.7, better_says="moves up")
-    prepared.played.studied["/reviews/short"] = ReviewAnswer(progress=1, values=[(0.3, 0.7)] * 7, mistakes=[mistake])
+    both = [mistake.model_copy(update={"ply": 4, "chance": 0.2, "level": "intermediate"}), mistake]
+    prepared.played.studied["/reviews/short"] = ReviewAnswer(progress=1, values=[(0.235, 0.765)] * 7, mistakes=both)
     first, move = (it.text for it in recording(GAME).plies[:2])
     game = after(Game.start(GAME), [first])
     tries = [try_of(game, text, 0.95 if text == move else 0.2) for text in game.legal_plies()]
@@ -150,6 +151,8 @@ def test_a_review_leads_to_the_better_move_a_puzzle_is_solved_and_games_are_filt
         await go(page, "games/short/2")
         await page.until(shows("This was the only legal move."))
         await page.click(button("Review this game"))
+        await page.until(f"{shows('70% → 20%*')} && {shows('* Between intermediate players.')}")
+        assert await page.js("[...document.querySelectorAll('.seat strong')].map(it => it.innerText)") == ["24%", "76%"]
         await page.click(button("70% → 10%"))
         await page.until(f"{shows('Better (A): moves up.')} && document.querySelectorAll('.board .arrow').length === 2")
         await page.click(button("Try it from here"))

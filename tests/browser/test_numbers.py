@@ -44,6 +44,7 @@ async def all_is_linked(page: Page) -> None:
     await follow(page, "v6", f"models/{digest('hex8_2p', 6)}")
     await follow(page, "Gauntlet job", "jobs/gauntlet-hex8_2p-g3")
     await page.until("document.querySelector('.job .links a')?.hash.startsWith('#games/')")
+    game = (await page.js("document.querySelector('.job .links a').hash"))[1:]
     await follow(page, "node-011", "machines/node-011")
     await page.until("document.querySelector('.name')?.innerText === 'node-011'")
     await page.js("document.querySelector('.name').click()")
@@ -51,6 +52,9 @@ async def all_is_linked(page: Page) -> None:
     await shows(page, "412 games")
     assert "step 4,210" not in await page.js(MAIN), "that job is on another machine"
     assert not await page.js("!!document.querySelector('dialog[open]')")
+    await go(page, game)
+    links = "[...document.querySelectorAll('.beside .links a')].map(it => it.hash.split('/')[0])"
+    await page.until(f"{links}.includes('#models') && {links}.includes('#machines')")
     await go(page, f"models/{digest('hex8_2p', 1)}")
     await shows(page, "hex8_2p v1 beat the heuristic: 79% of 242 games.")
 
@@ -111,6 +115,7 @@ def test_a_small_cluster_claims_nothing_that_it_does_not_know():
         await page.open(prepared.url)
         await shows(page, "hex8_2p: v6 became champion")
         assert "Resolved" not in await page.js(MAIN)
+        await follow(page, "Play", "games/new/against/hex8_2p/champion")
         await go(page, "machines/+")
         await shows(page, "running at 95% of their expected speed.")
         shown = await page.js(MAIN)
