@@ -110,7 +110,7 @@ NAME = ValueType(
     "a name of up to 64 letters, digits, dots, dashes and underscores, starting with a letter or digit", _name
 )
 PORT = ValueType(f"a port from 1 to {PORT_MAX}", _port)
-SECONDS = ValueType(f"seconds from 1 to {SECONDS_MAX}, such as 300", _seconds)
+SECONDS = ValueType(f"a number of seconds from 1 to {SECONDS_MAX}, such as 300", _seconds)
 URL = ValueType("a URL such as http://localhost:8770, without a user, a query or a fragment", _url)
 ONLY_TRUE = ValueType("true, or remove the variable", _only_true)
 ADDRESSES = ValueType("addresses such as gpu-1:8770,gpu-2:8770", str)
@@ -135,7 +135,7 @@ VARIABLES = {
     "RINGRIFT_P2P_HOST": Variable("address that this node listens on", ADDRESS, "node.host"),
     "RINGRIFT_P2P_PEERS": Variable("nodes to contact first", ADDRESSES, "node.peers"),
     "RINGRIFT_IS_COORDINATOR": Variable(
-        "run no jobs on this node, and prefer it as a voter", BOOLEAN, "node.coordinator"
+        "run no jobs on this node, and prefer it as a voter in leader elections", BOOLEAN, "node.coordinator"
     ),
     "RINGRIFT_SWIM_ENABLED": Variable(
         "take part in gossip; otherwise this node reports only to the leader", BOOLEAN, "node.swim_enabled"

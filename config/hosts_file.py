@@ -56,7 +56,9 @@ def read_hosts(path: Path) -> HostsFile:
     found = [_host(name, entry) for name, entry in listed.below.items()]
     ready = tuple(host for host in found if host.status.lower() == READY)
     if not ready:
-        raise ConfigError(f"{path}: no machine has the `status` {READY}")
+        raise ConfigError(
+            f"{path}: no machine has the `status` {READY}; set that status on each machine that you want to use"
+        )
     return HostsFile(hosts=ready, unread=(*_unread(top, ""), *_unread_of_hosts(listed.below)))
 
 

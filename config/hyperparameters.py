@@ -23,7 +23,10 @@ class Hyperparameters(BaseModel):
         default=0.05,
         ge=0,
         le=1,
-        description="share of the search's root value in the value target; the rest is the target of the next decision",
+        description=(
+            "weight of a position's own search value in its value target; the rest comes from the target of the "
+            "next decision"
+        ),
     )
     ownership_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the ownership loss")
     score_weight: float = Field(default=0.3, ge=0, le=100, description="weight of the score loss")

@@ -93,7 +93,7 @@ def _pair(line: str, source: str) -> tuple[str, str] | None:
     before, equals, after = stripped.partition("=")
     name = EXPORT.sub("", before).strip(BLANKS)
     if not equals:
-        raise ConfigError(f"{source}: not a setting; use NAME=VALUE, or put `#` before a comment")
+        raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")
     if name not in VARIABLES:
         near = get_close_matches(name.upper(), VARIABLES, 1, SIMILAR)
         advice = f"; did you mean {near[0]}?" if near else "; docs/reference/configuration.md lists all variables"

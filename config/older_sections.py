@@ -31,9 +31,13 @@ OLDER_SECTIONS: Mapping[str, str] = {
     "notifications": "use notify.url",
     "p2p": _MESH,
     "p2p_daemon": _MESH,
-    "p2p_voters": "the cluster chooses its voters; node.coordinator makes a machine preferred, node.spot excludes it",
+    "p2p_voters": (
+        "the cluster chooses its voters; set node.coordinator to prefer a machine, or node.spot to use it only "
+        "as a last resort"
+    ),
     "pbt": _LEARNING,
-    "pipeline": "`ringrift loop` runs every step; the training, evaluation and promotion sections control when",
+    "pipeline": "`ringrift loop` runs every step; the training, evaluation and promotion sections "
+    "control when each one runs",
     "plateau_detection": "training continues with the same settings until it is stopped",
     "proactive_monitoring": "`/advice` and the dashboard show what is wrong and what to do",
     "protocols": (

@@ -46,7 +46,7 @@ def _as_path(value: object, wanted: str) -> object:
     try:
         return _with_accents_composed(Path(value).expanduser())
     except RuntimeError:
-        raise ValueError("this home folder does not exist; use a full path") from None
+        raise ValueError("the home folder that ~ refers to does not exist; use a full path") from None
 
 
 def _with_accents_composed(path: Path) -> Path:

@@ -84,7 +84,7 @@ class RentalSettings(RentalPlan):
         min_length=1,
         max_length=500,
         description="container image for rented machines",
-        json_schema_extra={"allowed": "the name of an image"},
+        json_schema_extra={"allowed": "the name of a container image"},
     )
     idle_minutes: float = Field(
         default=15, gt=0, le=10_000, description="how long a rented machine may be idle before it is released"
@@ -113,8 +113,8 @@ class RentalSettings(RentalPlan):
         ge=1,
         le=DAY_S,
         description=(
-            "how long a new machine may be missing from its provider's list; also how long renting pauses when "
-            "another node takes over"
+            "how long a newly rented machine may take to appear in its provider's list; also how long renting "
+            "pauses when another node takes it over"
         ),
     )
     proof_seconds: float = Field(

@@ -86,7 +86,10 @@ class Settings(Section):
         max_length=12,
         description="configurations to train",
         json_schema_extra={
-            "allowed": "a list such as [hex8_2p]; boards are square8, hex8, square19, hexagonal, players 2p, 3p, 4p"
+            "allowed": (
+                "a list such as [hex8_2p]; the boards are square8, hex8, square19 and hexagonal, and the player "
+                "counts are 2p, 3p and 4p"
+            )
         },
     )
     seed: int = Field(default=1, ge=0, le=(1 << 63) - 1, description="base seed from which every job's seed is derived")

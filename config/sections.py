@@ -104,7 +104,9 @@ class NodeSettings(Section):
     )
     disk_floor_gb: float = Field(default=2, ge=0, le=1e6, description="minimum free disk space for starting jobs")
     disable_local_tasks: bool = Field(default=False, description="coordinate and monitor, but start no jobs here")
-    coordinator: bool = Field(default=False, description="run no jobs on this node, and prefer it as a voter")
+    coordinator: bool = Field(
+        default=False, description="run no jobs on this node, and prefer it as a voter in leader elections"
+    )
     metrics_port: int = Field(default=9090, ge=0, le=65_535, description="port for metrics and `/health`; 0: none")
     health_port: int = Field(default=8780, ge=0, le=65_535, description="additional port for `/health`; 0: none")
     admin_token_file: File | None = Field(
@@ -151,7 +153,8 @@ class NodeSettings(Section):
         default=None,
         ge=1,
         le=PEERS_MAX + 1,
-        description="nodes that must agree before a cluster is formed; null: a majority of the peers and this node",
+        description="number of nodes that must agree before a cluster is formed; null: a majority of the "
+        "peers and this node",
     )
     spot: bool = Field(default=False, description="this machine may be reclaimed, so it votes only as a last resort")
     forget_after_hours: float = Field(
@@ -187,7 +190,8 @@ class SelfplaySettings(Section):
     """Games of the current net against itself."""
 
     bootstrap: Literal["heuristic", "none"] = Field(
-        default="heuristic", description="player used before the first net; none: a net with random weights"
+        default="heuristic",
+        description="player used for selfplay until the first net is trained; none: a net with random weights",
     )
     bootstrap_games: int = Field(
         default=8000, ge=0, le=10_000_000, description="games to play per configuration before the first net is trained"
@@ -203,7 +207,10 @@ class SelfplaySettings(Section):
         default=None, ge=0, le=100_000, description="simulations in a fast search; null: a quarter of `sims`"
     )
     full_share: float | None = Field(
-        default=None, gt=0, le=1, description="share of searches that are full; null: 1 below 32 simulations, else 0.3"
+        default=None,
+        gt=0,
+        le=1,
+        description="share of searches that are full rather than fast; null: 1 if `sims` is below 32, otherwise 0.3",
     )
     opening_max: int = Field(
         default=6, ge=0, le=1000, description="maximum number of random decisions at the start of a game"
@@ -218,7 +225,10 @@ class SelfplaySettings(Section):
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")
     heuristic_share: float = Field(default=0, ge=0, le=1, description="share of selfplay against the heuristic")
     minimum_share_of_cores: float = Field(
-        default=0.5, ge=0, le=1, description="share of cores reserved for selfplay while training and gauntlets wait"
+        default=0.5,
+        ge=0,
+        le=1,
+        description="share of cores reserved for selfplay, even when training runs and gauntlets are waiting",
     )
 
     @model_validator(mode="after")
@@ -279,7 +289,10 @@ class TrainingSettings(Hyperparameters, Section):
         default=None,
         ge=1,
         le=256,
-        description="threads that the first run may use, even if that exceeds its cores; null: no more than its cores",
+        description=(
+            "threads that the first training run may use, even if it was assigned fewer cores; null: no more "
+            "threads than cores"
+        ),
     )
 
 
@@ -309,10 +322,16 @@ class EvaluationSettings(Section):
         ),
     )
     split_max: int = Field(
-        default=8, ge=0, le=8, description="gauntlet chunks that other nodes may play in advance; 0: none"
+        default=8,
+        ge=0,
+        le=8,
+        description="maximum number of parts of a gauntlet that other nodes may play at the same time; 0: none",
     )
     proving_games: int = Field(
-        default=64, ge=0, le=100_000, description="shadow games that a new champion plays right after it is installed"
+        default=64,
+        ge=0,
+        le=100_000,
+        description="shadow tournament games that a new champion plays right after it is installed",
     )
 
     @model_validator(mode="after")
@@ -368,7 +387,9 @@ class RollbackSettings(Section):
     )
     elo_drop_threshold: float = Field(default=50, ge=0, le=1000, description="largest tolerated Elo drop")
     elo_drop_window_hours: float = Field(default=24, ge=1, le=720, description="time window for measuring an Elo drop")
-    win_rate_drop_threshold: Rate = Field(default=0.10, description="largest tolerated drop in win rate")
+    win_rate_drop_threshold: Rate = Field(
+        default=0.10, description="largest drop in the champion's win rate that is tolerated without a rollback"
+    )
     error_rate_threshold: Rate = Field(
         default=0.05, description="largest tolerated share of games that end in an error"
     )
@@ -466,7 +487,7 @@ class JobSettings(Section):
     stop_seconds: float = Field(default=15, ge=0, le=3600, description="time a job gets to exit before it is killed")
     memory_gb_max: MemoryLimits = Field(default=MemoryLimits(), description="memory usage at which a job is stopped")
     gpu_slots_per_device: GpuSlots | Literal["auto"] = Field(
-        default="auto", description="jobs that share a GPU; auto: one per CPU core available to that GPU"
+        default="auto", description="number of jobs that may share a GPU; auto: one per CPU core available to that GPU"
     )
     trained_by: Trusted = Field(
         default="rented",
@@ -522,7 +543,10 @@ class ExchangeSettings(Section):
         default=0,
         ge=0,
         le=1e6,
-        description="Mbit/s limit for background shard transfers and for relaying; 0: no limit, 1 to 7 count as 8",
+        description=(
+            "Mbit/s limit for background shard transfers and for relaying; 0: no limit; values from 1 to 7 are "
+            "raised to 8"
+        ),
     )
     backup_folder: Folder | None = Field(
         default=None,
@@ -538,10 +562,10 @@ class LogSettings(Section):
     """The durable log of the state."""
 
     snapshot_records: int = Field(
-        default=10_000, ge=1, le=10_000_000, description="number of log records after which a snapshot is written"
+        default=10_000, ge=1, le=10_000_000, description="number of records in the state log that triggers a snapshot"
     )
     snapshot_bytes: int = Field(
-        default=1 << 24, ge=1 << 12, le=1 << 32, description="log size in bytes that triggers a snapshot"
+        default=1 << 24, ge=1 << 12, le=1 << 32, description="size of the state log, in bytes, that triggers a snapshot"
     )
 
 

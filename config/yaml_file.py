@@ -151,7 +151,7 @@ class _YamlReader:
         for key_node, value_node in node.value:
             key = self._scalar(key_node) if isinstance(key_node, yaml.ScalarNode) else None
             if not isinstance(key, str):
-                raise ConfigError(f"{self._source(key_node)}: a key is not a name; use names such as `training`")
+                raise ConfigError(f"{self._source(key_node)}: invalid key; a key must be a name, such as `training`")
             if key in below:
                 raise ConfigError(
                     f"{self._source(key_node)}: {for_message(key)} appears twice, first in {below[key].source}; "
@@ -165,7 +165,10 @@ class _YamlReader:
         if tag in {"str", "timestamp"}:
             return str(node.value)
         if tag not in {"null", "bool", "int", "float"}:
-            raise ConfigError(f"{self._source(node)}: {for_message(node.value)} is not a plain value; remove its tag")
+            raise ConfigError(
+                f"{self._source(node)}: {for_message(node.value)} is not a plain value; remove its YAML tag (such "
+                "as !!binary)"
+            )
         if len(node.value) <= NUMBER_CHARS_MAX:
             try:
                 value = self._loader.construct_object(node)

@@ -127,7 +127,8 @@ class Database:
         make_folder(self.path.parent)
         if Path(f"{self.path}-wal").exists() and not self.path.exists():
             raise StorageError(
-                f"{self.path}: is missing, but its -wal file exists; move the -wal and -shm files elsewhere too"
+                f"{self.path}: is missing, but its -wal file exists; restore the database, or move the -wal and "
+                "-shm files elsewhere too"
             )
         aside = self.path.with_name(f"{TEMPORARY}{self.path.name}-{secrets.token_hex(4)}")
         try:

@@ -60,5 +60,7 @@ class Reliance:
         for game, sha256 in lost.items() - self._lost.items():
             maker = maker_of(state, game, sha256)
             if maker in state.members and maker not in silent:
-                self.doubts.note(maker, f"no node has the net {sha256[:16]} that it trained", self._clock())
+                self.doubts.note(
+                    maker, f"the net {sha256[:16]}, which it reported having trained, is not on any node", self._clock()
+                )
         self._lost = lost

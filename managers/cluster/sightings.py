@@ -178,7 +178,7 @@ class Sightings:
         if protocol < PROTOCOL_OLDEST:
             return f"{Hindrance.PROTOCOL}{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}: update it"
         if rules and rules != PRESENT.rules:
-            return f"{Hindrance.RULES}({rules[:12]}, here {PRESENT.rules[:12]}): update it"
+            return f"{Hindrance.RULES}({rules[:12]}, but this node's rules are {PRESENT.rules[:12]}): update it"
         return hindered
 
 

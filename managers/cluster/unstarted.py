@@ -59,11 +59,11 @@ class UnstartedJobs:
     def unfit(self, at: float) -> Mapping[str, str]:
         """The nodes that get no jobs now because they let some lapse."""
         return {
-            node: f"failed to start {it.count} jobs in a row; it will get another in {it.until - at:.0f} s"
+            node: f"failed to start {it.count} jobs in a row; it will get another job in {it.until - at:.0f} s"
             for node, it in self._lapses.items()
             if it.until > at
         }
 
 
 def _taken(job: Job) -> Release:
-    return Release(job=job.id, fence=job.fence, reason=f"{job.node} did not start it in time")
+    return Release(job=job.id, fence=job.fence, reason=f"{job.node} did not start the job in time")

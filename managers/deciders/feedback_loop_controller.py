@@ -69,11 +69,11 @@ class FeedbackLoopController:
             if not isinstance(job.task, GauntletTask):
                 continue
             if job.task.champion != learner.champion:
-                yield Cancel(job=job.id, reason="the champion that the candidate was to play has been replaced")
+                yield Cancel(job=job.id, reason="the champion changed, so this gauntlet is out of date")
             elif job.task.form.asked:
                 continue
             elif job.status is JobStatus.QUEUED and newest is not None and job.task.candidate != newest.sha256:
-                yield Cancel(job=job.id, reason="a newer candidate is waiting")
+                yield Cancel(job=job.id, reason="a newer candidate will be tested instead")
 
 
 def newest_candidate(learner: Learner) -> NetRecord | None:

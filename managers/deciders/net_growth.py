@@ -32,7 +32,7 @@ def larger_size(game: str, net: NetRecord, wanted: str) -> str:
     present, *larger = _sizes_from(game, net)
     if wanted not in larger:
         into = f"can grow to {', '.join(larger)}" if larger else "has the largest size"
-        raise RulesError(f"the net of {game} is {present}: it {into}")
+        raise RulesError(f"cannot grow to that size; the net of {game} is {present}: it {into}")
     return wanted
 
 

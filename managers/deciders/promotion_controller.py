@@ -98,7 +98,7 @@ class PromotionController:
             result = self._read(learner.game, stem)
         except StorageError as error:
             is_late = now - self._wanted.setdefault(stem, now) >= FETCH_S
-            why = f"the gauntlet cannot be read: {error}"
+            why = f"the gauntlet result cannot be read: {error}"
             return Decision(waits=(Wait(learner.game, "promotion", why, is_trouble=is_late),))
         decision = self._policy.decide(result, present_state(learner))
         if not decision.promoted or decision.candidate != net.sha256:

@@ -125,7 +125,9 @@ class QueuePopulator:
             elif job.game in bootstrapped:
                 yield Cancel(job=job.id, reason=BOOTSTRAPPED)
             elif self._overdue(job, turns, resting, now):
-                yield Cancel(job=job.id, reason="stopped at the end of its time slice, to give another game a turn")
+                yield Cancel(
+                    job=job.id, reason="stopped at the end of its time slice, to give another configuration a turn"
+                )
             elif _finds_no_room(job, now):
                 yield Cancel(job=job.id, reason=f"no node has room for {job.cores} selfplay processes")
 

@@ -97,8 +97,9 @@ class RollbackManager:
             if self._policy.should_rollback(observations_of(others), utc(now)).action is Action.KEEP:
                 source = f"the games of {guest}" if guest else "games from a machine that is no longer known"
                 return (
-                    f"this result depends on {source}, so the champion stays until other machines confirm it. "
-                    f"To roll back now, run `ringrift promote --rollback --game {learner.game}`"
+                    f"the case for a rollback depends on {source}, so the champion stays until other machines "
+                    "confirm the result. To roll back now, run `ringrift promote --rollback --game "
+                    f"{learner.game}`"
                 )
         return ""
 

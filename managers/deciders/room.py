@@ -118,7 +118,7 @@ class Room:
             case Obstacle.MEMORY:
                 giving_way = 0 if job.kind == "selfplay" else sum(self.needs(it) for it in self.selfplay)
                 left, needed = max(0.0, self.memory_bytes + giving_way) / GB, self.needs(job) / GB
-                return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f}"
+                return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f} GB"
             case Obstacle.CORES:
                 return (
                     f"{max(0, self.free_cores)} of {self.member.cores} cores are free; the job needs {self.cores(job)}"

@@ -173,9 +173,13 @@ class GameEvent(Event):
         except RulesError:
             return data  # the field's own check gives a better message
         if data.setdefault("board_type", key.board_type) != key.board_type:
-            raise ValueError(f"board_type is {data['board_type']!r}, but config_key has {key.board_type!r}")
+            raise ValueError(
+                f"inconsistent event: board_type is {data['board_type']!r}, but config_key has {key.board_type!r}"
+            )
         if data.setdefault("num_players", key.players) != key.players:
-            raise ValueError(f"num_players is {data['num_players']!r}, but config_key has {key.players}")
+            raise ValueError(
+                f"inconsistent event: num_players is {data['num_players']!r}, but config_key has {key.players} players"
+            )
         return data
 
 

@@ -212,7 +212,10 @@ def cursor_of(text: str) -> Cursor:
     """Parse a cursor; RulesError when the text is none."""
     found = CURSOR.fullmatch(text)
     if found is None:
-        raise RulesError(f"{text[:40]!r} is not a cursor; use a seq such as 120, or `next` from an earlier response")
+        raise RulesError(
+            f"{text[:40]!r} is not a cursor for events; use a sequence number such as 120, or `next` from an "
+            "earlier response"
+        )
     seq = int(found[1])
     if found[2] is not None:
         return seq, int(found[2])

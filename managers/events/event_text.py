@@ -127,7 +127,7 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.MODEL_ROLLED_BACK: lambda it: f"{it.config_key}: rolled back to {short(it.to_sha256)}: {it.reason}.",
         Type.REGRESSION_DETECTED: lambda it: f"{it.config_key}: the champion has lost {it.elo_drop:.0f} Elo.",
         Type.ELO_UPDATED: lambda it: f"{it.config_key}: {short(it.model_id)} is rated {it.new_elo:.0f} Elo.",
-        Type.CURRICULUM_REBALANCED: lambda _: "The selfplay shares of the boards were rebalanced.",
+        Type.CURRICULUM_REBALANCED: lambda _: "Selfplay time was rebalanced among the configurations.",
         Type.LOOP_HALTED: lambda it: f"{it.by or 'Someone'} halted all jobs: {it.reason}.",
         Type.LOOP_RESUMED: lambda _: "All jobs were resumed.",
         Type.DAEMON_STARTED: lambda it: f"{it.daemon}{_on(it)} has started.",

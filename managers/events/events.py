@@ -391,7 +391,10 @@ def make_event(name: str, payload: Mapping[str, object], source: str, at: float)
     """Make an event from a public name, alias or dotted topic; RulesError names the field that is wrong."""
     kind = EVENTS[DataEventType.of(name)]
     if own := set(payload) & set(Event.model_fields):
-        raise RulesError(f"{kind.type}: {min(own)}: is an event field and cannot be in the payload")
+        raise RulesError(
+            f"{kind.type}: {min(own)}: this name is reserved for a field of the event itself; remove it from the "
+            "payload"
+        )
     try:
         return kind.model_validate({**payload, "source": source, "at": at})
     except ValidationError as error:

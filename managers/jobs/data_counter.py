@@ -142,12 +142,12 @@ class DataCounter:
         count = DataCount(games=total.games, rows=total.rows, evaluations=total.evaluations, newest_at=newest)
         known = learner.data.get(node, DataCount())
         if count.games < known.games and pending:
-            why = f"{pending} shards will count once another node has verified a copy"
+            why = f"{pending} shards will be counted once another node has verified a copy"
             return Decision(waits=(Wait(learner.game, "data", why),))
         if count.games < known.games:
             why = (
-                f"the index has {count.games} games, but {known.games} were counted before: new games will be "
-                "added to the earlier count"
+                f"the shard index has {count.games} games, but {known.games} were counted before: new games will "
+                "be added to the earlier count"
             )
             return Decision(waits=(Wait(learner.game, "data", why),))
         if count.games == known.games:

@@ -142,7 +142,7 @@ def device_trouble(granted: str, device: str) -> str:
     if not device or device in (granted or CPU).split(","):
         return ""
     if not granted:
-        return f"it is running on {device}, which it was not granted: something changed CUDA_VISIBLE_DEVICES"
+        return f"it is running on {device}, which it was not granted; check what changed CUDA_VISIBLE_DEVICES"
     if device == CPU:
         return (
             f"it was granted {granted} but is running on CPU cores: install a CUDA build of PyTorch that supports "

@@ -40,7 +40,10 @@ class JobLog:
                     file.write(b"[%d bytes came before]\n" % before)
                 size = file.tell()
                 if self._lost_bytes:
-                    file.write(f"[{self._lost_bytes} bytes could not be written here]\n".encode())
+                    file.write(
+                        f"[{self._lost_bytes} bytes of output are missing here: the log could not "
+                        f"be written]\n".encode()
+                    )
                 file.write(content)
         except OSError as error:
             if not self._lost_bytes:

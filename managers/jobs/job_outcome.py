@@ -69,5 +69,5 @@ def _only(report: Report, record: type[GauntletRow | CanaryBlocks | AgentRating]
 
 def _list(value: object) -> list[Report]:
     if not isinstance(value, list) or not all(isinstance(it, dict) for it in value):
-        raise TypeError("the job's report is missing a list of objects")
+        raise TypeError("invalid job report: expected a list of objects")
     return value

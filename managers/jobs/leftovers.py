@@ -94,7 +94,9 @@ def _read_record(folder: Path) -> JobRecord | None:
     try:
         record = JobRecord.model_validate_json(read_bounded(path, RECORD_BYTES_MAX))
     except (StorageError, ValidationError):
-        log.warning("%s: damaged, so the processes of that job cannot be found; remove the file", path)
+        log.warning(
+            "%s: this job record is damaged, so the job's leftover processes cannot be found; remove the file", path
+        )
         return None
     if _is_copied(folder, record):
         remove_record(folder)

@@ -142,7 +142,9 @@ class LocalLauncher:
     async def sweep(self) -> list[Leftover]:
         """End leftover processes of this node's earlier sessions; RulesError when jobs of this session run."""
         if self._children or self._starting:
-            raise RulesError("jobs are already running: call sweep before starting the first job")
+            raise RulesError(
+                "cannot clean up leftover processes while jobs are running: call sweep before starting the first job"
+            )
         return await self._in_writer(self._sweep_now)
 
     def _sweep_now(self) -> list[Leftover]:

@@ -128,7 +128,12 @@ class OwnSelfplay:
             self._jobs.gpus.give_back(name)
             self._failed(name, str(error))
             return
-        logger.warning("%s: playing %s with %s until jobs can be assigned again", name, task.game, task.model[:16])
+        logger.warning(
+            "%s: continuing selfplay of %s with %s until the cluster can assign jobs again",
+            name,
+            task.game,
+            task.model[:16],
+        )
         playing = self._playing[name] = Playing(job, child)
         playing.task = group.create_task(self._attend(playing), name=name)
 

@@ -244,14 +244,17 @@ class DurableLog:
             segment.file.truncate(segment.end)
             segment.file.sync()
         except OSError:
-            self._refusal = "has a failed write that could not be undone; close and reopen the log"
+            self._refusal = "a failed write to the log could not be undone; close and reopen the log"
 
     def _sync(self, sync: Callable[[], None]) -> None:
         """Run an fsync. After a failure accept nothing more: no later fsync can tell what is on the disk."""
         try:
             sync()
         except OSError:
-            self._refusal = "had a failed fsync; check the disk, then close and reopen the log"
+            self._refusal = (
+                "the log had a failed fsync, so recent writes may not be saved; check the disk, then close and "
+                "reopen the log"
+            )
             raise
 
     def _open_segment(self) -> LogSegment:

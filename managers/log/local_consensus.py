@@ -98,7 +98,9 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         if len(body) > RECORD_BYTES_MAX:
             raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {RECORD_BYTES_MAX}")
         if len(self._waiting) >= self._settings.waiting_max:
-            raise BusyError(f"{len(self._waiting)} commands are waiting for the disk; try again")
+            raise BusyError(
+                f"the disk is falling behind: {len(self._waiting)} changes are waiting to be written; try again"
+            )
         proposal = PendingCommand[R](body, asyncio.get_running_loop().create_future())
         self._waiting.append(proposal)
         self._work.set()

@@ -80,8 +80,8 @@ def encode_frame(salt: bytes, at: int, first: int, bodies: Sequence[bytes]) -> b
     payload = b"".join(part for body in bodies for part in (LENGTH.pack(len(body)), body))
     if len(payload) > FRAME_BYTES_MAX:
         raise RulesError(
-            f"{len(bodies)} records of {len(payload)} bytes are too large; at most {FRAME_BYTES_MAX} can be "
-            "appended at once"
+            f"{len(bodies)} log records totaling {len(payload)} bytes are too large; at most {FRAME_BYTES_MAX} "
+            "bytes can be appended at once"
         )
     fields = FRAME.pack(FRAME_MAGIC, len(bodies), len(payload), first, _check(salt, payload))
     return fields + _head_check(salt, fields, at) + payload
@@ -91,7 +91,8 @@ def encode_snapshot(salt: bytes, number: int, state: bytes) -> bytes:
     """Encode a snapshot of the state after record `number`; RulesError when it is too large."""
     if len(state) > SNAPSHOT_BYTES_MAX:
         raise RulesError(
-            f"a state of {len(state)} bytes is too large; a snapshot can hold at most {SNAPSHOT_BYTES_MAX}"
+            f"the state is too large to save ({len(state)} bytes); a snapshot can hold at most "
+            f"{SNAPSHOT_BYTES_MAX} bytes"
         )
     return head(SNAPSHOT_MAGIC, salt, number) + SIZE.pack(len(state), _check(salt, state)) + state
 
@@ -131,7 +132,9 @@ def _salt(content: bytes, magic: bytes, number: int, name: str) -> bytes:
             "that wrote it"
         )
     if found != number:
-        raise StorageError(f"{name}: was written for record {found} but has been renamed; {MEND}")
+        raise StorageError(
+            f"{name}: the file was written for record {found}, but its name gives a different number; {MEND}"
+        )
     return bytes(salt)
 
 

@@ -135,7 +135,10 @@ class Evidence:
         try:
             await asyncio.to_thread(list_unrated, self._folder, state, guests, refuted)
         except StorageError as error:
-            logger.warning("withdrawn matches may still count for the ratings on this node: %s", error)
+            logger.warning(
+                "could not exclude withdrawn matches, so they may still count toward the ratings on this node: %s",
+                error,
+            )
 
     async def _examine(self, stem: str, job: Job) -> None:
         """Check a gauntlet if its files are here; the next look tries again if that was not possible."""

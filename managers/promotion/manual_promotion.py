@@ -32,7 +32,7 @@ REQUESTS_MAX = 8  # that are not done
 REFUSED_MAX = 100  # that are remembered
 ACCEPT_S = 2.0  # for a request to reach the state before its ticket is returned; reading a net may take longer
 LOOK_S = 1.0  # between two looks at a ticket while the state does not change
-NOT_INSTALLED = "champion, but its file is not installed yet: check the status of the node"
+NOT_INSTALLED = "the net is now champion, but its file is not installed yet: check the status of the node"
 SKIPPED = "promotion.skip_gauntlet (RINGRIFT_SKIP_GAUNTLET) is set"
 
 

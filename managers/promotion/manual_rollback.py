@@ -72,7 +72,9 @@ class ManualRollback:
         if not decision.should_roll_back and baseline is not None and rating is not None:
             drop_elo = baseline - rating.elo
             if drop_elo - rating.margin > self._drop_elo_max:
-                return True, f"its Elo is {rating.elo:.0f}, {drop_elo:.0f} below the baseline that was set for it"
+                return True, (
+                    f"the champion's Elo is {rating.elo:.0f}, which is {drop_elo:.0f} below its recorded baseline"
+                )
         return decision.should_roll_back, decision.reason
 
     def baseline_elo(self, model_id: str) -> float | None:

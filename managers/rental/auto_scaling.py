@@ -52,8 +52,8 @@ class AutoScaling:
             why = "additional machines would have been idle at the last check"
         elif now < ledger.trusted_from:
             why = (
-                "another node may have rented machines; the providers will list them within "
-                f"{ledger.trusted_from - now:.0f} s"
+                f"another node may have just rented machines; waiting up to {ledger.trusted_from - now:.0f} s for "
+                "the providers to list them"
             )
         elif pause := _pause(ledger, now):
             why = pause
@@ -107,7 +107,7 @@ class AutoScaling:
         if request.max_nodes is not None and same >= request.max_nodes:
             return f"{same} machines of this kind are rented (maximum {request.max_nodes})"
         if bad is not None and now - bad.at < BAD_S[min(bad.failures, len(BAD_S)) - 1]:
-            return "its machines failed to start, or cost more than advertised"
+            return "machines from this host recently failed to start, or cost more than advertised"
         if plan.budget_dollars and money_lasts_s(ledger, offer.dollars_per_hour) < self._least_s:
             return "the remaining budget is too small for another machine"
         return ""

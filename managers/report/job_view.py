@@ -159,9 +159,9 @@ def _aim(job: Job) -> str:
         case TrainingTask() as task:
             return f"{task.steps} steps on {task.rows_made} rows of {task.game}"
         case GauntletTask() as task:
-            return f"candidate {task.candidate_number} against this champion ({task.candidate[:16]})"
+            return f"candidate {task.candidate_number} ({task.candidate[:16]}) against the champion"
         case PartTask() as task:
-            return f"part of {task.gauntlet}, played here to save time"
+            return f"part of {task.gauntlet}, played here so that the gauntlet finishes sooner"
         case task:
             return f"shadow tournament {task.number} of the champion {task.model[:16]}"
 

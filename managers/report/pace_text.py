@@ -15,7 +15,7 @@ def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
     sims, run = pace.sims(state, game), pace.run_size(state, game)
     searches = f"A {size} net is playing with {sims} simulations per decision"
     if settings.selfplay.sims == "auto" and sims > SIMS_LEAST:
-        searches += ", because training cannot keep up with more games"
+        searches += ", because training could not keep up if games were played faster"
     if settings.training.steps == "auto":
         return f"{searches}. Training uses each new position about twice."
     steps = f"{run.steps} steps" if run.steps else "as many steps as the games allow"

@@ -58,7 +58,7 @@ def slowdowns(slowdown: Slowdown, gpus: Iterable[Gpu]) -> Iterator[Lack]:
     if slowdown.stopped_share is not None and slowdown.stopped_share >= STOPPED_SHARE:
         cores = slowdown.quota_cores or 0.0
         text = (
-            f"its quota of {cores:g} cores throttled its jobs for {slowdown.stopped_share:.0%} of the time: raise "
-            f"the quota, or set node.cores to {max(1, int(cores) - 1)}"
+            f"its CPU quota of {cores:g} cores throttled its jobs for {slowdown.stopped_share:.0%} of the time: "
+            f"raise the quota, or set node.cores to {max(1, int(cores) - 1)}"
         )
         yield Lack(kind="quota", text=text, value=slowdown.stopped_share)

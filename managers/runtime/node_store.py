@@ -140,7 +140,9 @@ class NodeStore:
         try:
             return {name: json.loads(value) for name, value in self._rows("SELECT name, value FROM node_meta")}
         except (ValueError, TypeError) as error:
-            raise StorageError(f"{self.path}: a fact is not valid JSON ({error}); {DAMAGED}") from error
+            raise StorageError(
+                f"{self.path}: damaged: a stored value is not valid JSON ({error}); {DAMAGED}"
+            ) from error
 
     def epoch(self) -> int:
         """The highest epoch that was ever seen, 0 before the first."""
@@ -233,7 +235,7 @@ def put_facts(facts: Mapping[str, Json]) -> StoreAction:
             )
         (count,) = connection.execute("SELECT count(*) FROM node_meta").fetchone()
         if count > FACTS_MAX:
-            raise RulesError(f"a node can store at most {FACTS_MAX} facts; delete some")
+            raise RulesError(f"a node's local database can hold at most {FACTS_MAX} entries; delete some")
 
     return act
 
@@ -288,7 +290,9 @@ def put_breakers(rows: Iterable[BreakerRow]) -> StoreAction:
 
 def _json(name: str, value: Json) -> str | None:
     if not 0 < len(name) <= NAME_LETTERS_MAX:
-        raise RulesError(f"a fact name must be 1 to {NAME_LETTERS_MAX} characters long; got {name[:60]!r}")
+        raise RulesError(
+            f"a node database entry's name must be 1 to {NAME_LETTERS_MAX} characters long; got {name[:60]!r}"
+        )
     if name == EPOCH and (isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 1 << 62):
         raise RulesError(f"{EPOCH} must be a whole number of at least 0, not {value!r}"[:200])
     if value is None:
@@ -296,7 +300,7 @@ def _json(name: str, value: Json) -> str | None:
     try:
         text = json.dumps(value, allow_nan=False, sort_keys=True)
     except (TypeError, ValueError, RecursionError) as error:
-        raise RulesError(f"the fact {name} cannot be stored as JSON: {error}") from None
+        raise RulesError(f"the node database entry {name} cannot be stored as JSON: {error}") from None
     if len(text) > VALUE_BYTES_MAX:
-        raise RulesError(f"the fact {name} is {len(text)} bytes; the maximum is {VALUE_BYTES_MAX}")
+        raise RulesError(f"the node database entry {name} is {len(text)} bytes; the maximum is {VALUE_BYTES_MAX}")
     return text

@@ -86,7 +86,9 @@ def layers(services: Sequence[Service]) -> list[list[str]]:
         raise RulesError("two services have the same name")
     for service in services:
         if missing := set(service.depends_on) - known:
-            raise RulesError(f"{service.name} depends on {', '.join(sorted(missing))}, which is not a service here")
+            raise RulesError(
+                f"service {service.name} depends on {', '.join(sorted(missing))}, which is not a service of this node"
+            )
     sorter = TopologicalSorter({service.name: service.depends_on for service in services})
     try:
         sorter.prepare()

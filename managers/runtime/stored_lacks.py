@@ -45,7 +45,7 @@ def disk_forecast(samples: Sequence[ResourceSample], floor_bytes: int) -> Lack |
         return None
     hours = left_bytes / per_s / 3600
     text = (
-        f"{free_bytes / GB:.0f} GB free and shrinking by {3600 * per_s / GB:.1f} GB per hour: jobs will run out "
-        f"of space in {hours:.0f} h"
+        f"the disk has {free_bytes / GB:.0f} GB free and is losing {3600 * per_s / GB:.1f} GB per hour: jobs will "
+        f"run out of space in {hours:.0f} h"
     )
     return Lack(kind="disk", text=text, value=free_bytes)

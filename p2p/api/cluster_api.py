@@ -81,7 +81,7 @@ def one_of(request: web.Request, name: str, words: tuple[str, ...]) -> str | Non
     """A query parameter, None if it is absent; RequestError if it is not one of `words`."""
     text = request.query.get(name)
     if text is not None and text not in words:
-        raise RequestError(f"{name} is {text[:40]!r}; use one of {', '.join(words)}")
+        raise RequestError(f"query parameter {name} is {text[:40]!r}; use one of {', '.join(words)}")
     return text
 
 

@@ -59,7 +59,11 @@ def cluster_watch_handlers(context: VoterContext) -> Handlers:
         command, consensus = await body_of(request, Command), context.consensus
         made_at = number_of(request, "version")
         if await consensus.changed(made_at - 1, BEHIND_S) < made_at:
-            raise RequestError(f"this voter has not reached version {made_at} yet", 503, code="behind")
+            raise RequestError(
+                f"this voter is behind: its copy of the cluster state has not reached version {made_at} yet; try again",
+                503,
+                code="behind",
+            )
         refusal = refusal_of(command, request[SENDER], consensus.state, clock=context.clock(), wall=context.wall())
         if refusal is not None:
             raise RequestRefused(refusal)
@@ -75,7 +79,7 @@ def number_of(request: web.Request, name: str, usual: int = 0) -> int:
     if text is None:
         return usual
     if not (text.isascii() and text.isdecimal() and len(text) <= 19 and int(text) <= NUMBER_MAX):
-        raise RequestError(f"{name} is {text[:20]!r}; use a number")
+        raise RequestError(f"query parameter {name} is {text[:20]!r}; use a number")
     return int(text)
 
 

@@ -80,5 +80,5 @@ def types_of(request: web.Request) -> frozenset[DataEventType]:
     """The event types in the query; an empty set means all. RulesError for an unknown type, with similar names."""
     names = words_of(request, "types")
     if len(names) > TYPES_MAX:
-        raise RequestError(f"at most {TYPES_MAX} types are allowed")
+        raise RequestError(f"at most {TYPES_MAX} event types can be requested at once")
     return frozenset(DataEventType.of(name) for name in names)

@@ -151,7 +151,9 @@ class Forwarder:
         if address is None:
             raise _not_leader(leader, _no_token(self._node))
         if self._slots.locked():
-            raise RequestError(f"{TOGETHER_MAX} requests are waiting for the leader; try again", 503, code="busy")
+            raise RequestError(
+                f"too many requests ({TOGETHER_MAX}) are waiting for the leader; try again", 503, code="busy"
+            )
         async with self._slots:
             content = await translation.order(await request.read())
             status, kind, body = await self._ask_address(_Order(request, content, shown), leader, address)

@@ -164,10 +164,10 @@ def query_of(request: web.Request) -> GamesQuery:
     try:
         after = None if cursor is None else after_cursor(cursor)
     except ValueError:
-        raise RequestError(f"cursor is {str(cursor)[:20]!r}; use `next` from an earlier response") from None
+        raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
     result = one_of(request, "result", get_args(Result))
     if result in {"won", "lost"} and model is None:
-        raise RequestError(f"result={result} needs a net; add model=DIGEST")
+        raise RequestError(f"the filter result={result} needs a net; add model=DIGEST")
     return GamesQuery(
         game=game_of(request),
         kind=cast("Kind | None", one_of(request, "kind", KINDS)),
@@ -192,7 +192,7 @@ def first_of(request: web.Request) -> int:
     """The query parameter `from`: the number of the first ply that is asked for."""
     text = request.query.get("from", "0")
     if not (text.isascii() and text.isdecimal() and len(text) < 7):
-        raise RequestError(f"from is {text[:20]!r}; use a ply number, starting at 0")
+        raise RequestError(f"query parameter `from` is {text[:20]!r}; use a ply number, starting at 0")
     return int(text)
 
 

@@ -41,5 +41,5 @@ def _key(text: str) -> bytes:
     except ValueError:
         key = b""
     if len(key) != KEY_BYTES:
-        raise RequestError(f"key is {text[:50]!r}; it should be {KEY_BYTES} bytes in base64url")
+        raise RequestError(f"query parameter `key` is {text[:50]!r}; it should be {KEY_BYTES} bytes in base64url")
     return key

@@ -67,7 +67,7 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere, streams: EventStreams
     async def curve(request: web.Request) -> web.Response:
         found = known_job(source, request)
         if not isinstance(found.task, TrainingTask):
-            raise RequestError(f"{found.id} is not a training job, so it has no curve", 404)
+            raise RequestError(f"{found.id} is not a training job, so it has no loss curve", 404)
         node = place(source, found)
         if elsewhere.must_ask(request, node):
             return json_answer(await elsewhere.read(node, f"/jobs/{found.id}/curve", CurveAnswer))
@@ -103,7 +103,7 @@ class JobLogs:
         source = self._source
         job = source.state.jobs.get(name)
         if job is None:
-            raise RequestError(f"{name} is no longer in the cluster state", 404)
+            raise RequestError(f"job {name} is no longer known; only the most recently finished jobs are kept", 404)
         node = place(source, job)
         if self._elsewhere.must_ask(request, node):
             return await self._elsewhere.read(node, f"/jobs/{name}/log?from={first}", JobLogAnswer)

@@ -164,7 +164,7 @@ class NodeCollector:
         yield services
         wrong = GaugeMetricFamily(
             "ringrift_canonical_wrong",
-            "Whether the canonical file on this node differs from the champion.",
+            "Whether the champion file installed on this node differs from the cluster's champion.",
             labels=("host", "config"),
         )
         found = {it.game for it in status.findings if it.what in CANONICAL}

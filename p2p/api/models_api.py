@@ -99,7 +99,9 @@ class ModelHistory:
             with suppress(RequestError):
                 return await self._elsewhere.read(node, f"/models/{row.sha256}/gate", GateAnswer)
         raise RequestError(
-            f"the result {stem} is only on nodes that are not responding; its summary: {row.reason or 'nothing'}", 404
+            f"the gauntlet result {stem} is stored only on nodes that are not responding; its summary: "
+            f"{row.reason or 'nothing'}",
+            404,
         )
 
     async def lineage(self, row: ModelRow, *, may_ask: bool) -> tuple[Ancestor, ...]:

@@ -167,7 +167,8 @@ class NodeFacade:
             return await wait_while_possible(work, lambda: consensus.write_problem, ORDER_S)
         except TimeoutError as error:
             raise StorageError(
-                f"{body.kind} cannot be saved right now ({error}); it may still take effect: try again"
+                f"the {body.kind} command could not be saved in time ({error}); it may still take effect, but try "
+                "again to be sure"
             ) from None
 
     def daemons(self) -> Mapping[str, ServiceStatus]:

@@ -27,10 +27,10 @@ from p2p.net.errors import parse_form
 from ringrift_core.game.config_key import ConfigKey
 
 INSTALL_S = 3.0  # for a champion to be installed here after the leader has it
-NOT_HERE_YET = "champion; this node has not installed its file yet"
+NOT_HERE_YET = "the net is now champion, but this node has not installed its file yet"
 EARLIER = (
-    "the leader runs an earlier version, which can only look up its own files and versions: update it, or send "
-    "the request to it directly (`ringrift-p2p status` shows the leader)"
+    "the leader runs an older version of RingRift that cannot handle this request from another node: update it, "
+    "or send the request to it directly (`ringrift-p2p status` shows the leader)"
 )
 SIGNS_OF_EARLIER = (b".pth: there is no such file", b"to_sha256")  # in refusals of a leader that knows no digests
 Form = TypeVar("Form", bound=BaseModel)

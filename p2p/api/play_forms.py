@@ -20,7 +20,7 @@ class SeatForm(StateRecord):
     @model_validator(mode="after")
     def _is_limited_once(self) -> Self:
         if self.sims is not None and self.seconds is not None:
-            raise ValueError("a search is limited by sims or by seconds; use only one of them")
+            raise ValueError("limit the search either by sims or by seconds, not both")
         return self
 
 

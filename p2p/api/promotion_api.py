@@ -59,7 +59,7 @@ def _promotions(pipeline: Pipeline) -> Handlers:
         text = request.match_info["number"]
         ticket = pipeline.promotion.ticket(int(text)) if text.isdecimal() and len(text) <= DIGITS_MAX else None
         if ticket is None:
-            raise RequestError(f"request {text[:DIGITS_MAX]} not found; submit it again", 404)
+            raise RequestError(f"promotion request {text[:DIGITS_MAX]} not found; submit it again", 404)
         return json_answer(ticket)
 
     return {

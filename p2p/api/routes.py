@@ -106,38 +106,50 @@ def post(
 
 FULL = (Query("peers", "`full`: all other nodes; default: at most 50"),)
 EVENTS = (
-    Query("since", "a seq, or `next` from an earlier response; default: from the earliest event kept"),
+    Query(
+        "since",
+        "only events after this sequence number, or after `next` from an earlier response; default: from the "
+        "earliest event kept",
+    ),
     Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
-    Query("types", "names of events, separated by commas"),
-    Query("weight", "one or more of `outcome`, `trouble` and `step`, separated by commas"),
+    Query("types", "only these event types, separated by commas"),
+    Query(
+        "weight", "only events in these categories: one or more of `outcome`, `trouble` and `step`, separated by commas"
+    ),
     Query("game", "only events of this configuration"),
     Query("node", "only events about this node, or from it"),
 )
 JOBS = (
     Query("status", "`active`, `ended`, or a status such as `queued`"),
     Query("game", "a configuration"),
-    Query("kind", "selfplay, training, gauntlet, part or canary"),
+    Query(
+        "kind",
+        "only jobs of this kind: selfplay, training, gauntlet, part (of a gauntlet) or canary (shadow tournament)",
+    ),
     Query("node", "only jobs that are assigned to this node, or were last assigned to it"),
-    Query("model", "only jobs that trained, test or started playing with this net (8 or more digits of its digest)"),
+    Query(
+        "model",
+        "only jobs that trained or tested this net, or started playing with it (8 or more digits of its digest)",
+    ),
     Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
 )
 MACHINES = (
     Query("limit", "maximum results, 1 to 1000, ordered by name; default: all", number=True),
     Query("cursor", "cursor for the next page: `next` from an earlier response"),
     Query("cause", "only machines slowed down by this cause, such as `heat`; `any`: by any cause"),
-    Query("fields", "names of fields, separated by commas; `node_id` is always included"),
+    Query("fields", "fields to return, separated by commas; `node_id` is always included"),
 )
 BYTE = (Query("from", "byte offset, or `next` from an earlier response; default: the earliest available", number=True),)
 GAME = (Query("game", "a configuration"),)
 HELD = (
-    Query("kind", "net, shard, match or gauntlet"),
+    Query("kind", "only files of this kind: net, shard, match or gauntlet"),
     Query("game", "a configuration"),
     Query("cursor", "cursor for the next page: `next` from an earlier response"),
-    Query("unless", "`root` from an earlier response; if nothing has changed since, no references are returned"),
+    Query("unless", "`root` from an earlier response; if nothing has changed since then, no files are listed"),
     Query(
         "since",
-        "`root` from an earlier response; if the node knows what has changed since, only that is returned, with "
-        "`since` and `gone`",
+        "`root` from an earlier response; if possible, only the changes since then are returned, with the fields "
+        "`since` and `gone` (removed files)",
     ),
 )
 CHUNKS = (Query("bytes", "chunk size: a power of two from 65536 to 1048576 (the default)", number=True),)
@@ -155,8 +167,8 @@ GAMES = (
     Query("kind", "selfplay, gauntlet or person"),
     Query("model", "8 or more digits of a net's digest: only games in which it played"),
     Query("result", "won or lost (by `model`), or what decided the game: ring, territory or other"),
-    Query("plies_min", "only games at least this long", number=True),
-    Query("plies_max", "only games at most this long", number=True),
+    Query("plies_min", "only games with at least this many plies", number=True),
+    Query("plies_max", "only games with at most this many plies", number=True),
     Query("surprise_min", "0 to 100; with 90, only games whose winner was down to a 10% chance or less", number=True),
     Query("cursor", "cursor for the next page: `next` from an earlier response"),
     Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
@@ -219,10 +231,12 @@ MOVE_ROUTES = (  # `ringrift serve` has them too
 
 ROUTES = (
     get("/health", "whether the node is healthy; 503 if not", answers.HealthAnswer, EVERYBODY, aliased=True),
-    get("/health/", "/health, for monitors that add a trailing slash", answers.HealthAnswer, EVERYBODY, aliased=True),
+    get("/health/", "same as /health, for monitors that add a "
+    "trailing slash", answers.HealthAnswer, EVERYBODY, aliased=True),
     get("/status", "the status of the node, updated once a second", Status, queries=FULL, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
-    get("/events", "events; a stream for `Accept: text/event-stream`", answers.EventsAnswer, queries=EVENTS),
+    get("/events", "recent events; a live stream with `Accept: "
+    "text/event-stream`", answers.EventsAnswer, queries=EVENTS),
     # machines, jobs and models
     get("/nodes", "cluster members, with their expected speed and the reasons for any slowdown", answers.NodesAnswer,
         queries=MACHINES),
@@ -270,7 +284,8 @@ ROUTES = (
     get("/admin/promote", "promotion requests, and the latest evaluation", answers.PromotionsAnswer, WATCHERS,
         forwarded=True),
     get("/admin/promote/{number}", "one promotion request and its result", Ticket, WATCHERS, forwarded=True),
-    post("/admin/promote", "test a net and promote it if it passes; with `dry_run`, only report what it would play",
+    post("/admin/promote", "test a net and promote it if it passes; with `dry_run`, only report which "
+    "games would be played",
          PromoteForm, Ticket, status=202, others=((200, answers.PlanAnswer),)),
     post("/admin/distribute-model", "which nodes have the champion's net; with `force`, make another net the champion "
         "(a rollback for a former champion, otherwise a promotion)", forms.DistributeForm, answers.DistributionAnswer,
@@ -291,8 +306,8 @@ ROUTES = (
     post("/admin/nodes/{node}/drain", "drain a node: assign it no new jobs, let its jobs finish, and copy the files "
          "that exist nowhere else to other nodes; repeat until `done`, then the machine can be switched off",
          forms.EmptyForm, MemberAnswer),
-    post("/admin/nodes/{node}/pause", "free the GPUs and cores of a node for its owner; a node can pause itself "
-        "without a leader", PauseForm, MemberAnswer),
+    post("/admin/nodes/{node}/pause", "pause a node so that its owner can use its GPUs and cores; a node "
+    "can pause itself without a leader", PauseForm, MemberAnswer),
     post("/admin/nodes/{node}/resume", "resume a drained or paused node", forms.EmptyForm, MemberAnswer),
     post("/admin/nodes/{node}/remove", "remove a node and its key; a voter first hands its vote to another node; "
         "repeat until `done`", forms.EmptyForm, MemberAnswer),
@@ -302,7 +317,7 @@ ROUTES = (
         "tokens; to revoke one, remove its node", TokenForm, TokensAnswer),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
     get("/costs", "rented machines, their cost, and their output per dollar", Costs),
-    post("/admin/budget", "the budget for rented machines, and which ones to rent; `end_all` destroys them all",
+    post("/admin/budget", "set the budget for rented machines, and which ones to rent; `end_all` destroys them all",
          BudgetForm, Costs, forwarded=False),
     get("/admin/daemons", "the services running on this node", answers.DaemonsAnswer, WATCHERS),
     post("/admin/daemons/{name}/{action}", "start, stop or restart a service", forms.EmptyForm, answers.DaemonAnswer,
@@ -310,19 +325,20 @@ ROUTES = (
     get("/cluster/who", "the node's identity, and the cluster it belongs to or is waiting to join", Card, READERS),
     Route("POST", "/cluster/adopt", WATCHERS, "accept the id of a new cluster, if this node has accepted none yet",
           Card, Adoption, queries=FROM),
-    Route("POST", "/cluster/join", WATCHERS, "join the cluster, with a record that is signed by the new node's key",
+    Route("POST", "/cluster/join", WATCHERS, "join the cluster, using a member record signed with the new node's key",
           Admitted, JoinForm),
     Route("POST", "/cluster/reach", READERS, "test which addresses this node can reach the caller at",
           Reached, ReachForm),
-    Route("POST", "/cluster/proof", EVERYBODY, "a nonce signed with the node's key", Proof, ProofForm),
+    Route("POST", "/cluster/proof", EVERYBODY, "prove this node's identity by signing the caller's nonce "
+    "with its key", Proof, ProofForm),
     Route("POST", "/cluster/heartbeat", NODES, "send a node's status to the leader; the response summarizes the "
           "cluster",
           HeartbeatAnswer, NodeReport),
     get("/cluster/gossip", "a WebSocket for gossip with a member (docs/design/gossip.md)", None, NODES, GOSSIP),
     Route("POST", "/cluster/event", NODES, "forward an event that a program published on any node", None,
           SharedEvent, body_bytes_max=EVENT_BYTES_MAX),
-    Route("POST", "/cluster/games/{sha256}", NODES, "fetch the unfinished selfplay games of the caller, whose machine "
-          "is being reclaimed, and continue them", None),
+    Route("POST", "/cluster/games/{sha256}", NODES, "fetch and continue the unfinished selfplay games of "
+    "a calling node that is about to lose its machine", None),
     Route("POST", "/cluster/shards", NODES, "copy a shard that the calling spot machine has just written", None,
           Ref),
     Route("POST", "/cluster/runs/{job}", NODES, "copy the saved state of the caller's current or latest training run",
@@ -338,8 +354,8 @@ ROUTES = (
         "detect differences", StateDigests, NODES),
     get("/cluster/rental", "the ledger of rented machines, for other nodes that have provider API keys", Ledger, NODES),
     get("/cluster/watch", "changes to the replicated state, for non-voting nodes; msgpack", None, NODES, WATCH),
-    Route("GET", "/cluster/relay", NODES, "take over this connection (`Upgrade: tcp`) to relay calls to the node that "
-          "opened it", None, status=101),
+    Route("GET", "/cluster/relay", NODES, "keep this connection open (`Upgrade: tcp`) so that calls can "
+    "be relayed to the node that opened it", None, status=101),
     Route("GET", "/cluster/relay/{node}", NODES, "relay this connection to a node that cannot be reached directly "
         "(`Upgrade: tcp`)", None, status=101),
     Route("POST", "/cluster/propose", NODES, "append a command from a non-voting node to the log", Proposed,

@@ -116,8 +116,8 @@ async def _own_port(
     """Open the main port, which serves all routes; None if it is not opened."""
     if node.port == 0 and not must_listen:
         note(
-            "node.port is 0: everything except health, status and metrics is served only on the socket in the "
-            "data folder"
+            "node.port is 0, so the main port is disabled: everything except health, status and metrics is "
+            "served only on the socket in the data folder"
         )
         return None
     try:
@@ -129,7 +129,7 @@ async def _own_port(
                 f"{why}: another node or `ringrift loop` may be using it (check with `ringrift-p2p status`); stop "
                 "it, or choose another --port (node.port)"
             ) from error
-        note(f"{why}: set node.port; the loop works without it")
+        note(f"{why}: set node.port; the training loop works without this port")
         return None
     allow_many_connections()
     await stack.enter_async_context(_tcp(answering, listener, LIMITS, aliased=False))
@@ -150,7 +150,10 @@ async def _alias(
     try:
         listener = await bound(node.host, port)
     except OSError as error:
-        note(f"port {port} cannot be used ({why_not_bound(error)}): set node.{name}; the loop works without it")
+        note(
+            f"port {port} cannot be used ({why_not_bound(error)}): set node.{name}; the training loop works "
+            "without this port"
+        )
         return None
     await stack.enter_async_context(_tcp(answering, listener, ALIAS_LIMITS, aliased=True))
     note(f"{_url(answering, node.host, port)}/health, /status and /metrics")

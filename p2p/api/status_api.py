@@ -42,7 +42,9 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
     async def status(request: web.Request) -> web.Response:
         peers = request.query.get("peers")
         if peers not in {None, "full"}:
-            raise RequestError(f"peers is {peers[:20]!r}; use full, or omit it" if peers else "peers is empty")
+            raise RequestError(
+                f"query parameter `peers` is {peers[:20]!r}; use `full`, or omit it" if peers else "peers is empty"
+            )
         await source.freshen()
         if peers is None:
             return serialized_answer(source.content)

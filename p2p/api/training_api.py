@@ -18,7 +18,7 @@ def training_handlers(pipeline: Pipeline) -> Handlers:
         game, state = str(ConfigKey(form.board_type, form.num_players)), pipeline.consensus.state
         running = next((it for it in state.jobs.active.values() if (it.kind, it.game) == ("training", game)), None)
         if running is not None:
-            raise RequestError(f"{running.id} is in progress; try again when it has finished", 409)
+            raise RequestError(f"training job {running.id} is in progress; try again when it has finished", 409)
         order = pipeline.training.dispatch_training_job(state, game, form.size)
         result = await pipeline.proposer("TRAINING").propose_once(order)
         if result.job is None:

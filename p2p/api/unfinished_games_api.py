@@ -18,7 +18,11 @@ def unfinished_games_handlers(games: UnfinishedGames) -> Handlers:
         try:
             await games.take(request[SENDER], digest_in(request))
         except (CallError, StorageError) as error:
-            raise RequestError(f"the games could not be fetched: {error}", 409, code="not_taken") from error
+            raise RequestError(
+                f"the unfinished selfplay games could not be fetched from the calling node: {error}",
+                409,
+                code="not_taken",
+            ) from error
         return web.Response(status=204)
 
     return {"POST /cluster/games/{sha256}": take}

@@ -48,7 +48,7 @@ def restore(backup: Path, folder: NodeFolder) -> Restored:
     if read_head(backup) is None:
         raise RingriftError(f"{backup} does not contain a backup: it has no backup.json")
     if any(path.exists() for path in (folder.node_state, folder.log, folder.key)):
-        raise RingriftError(f"{folder.root} already belongs to a node; choose an empty folder")
+        raise RingriftError(f"{folder.root} already holds the data of a node; choose an empty folder")
     state = StateMachine().load(read_bounded(backup / STATE, STATE_BYTES_MAX))
     prepare_folder(folder.root)
     damaged: list[str] = []

@@ -59,7 +59,9 @@ def bench_selfplay(
     size: Annotated[list[str] | None, typer.Option(help="Net sizes (repeatable; default micro and nano).")] = None,
     sims: Annotated[int, typer.Option(min=0, help="Simulations per decision.")] = 16,
     seconds: Annotated[float, typer.Option(min=0.1, help="Length of a run.")] = 8.0,
-    runs: Annotated[int, typer.Option(min=1, help="Number of runs, alternating with the bare forward pass.")] = 5,
+    runs: Annotated[
+        int, typer.Option(min=1, help="Number of runs; each alternates with a run of the net's forward pass alone.")
+    ] = 5,
     seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the weights and games.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
@@ -83,7 +85,9 @@ def bench_train(
     size: Annotated[list[str] | None, typer.Option(help="Net sizes (repeatable; default nano and micro).")] = None,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step.")] = 256,
     steps: Annotated[int, typer.Option(min=1, help="Steps of a run.")] = 40,
-    runs: Annotated[int, typer.Option(min=1, help="Number of runs, alternating with the bare loop.")] = 5,
+    runs: Annotated[
+        int, typer.Option(min=1, help="Number of runs; each alternates with a run of a plain PyTorch training loop.")
+    ] = 5,
     as_json: JsonOption = False,
 ) -> None:
     """Compare the speed of training with a bare PyTorch loop; measure each precision and number of threads."""

@@ -31,7 +31,11 @@ def doctor(
     profile: ProfileOption = None,
     assignments: SetOption = None,
     gpu: Annotated[
-        bool, typer.Option("--gpu", help="Measure selfplay and training on each GPU instead, within ten minutes.")
+        bool,
+        typer.Option(
+            "--gpu",
+            help="Instead of the usual checks, measure selfplay and training speed on each GPU (at most ten minutes).",
+        ),
     ] = False,
     game: Annotated[str, typer.Option(help="With --gpu: the game to play.")] = "hex8_2p",
     size: Annotated[str, typer.Option(help="With --gpu: the size of the net.")] = "small",

@@ -60,7 +60,8 @@ def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bo
         page = read(EventsAnswer, content)
         if page.gap and cursor is not None:
             typer.echo(
-                f"note: some events after {cursor} are missing; they are no longer kept, or belong to another folder",
+                f"note: some events after {cursor} are missing; the node no longer keeps them, or that event "
+                "number comes from another data folder",
                 err=True,
             )
         for line in map(json.dumps, json.loads(content)["events"]) if as_json else map(event_line, page.events):

@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 def loop(
     game: Annotated[
-        str | None, typer.Option("--game", help="Config keys, separated by commas, such as hex8_2p,square8_2p.")
+        str | None, typer.Option("--game", help="Games to train, separated by commas, such as hex8_2p,square8_2p.")
     ] = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,

@@ -89,7 +89,7 @@ def sentences(status: Status) -> Iterator[Text]:
         yield Text(one_line(f"{it.text} {it.why}{cost}"), STYLES[it.level])
     more = len(others) - ADVICE_SHOWN_MAX + found.more
     if more > 0:
-        yield Text(f"And {more} more: see the dashboard, or /advice.", "dim")
+        yield Text(f"More advice ({more} not shown): see the dashboard, or /advice.", "dim")
 
 
 def games_table(status: Status) -> Table:

@@ -121,7 +121,11 @@ def learn(
 @app.command()
 def show(
     target: Annotated[
-        str, typer.Argument(metavar="FILE[:GAME[:PLY]]", help="A recorded game or a match game, and optionally a ply.")
+        str,
+        typer.Argument(
+            metavar="FILE[:GAME[:PLY]]",
+            help="The recorded game or match game to show, and optionally the ply to show it at.",
+        ),
     ],
     svg: Annotated[str | None, typer.Option(help="Write a picture to this file (- for standard output).")] = None,
 ) -> None:
@@ -184,7 +188,9 @@ def selfplay(
     seed: Annotated[int | None, typer.Option(min=0, help="Seed of the run (default: a new one).")] = None,
     full_share: Annotated[
         float | None,
-        typer.Option(help="Share of full searches (default: 0.3 with 32 simulations or more, otherwise 1)."),
+        typer.Option(
+            help="Share of decisions that get a full search (default: 0.3 with 32 simulations or more, otherwise 1)."
+        ),
     ] = None,
     cheap_sims: Annotated[
         int | None, typer.Option(min=0, help="Simulations per fast search (default: a quarter of --sims).")
@@ -197,7 +203,8 @@ def selfplay(
         int | None, typer.Option(min=1, max=1024, help="Worker processes (default: one per core).")
     ] = None,
     slots: Annotated[
-        int | None, typer.Option(min=1, help="Games played in parallel per process (default: measured).")
+        int | None,
+        typer.Option(min=1, help="Games played in parallel per process (default: chosen by measuring the speed)."),
     ] = None,
     device: Annotated[
         str, typer.Option(help="cpu, cuda (the processes are spread over all GPUs), cuda:1 (one GPU) or auto.")
@@ -243,12 +250,16 @@ def train(
     ] = None,
     steps: Annotated[
         int,
-        typer.Option(min=0, help="Steps (0: two passes over the window, limited by --passes)."),
+        typer.Option(
+            min=0, help="Training steps (0: enough for two passes over the recent positions, limited by --passes)."
+        ),
     ] = 0,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
     learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,
     passes: Annotated[float, typer.Option(help="Average number of times a position may be used in training.")] = 4.0,
-    max_age_hours: Annotated[float, typer.Option(help="Maximum age of the newest shard (0: no limit).")] = 48.0,
+    max_age_hours: Annotated[
+        float, typer.Option(help="Refuse to train if the newest shard is older than this many hours (0: no limit).")
+    ] = 48.0,
     save_every: Annotated[int, typer.Option(min=1, help="Steps between saved states.")] = 500,
     precision: Annotated[
         str, typer.Option(help="auto, fp32 or bf16; auto uses the faster one, measured once on this machine.")
@@ -333,7 +344,12 @@ def gauntlet(
         int | None, typer.Option(min=1, help="Maximum number of games per opponent (default: the gate's limit).")
     ] = None,
     candidate_number: Annotated[
-        int, typer.Option(min=1, help="Number of this candidate since the last promotion, starting at 1.")
+        int,
+        typer.Option(
+            min=1,
+            help="Number of this candidate since the last promotion, starting at 1; later candidates "
+            "face a stricter test.",
+        ),
     ] = 1,
     sims: Annotated[
         int, typer.Option(min=0, max=100_000, help="Simulations for nets specified without a simulation count.")
@@ -370,9 +386,7 @@ def gauntlet(
 
 @app.command()
 def gate(
-    mode: Annotated[
-        str, typer.Option(help="ci takes a minute on one core; nightly plays more games on more boards.")
-    ] = "ci",
+    mode: Annotated[str, typer.Option(help="ci (a minute on one core) or nightly (more games on more boards).")] = "ci",
     game: Annotated[
         str | None, typer.Option("--game", help="The game that the net plays; without a net, check only this game.")
     ] = None,
@@ -380,7 +394,9 @@ def gate(
     num_players: PlayersOption = None,
     model: Annotated[
         Path | None,
-        typer.Option(help="Check this net against random and heuristic instead of checking the frozen players."),
+        typer.Option(
+            help="Check this net against random and heuristic instead of checking the fixed reference players."
+        ),
     ] = None,
     seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the openings and players.")] = 1,
     output_json: Annotated[Path | None, typer.Option(help="Write the report to this file.")] = None,

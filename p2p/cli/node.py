@@ -38,7 +38,10 @@ app.add_typer(voters, name="voters")
 
 BootstrapExpectOption = Annotated[
     int | None,
-    typer.Option(help="Nodes that must agree before a cluster is formed (default: a majority of peers and this one)."),
+    typer.Option(
+        help="Number of nodes that must agree to form a cluster (default: a majority, counting the peers "
+        "and this node)."
+    ),
 ]
 SpotOption = Annotated[
     bool | None,
@@ -72,7 +75,7 @@ def ringrift_p2p(
     node_conf: NodeConfOption = None,
     assignments: SetOption = None,
     game: Annotated[
-        str | None, typer.Option("--game", help="Config keys, separated by commas, such as hex8_2p,square8_2p.")
+        str | None, typer.Option("--game", help="Games to train, separated by commas, such as hex8_2p,square8_2p.")
     ] = None,
     tls_cert: Annotated[Path | None, typer.Option(help="PEM certificate chain, the node's certificate first.")] = None,
     tls_key: Annotated[Path | None, typer.Option(help="PEM key of --tls-cert.")] = None,

@@ -90,7 +90,7 @@ def config(
 ) -> None:
     """Show the settings that a node uses: value, source and meaning."""
     if path is not None and as_json:
-        raise typer.BadParameter("--json prints all settings; omit the path")
+        raise typer.BadParameter("--json prints all settings; omit the name of the setting or section")
     content = answer(choose_node(url, data_dir), "/config")
     if as_json:
         typer.echo(content)

@@ -126,7 +126,7 @@ def voters_lines(answer: VotersAnswer) -> list[str]:
     if not answer.voters:
         lines.append("single-node cluster: no voting needed")
     if answer.trouble:
-        lines.append(f"this node cannot change the state: {answer.trouble}")
+        lines.append(f"this node cannot change the cluster's state: {answer.trouble}")
     if answer.waits_for:
         lines.append(f"waiting {answer.waits_for}")
     return lines

@@ -12,7 +12,7 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.
 SEED_MAX = (1 << 63) - 1
 PathsArgument = Annotated[list[Path], typer.Argument(help="Files, or folders to search.", show_default=False)]
 ProfileOption = Annotated[
-    str | None, typer.Option(help="Profile with the default settings: local, demo or production.")
+    str | None, typer.Option(help="Profile that provides the default settings: local, demo or production.")
 ]
 SetOption = Annotated[
     list[str] | None,
@@ -20,7 +20,9 @@ SetOption = Annotated[
 ]
 NodeConfOption = Annotated[
     Path | None,
-    typer.Option(help="File with this machine's variables (default: /etc/ringrift/node.conf, if it exists)."),
+    typer.Option(
+        help="File with this machine's environment variables (default: /etc/ringrift/node.conf, if it exists)."
+    ),
 ]
 
 

@@ -68,7 +68,9 @@ def refuse_file(file: Path, *, force: bool) -> None:
     from ringrift_core.errors import RingriftError
 
     if file.suffix.lower() not in {".html", ".htm"}:
-        raise RingriftError(f"{file}: name it {file.name}.html, so that a browser can open it")
+        raise RingriftError(
+            f"{file}: a report must be an HTML file; name it {file.name}.html, so that a browser can open it"
+        )
     if not file.parent.is_dir():
         raise RingriftError(f"{file.parent}: this folder does not exist")
     if file.is_dir():

@@ -19,7 +19,7 @@ def sync(
 ) -> None:
     """Make a node fetch its missing shards, champions and gauntlets from other nodes now."""
     if what not in WHATS:
-        raise typer.BadParameter(f"unknown kind {what!r}; choose from {', '.join(WHATS)}")
+        raise typer.BadParameter(f"cannot sync {what!r}; choose from {', '.join(WHATS)}")
     repeat(every, lambda: fetch(choose_node(url, data_dir), what, as_json=as_json))
 
 

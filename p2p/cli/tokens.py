@@ -69,7 +69,7 @@ def use(
     from p2p.membership.invitation import accept
 
     root = data_dir.absolute()
-    typer.echo(f"this folder now belongs to {accept(root, token)}; start it: ringrift-p2p --data-dir {root}")
+    typer.echo(f"this folder is ready for the node {accept(root, token)}; start it: ringrift-p2p --data-dir {root}")
 
 
 def _show(content: bytes, *, as_json: bool) -> None:

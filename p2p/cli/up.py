@@ -44,7 +44,7 @@ def up(
         bool, typer.Option("--tls", help="Use https, with a self-signed certificate that is created once.")
     ] = False,
     game: Annotated[
-        str | None, typer.Option("--game", help="Config keys, separated by commas, such as hex8_2p,square8_2p.")
+        str | None, typer.Option("--game", help="Games to train, separated by commas, such as hex8_2p,square8_2p.")
     ] = None,
     config: Annotated[Path | None, typer.Option(help="Settings file, such as config/unified_loop.yaml.")] = None,
     assignments: SetOption = None,

@@ -67,7 +67,7 @@ def leave(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
         kept = forget(found, datetime.now(UTC))
     typer.echo("this node has left its cluster; its key, nets and games are unchanged")
     if kept is not None:
-        typer.echo(f"its log is kept in {kept}")
+        typer.echo(f"its old log is kept in {kept}")
 
 
 @voters.command("forget-id")
@@ -77,13 +77,13 @@ def forget_id(data_dir: RestingOption = Path(), yes: YesOption = False) -> None:
 
     with adopted(data_dir.absolute()) as found:
         if found is None:
-            typer.echo("this node has not adopted a cluster")
+            typer.echo("this node has not adopted a cluster id, so there is nothing to forget")
             return
         cluster_id = found.adoption.cluster_id
-        typer.echo(f"this node has adopted the cluster {cluster_id}, proposed by {found.adoption.proposer}")
+        typer.echo(f"this node has adopted the cluster id {cluster_id}, proposed by {found.adoption.proposer}")
         _confirm(cluster_id[:ID_CHARS], yes=yes or not _has_terminal(), what="the first digits of the cluster id")
         forget(found)
-    typer.echo(f"forgot the cluster {cluster_id}; the node will adopt another one at its next start")
+    typer.echo(f"the node has forgotten the cluster id {cluster_id}; it will adopt another one the next time it starts")
 
 
 def _show(url: str | None, data_dir: Path | None, *, as_json: bool) -> None:

@@ -137,7 +137,9 @@ class BandwidthCoordinatedRsync:
         if shutil.which(self._rsync) is None:
             raise RulesError("rsync is not installed (apt-get install rsync)")
         if any(not path or path.startswith("-") for path in (source, dest)):
-            raise RulesError("source and dest are paths; use ./-name for one that begins with a dash")
+            raise RulesError(
+                "source and dest must not be empty or begin with a dash; write a path such as -name as ./-name"
+            )
         async with self._manager.allocate(host, priority) as place:
             began = time.monotonic()
             limit = [f"--bwlimit={max(1, int(place.mbit * 125))}"] if place.mbit else []

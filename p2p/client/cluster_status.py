@@ -81,7 +81,9 @@ def _availability(model: str) -> Availability:
         raise RulesError(f"{key} has no champion")
     where = found.model_distribution.get(champion.sha256)
     if where is None:
-        raise RingriftError(f"the node does not list {champion.sha256[:16]}, which it has just promoted; try again")
+        raise RingriftError(
+            f"the node does not yet report which nodes have the new champion {champion.sha256[:16]}; try again"
+        )
     nodes = {**dict.fromkeys(where.nodes, True), **dict.fromkeys(where.missing, False)}
     return Availability(nodes, frozenset((found.node_id, *found.alive_peers)), where.awaited)
 

@@ -63,7 +63,10 @@ class RemoteRouter(BaseRouter):
             self._http.post(STREAM, NodeAnswer, body)
             return Published(event)
         if not self._sending.acquire(blocking=False):
-            raise BusyError(f"{SENDING_MAX} events are still being sent to {self._http.url}; await them")
+            raise BusyError(
+                f"too many pending events: {SENDING_MAX} are still being sent to {self._http.url}; await them "
+                "before publishing more"
+            )
         arrived = self._sender.submit(self._http.post, STREAM, NodeAnswer, body)
         arrived.add_done_callback(self._sent)
         return Published(event, arrived)

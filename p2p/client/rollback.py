@@ -73,5 +73,6 @@ class RollbackManager:
             mine, node = getattr(self._thresholds, field.name), getattr(theirs, field.name)
             if node != mine:
                 raise RulesError(
-                    f"{field.name} is {mine:g}, but the node uses {node:g}; set rollback.{field.name} there"
+                    f"the threshold {field.name} is {mine:g}, but the node uses {node:g}; set "
+                    f"rollback.{field.name} on the node, or use its value"
                 )

@@ -63,5 +63,5 @@ class SyncPlanner:
 async def sync(what: str = "all") -> SyncAnswer:
     """Fetch `games`, `models` or `all`; errors as those of `NodeHttp.post`."""
     if what not in WHATS:
-        raise RulesError(f"unknown kind {what[:20]!r}; choose games, models or all")
+        raise RulesError(f"cannot sync {what[:20]!r}; choose games, models or all")
     return await asyncio.to_thread(node_http().post, SYNC, SyncAnswer, {"what": what})

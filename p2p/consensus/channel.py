@@ -186,7 +186,7 @@ class Channel:
                 return None
             (size,) = LENGTH.unpack(sealer.open(bytes(self._buffer[:LENGTH_SEALED_BYTES])))
             if size > (SIGNATURE_BYTES if self.peer is None else FRAME_BYTES_MAX):
-                raise ChannelError(f"a part of {size} bytes is too large")
+                raise ChannelError(f"a part of {size} bytes is too large for a message between voters")
             del self._buffer[:LENGTH_SEALED_BYTES]
             self._next_size = size + TAG_BYTES
         if len(self._buffer) < self._next_size:
@@ -205,7 +205,7 @@ class Channel:
         try:
             shared = self._private.exchange(X25519PublicKey.from_public_bytes(theirs.ephemeral))
         except ValueError:
-            raise ChannelError(f"{theirs.node}: its key is unusable") from None
+            raise ChannelError(f"{theirs.node}: handshake failed because its key is unusable") from None
         keys = HKDF(SHA256(), 2 * KEY_BYTES, self._transcript, KEYS_DOMAIN).derive(shared)
         sealers = Sealer(keys[:KEY_BYTES]), Sealer(keys[KEY_BYTES:])  # the dialler's, then the acceptor's
         self._out, self._in = sealers if self._side is Side.DIALLER else sealers[::-1]

@@ -49,7 +49,7 @@ def bodies_of(command: bytes) -> tuple[bytes, ...]:
         return ()
     bodies = listed(unpack(command[1:]))
     if not bodies:
-        raise ValueError("the command has no bodies")
+        raise ValueError("invalid log entry: its list of commands is empty")
     return tuple(octets(body, BODY_BYTES_MAX) for body in bodies)
 
 
@@ -135,7 +135,7 @@ def node_ids(values: object) -> tuple[str, ...]:
     """Check for names of nodes, each once, sorted."""
     found = [node_id(value) for value in listed(values)]
     if found != sorted(set(found)):
-        raise ValueError("the names are out of order or repeated")
+        raise ValueError("the node names are out of order or repeated")
     return tuple(found)
 
 

@@ -169,7 +169,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         A command that this node has no right to is returned as refused.
         """
         if not self._serving:
-            raise StorageError("this node has stopped following the voters")
+            raise StorageError("this node has stopped receiving the cluster's state from the voters")
         if len(body) > COMMAND_BYTES_MAX:
             raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {COMMAND_BYTES_MAX}")
         if self._waiting >= WAITING_MAX:
@@ -363,19 +363,19 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         An older one is still loaded once `_must_roll_back` allows it.
         """
         if piece.version < self._version and not (self._renews or self._must_roll_back()):
-            raise ValueError(f"it is at version {piece.version}, behind {self._version}")
+            raise ValueError(f"its state is at version {piece.version}, older than this node's version {self._version}")
         content = bytearray()
         version, total = piece.version, piece.total
         while True:
             if (piece.version, piece.total, piece.offset) != (version, total, len(content)) or total > DUMP_BYTES_MAX:
-                raise ValueError("the parts of a snapshot do not match")
+                raise ValueError("it sent snapshot parts that do not fit together")
             content += piece.content
             if self._limit is not None and not self._loaded.is_set() and not self._limit.expired():
                 self._limit.reschedule(asyncio.get_running_loop().time() + self._timing.begin_s)
             if len(content) == total:
                 break
             if not piece.content:
-                raise ValueError("a part of a snapshot is empty")
+                raise ValueError("it sent an incomplete snapshot: one part is empty")
             path = f"/cluster/watch?since={self._version}&wait=0&dump={version}&offset={len(content)}"
             answer = await self._answer(voter, path, self._timing.dump_s)
             if not isinstance(answer, DumpPiece):

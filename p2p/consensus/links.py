@@ -276,7 +276,11 @@ class Links:
         if not self._lines.take(self.now()):
             self._unwritten += 1
             return
-        more = f" ({self._unwritten} earlier lines were not logged)" if self._unwritten else ""
+        more = (
+            (f" ({self._unwritten} earlier warnings were not logged because there were too many)")
+            if self._unwritten
+            else ""
+        )
         logger.warning("%s%s", text, more)
         self._unwritten = 0
 

@@ -210,7 +210,9 @@ class Frames(Generic[M]):
         while len(self._buffer) >= LENGTH.size:
             (size,) = LENGTH.unpack_from(self._buffer)
             if size > FRAME_BYTES_MAX:
-                raise PipeError(f"a frame of {size} bytes on the pipe is too large")
+                raise PipeError(
+                    f"a frame of {size} bytes is too large for the pipe between the control and raft processes"
+                )
             end = LENGTH.size + size
             if len(self._buffer) < end:
                 return
@@ -233,7 +235,7 @@ class SnapshotJoiner:
             self._version = part.version
         self._size += len(part.part)
         if part.version != self._version or self._size > DUMP_BYTES_MAX:
-            raise PipeError("the snapshot parts do not match")
+            raise PipeError("invalid snapshot between the control and raft processes: the snapshot parts do not match")
         self._parts.append(part.part)
         if not part.last:
             return None
@@ -257,10 +259,12 @@ def decode(content: bytes, table: Sequence[type[M]]) -> M:
     try:
         found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
         if not isinstance(found, tuple) or type(found[0]) is not int:
-            raise PipeError("received an invalid record on the pipe")
+            raise PipeError("received an invalid record on the pipe between the control and raft processes")
         return _record(table[_natural(found[0])], found[1:])
     except (ValueError, TypeError, IndexError, RecursionError, msgpack.UnpackException) as error:
-        raise PipeError(f"received an invalid record on the pipe: {error}"[:200]) from None
+        raise PipeError(
+            f"received an invalid record on the pipe between the control and raft processes: {error}"[:200]
+        ) from None
 
 
 def parts(make: Callable[[int, bytes, bool], P], version: int, dump: bytes) -> Iterator[P]:

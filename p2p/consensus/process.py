@@ -231,7 +231,7 @@ class VoterRunner:
         """
         self._unanswered += 1
         if self._unanswered > UNANSWERED_MAX and self._raft.may_lead:
-            logger.warning("the control process is not responding; another voter should lead")
+            logger.warning("the control process is not responding, so this node will let another voter lead")
             self._raft.may_lead = False
 
     def _send_alive(self) -> None:
@@ -355,7 +355,7 @@ def _key(begin: Begin) -> NodeKey:
     try:
         return decode_key(read_private(Path(begin.key_path), FILE_BYTES_MAX))
     except ValueError:
-        raise StorageError(f"{begin.key_path}: is damaged; restore it from a backup") from None
+        raise StorageError(f"{begin.key_path}: the key file is damaged; restore it from a backup") from None
 
 
 def _take_connection(dialled: socket.socket, links: Links) -> None:

@@ -46,7 +46,7 @@ class Proposals:
     def add(self, number: int, body: bytes) -> None:
         """Queue a body for the next entry; RulesError when it is too large, `ProposalFailed` when too many wait."""
         if len(body) > BODY_BYTES_MAX:
-            raise RulesError(f"a body of {len(body)} bytes is too large; the maximum is {BODY_BYTES_MAX}")
+            raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {BODY_BYTES_MAX}")
         if self._count >= WAITING_MAX or self._bytes + len(body) > WAITING_BYTES_MAX:
             self._refused(
                 ProposalFailed(number, f"{self._count} commands are waiting for a response; try again", maybe=False)

@@ -60,7 +60,7 @@ JOURNAL_BYTES_MAX = TAIL_BYTES_MAX - (24 << 20)
 # Without a leader for this long, a voter that should not lead is elected anyway: perhaps only it has all entries.
 LAST_RESORT_S = 10.0
 EVERYTHING = 1  # next index of a follower whose log does not count: a leader's log begins later, so its base is sent
-FULL = "the log is full because no state snapshot has arrived; check the control process log"
+FULL = "the Raft log is full because the control process has not sent a state snapshot; check that process's log"
 
 
 @dataclass(frozen=True, slots=True)
@@ -523,7 +523,7 @@ class Raft:
         core = self._core
         missing, voters = core.missing, core.voters
         if self._store.blank:
-            return "this node has not received its group's state yet"
+            return "this node has not received the cluster's state from the other voters yet"
         if len(voters) - len(missing) <= len(voters) / 2:
             return (
                 f"no leader: the voters are {', '.join(voters)}, and this node has no connection to "

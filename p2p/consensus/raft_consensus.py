@@ -369,7 +369,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             self._install(state, version)
         else:
             self._replace_state(state, version)
-        self._requests.fail_all("the state was replaced by a newer one")
+        self._requests.fail_all("this node's copy of the cluster state was replaced by a newer snapshot")
         self._wake()
 
     def _take_status(self, status: VoterStatus, reports: _RaftReports) -> None:

@@ -61,7 +61,9 @@ class Requests(Generic[R]):
         if len(body) > RECORD_BYTES_MAX:
             raise RulesError(f"a command of {len(body)} bytes is too large; the maximum is {RECORD_BYTES_MAX}")
         if len(self._waiting) >= WAITING_MAX or self._waiting_bytes + len(body) > WAITING_BYTES_MAX:
-            raise BusyError(f"{len(self._waiting)} commands are waiting for the voters; try again")
+            raise BusyError(
+                f"{len(self._waiting)} commands are waiting for the voters, so no more are accepted; try again later"
+            )
         tag = self._tag_prefix + self._next().to_bytes(COUNT_BYTES, "big")
         proposal = _Proposal[R](tag + body, asyncio.get_running_loop().create_future())
         self._waiting[tag] = proposal
@@ -80,7 +82,7 @@ class Requests(Generic[R]):
         """Request a change of the group; RulesError when it is refused, StorageError without an answer."""
         number = self._next()
         if not self._send(GroupChangeRequest(number, action, node)):
-            raise StorageError(self._trouble() or "the raft process is not reading its input")
+            raise StorageError(self._trouble() or "the raft process is not accepting requests")
         answer = self._group_changes[number] = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.timeout(CHANGE_S):

@@ -144,9 +144,9 @@ class RaftStore:
     def found(self, version: int, dump: bytes, voters: Collection[str]) -> None:
         """Start a group from a snapshot, durably; RulesError when the store has one already, StorageError as `sync`."""
         if not self.blank:
-            raise RulesError(f"{self._where}: already belongs to a group")
+            raise RulesError(f"{self._where}: already holds the state of a Raft group; use an empty folder")
         if len(self._entries) > 1:
-            raise RulesError(f"{self._where}: already contains log entries from a group")
+            raise RulesError(f"{self._where}: already holds log entries of a Raft group; use an empty folder")
         base = Base.founding(version, dump, tuple(sorted(voters)))
         self.clear()
         self.add(*base.before)

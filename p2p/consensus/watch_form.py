@@ -47,17 +47,17 @@ def encode(answer: Records | DumpPiece) -> bytes:
 def decode(content: bytes) -> Records | DumpPiece:
     """Decode an answer."""
     if len(content) > WHOLE_BYTES_MAX:
-        raise ValueError("the response is too long")
+        raise ValueError("the voter's response exceeds the size limit")
     match msgpack.unpackb(content, strict_map_key=True):
         case [1, first, list() as bodies] if len(bodies) <= RECORDS_MAX:
             return Records(_number(first), tuple(_octets(body, RECORD_BYTES_MAX) for body in bodies))
         case [2, version, total, offset, piece]:
             found = DumpPiece(_number(version), _number(total), _number(offset), _octets(piece, ANSWER_BYTES_MAX))
             if found.total > DUMP_BYTES_MAX or found.offset + len(found.content) > found.total:
-                raise ValueError("the snapshot is too long, or a part is out of bounds")
+                raise ValueError("invalid response: the snapshot is too large, or a part extends past its end")
             return found
         case _:
-            raise ValueError("the response has neither records nor a snapshot")
+            raise ValueError("invalid response: it contains neither log records nor a snapshot")
 
 
 def _number(value: object) -> int:
@@ -68,5 +68,5 @@ def _number(value: object) -> int:
 
 def _octets(value: object, size_max: int) -> bytes:
     if not isinstance(value, bytes) or len(value) > size_max:
-        raise ValueError("expected bytes within the size limit")
+        raise ValueError("invalid response: a field is too large or is not binary data")
     return value

@@ -189,7 +189,7 @@ def _command(fields: list[object]) -> ForwardedCommand:
     number, content = listed(fields, 2)
     command = octets(content, ENTRY_BYTES_MAX)
     if not bodies_of(command):
-        raise ValueError("a command has no bodies")
+        raise ValueError("a forwarded command is empty")
     return ForwardedCommand(integer(number), command)
 
 

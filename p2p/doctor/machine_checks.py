@@ -45,7 +45,7 @@ def check_clock(facts: ClockFacts) -> CheckResult:
 def check_disk(facts: DiskFacts) -> CheckResult:
     """Whether the data folder can be written to, quickly, with room for jobs."""
     if facts.write_trouble:
-        return fail("disk", facts.write_trouble, "fix this, or choose another --data-dir")
+        return fail("disk", facts.write_trouble, "make the folder writable, or choose another --data-dir")
     free, floor = facts.free_bytes, facts.floor_bytes
     text = f"{facts.folder}: {free / GB:.1f} GB free"
     if free < floor:
@@ -94,7 +94,7 @@ def check_memory(facts: MemoryFacts) -> CheckResult:
 
 def check_files(facts: FileLimitFacts) -> CheckResult:
     """Whether a node may have enough files and connections open."""
-    text = f"a process may open only {facts.soft} files"
+    text = f"the limit on open files is only {facts.soft} per process"
     advice = "raise the limit: ulimit -n 4096, or LimitNOFILE=4096 in the systemd unit"
     if facts.soft < FILES_FAIL:
         return fail("open files", text, advice)

@@ -24,7 +24,7 @@ OWN_PORT = "node.port"  # a node can work without its other ports
 def check_settings(facts: SettingsFacts) -> CheckResult:
     """Whether the settings can be read, and which of them are ignored or doubtful."""
     if facts.trouble:
-        return fail("settings", facts.trouble, "fix this line; the remaining checks use the default settings")
+        return fail("settings", facts.trouble, "fix the invalid setting; the remaining checks use the default settings")
     if facts.remarks:
         return warn("settings", "; ".join(facts.remarks), "fix or remove the ignored settings")
     return ok("settings", "readable")
@@ -190,8 +190,8 @@ def check_peers(facts: Sequence[PeerFacts], own: str = "") -> list[CheckResult]:
     if len(clusters) > 1:
         text = "; ".join(f"{', '.join(addresses)} in {cluster}" for cluster, addresses in clusters.items())
         advice = (
-            "clusters are never merged: remove one cluster's nodes from the peers; on a node that has only "
-            "adopted an id, run: ringrift-p2p voters forget-id"
+            "clusters are never merged: remove one cluster's nodes from the peers; if a node has adopted a "
+            "cluster id but not joined yet, run there: ringrift-p2p voters forget-id"
         )
         found.append(fail("clusters", text, advice))
     return found

@@ -55,7 +55,7 @@ def blob_handlers(
         try:
             page, more = ((), None) if unchanged else page_of(refs, cursor) if change is None else (change.new, None)
         except ValueError:
-            raise RequestError(f"cursor is {str(cursor)[:20]!r}; use `next` from an earlier response") from None
+            raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
         answer = ManifestPage(
             root=contents.root,
             total=len(refs),
@@ -179,7 +179,7 @@ def _chunk_bytes(request: web.Request) -> int:
     """Return the size of the chunks that a client asks for."""
     chunk_bytes = number_of(request, "bytes", CHUNK_LEAST, CHUNK_BYTES, CHUNK_BYTES)
     if chunk_bytes & (chunk_bytes - 1):
-        raise RequestError(f"bytes is {chunk_bytes}; use a power of two")
+        raise RequestError(f"the chunk size (`bytes`) is {chunk_bytes}; use a power of two")
     return chunk_bytes
 
 

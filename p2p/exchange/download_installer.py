@@ -154,7 +154,8 @@ def check_manifest(content: bytes, sha256: str, game: str) -> None:
             raise StorageError(f"it belongs to {manifest.head.config_key}")
         if manifest.rules_digest != RULES_DIGEST:
             raise StorageError(
-                f"played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}"
+                f"its games were played under rules {manifest.rules_digest[:16]}, but this version uses rules "
+                f"{RULES_DIGEST[:16]}"
             )
 
 

@@ -112,7 +112,11 @@ class ExchangeInputs:
             await self._refresh()
             lost = await self._fetch_shards(job.game, missing)
         if lost:
-            logger.warning("%s is starting over, because its window can no longer be read: %s", job.id, lost[0])
+            logger.warning(
+                "%s is starting over, because the games in its training window can no longer be read: %s",
+                job.id,
+                lost[0],
+            )
             await self._runs.begin_anew(job)
         return missing is not None and not lost
 

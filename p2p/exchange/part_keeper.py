@@ -105,7 +105,11 @@ class PartKeeper:
         try:
             await asyncio.to_thread(write_offer, path, offer)
         except StorageError as error:
-            logger.warning("PART_SYNC: %s is playing all games itself: %s", job.id, error)
+            logger.warning(
+                "PART_SYNC: %s cannot share its games with other nodes and is playing them all itself: %s",
+                job.id,
+                error,
+            )
             return
         self._offers[job.id] = offer
 

@@ -112,7 +112,7 @@ class RunCopies:
         path = await self._fetcher.fetch(ref.sha256, "run", job.game, [node], throttle=self._throttle)
         if (await asyncio.to_thread(read_run_copy, path)).job != name:
             await asyncio.to_thread(self.store.delete, ref.sha256)
-            raise StorageError(f"the run copy does not belong to job {name}")
+            raise StorageError(f"the copied training run does not belong to job {name}")
         await asyncio.to_thread(self.store.keep_only, name, ref.sha256)
 
     async def _run(self, beat: Beat) -> None:

@@ -147,7 +147,7 @@ class ShardSource:
             share = self._compared[guest].next_share
             answer = await self._reader.ask(Question(shard=path, replay=True, player=player, share=share, parts=parts))
             if not answer.problem and len(answer.found) < len(parts):
-                answer = Answer(problem="it is missing games from the shards that it lists")
+                answer = Answer(problem="it is missing games from the shards that it was merged from")
         if answer.is_false:
             await self._accuse(guest, ref, answer.problem)
         if answer.problem:
@@ -178,7 +178,7 @@ class ShardSource:
         if sha256 in WITHOUT_NETS:
             return WITHOUT_NETS[sha256]
         if sha256 not in self._state().learner(game).nets:
-            raise FetchError(f"shard {manifest.stem} was played by an unknown {game} net")
+            raise FetchError(f"shard {manifest.stem} contains games played by an unknown {game} net")
         await self._fetch_net(game, sha256)
         return str(self._folder.net(sha256))
 

@@ -53,5 +53,5 @@ class UnfinishedGames:
         """Download a file from a node that leaves; CallError or StorageError if that fails."""
         content = await self._calls.ask(node, "GET", f"/blobs/{sha256}", timeout_s=DOWNLOAD_S, bytes_max=BYTES_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:
-            raise StorageError("not the file that was offered")
+            raise StorageError("the downloaded file does not match the SHA-256 that was announced")
         await asyncio.to_thread(store_unfinished, self._folder, content)

@@ -69,7 +69,7 @@ class WithdrawnGuests:
                 make_folder(self._path.parent)
                 write_whole(self._path, FORM.dump_json(dict(self.known), indent=1))
             except StorageError as error:  # the other nodes remember it, too
-                logger.warning("the list of withdrawn games cannot be saved: %s", error)
+                logger.warning("cannot save the list of guests whose games are no longer used: %s", error)
 
     def restore(self) -> None:
         """Use the games of accused guests again once a person has restored them."""
@@ -83,6 +83,8 @@ class WithdrawnGuests:
             return FORM.validate_json(read_bounded(self._path, BYTES_MAX)) if self._path.exists() else {}
         except (StorageError, ValidationError) as error:
             logger.warning(
-                "cannot read %s; relying on other nodes for the list of withdrawn games: %s", self._path, error
+                "cannot read %s; relying on other nodes for the list of guests whose games are no longer used: %s",
+                self._path,
+                error,
             )
             return {}

@@ -156,7 +156,7 @@ def _listed(code: int, fields: Sequence[int], items: Sequence[bytes]) -> bytes:
 def decode(frame: bytes) -> Message:
     """Decode a frame from another node; FrameError if it is none."""
     if len(frame) > FRAME_BYTES_MAX:
-        raise FrameError(f"a frame of {len(frame)} bytes is too large")
+        raise FrameError(f"a gossip frame of {len(frame)} bytes exceeds the size limit")
     match unpack(frame):
         case (0, number, digest):
             return Ping(natural(number), natural(digest, PLACE_MAX))

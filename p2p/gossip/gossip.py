@@ -222,11 +222,14 @@ class Gossip:
         """The record in a rumour; FrameError unless the member has signed it."""
         record = read_record(rumour.record)
         if (record.node, record.identity) != (rumour.node, rumour.identity):
-            raise FrameError(f"a rumour about {rumour.node} contains a mismatched member record")
+            raise FrameError(f"invalid gossip about {rumour.node}: its member record has a different name or identity")
         if not verified(record, self._keys.verify):
-            raise FrameError(f"{record.node} has not signed this record, or its key is not known yet")
+            raise FrameError(
+                f"cannot verify the member record of {record.node}: its signature is invalid, or its key is not "
+                "known yet"
+            )
         if record.node not in self._view.members and len(self._view.members) >= MEMBERS_MAX:
-            raise FrameError(f"at most {MEMBERS_MAX} members are allowed")
+            raise FrameError(f"the cluster already has the maximum of {MEMBERS_MAX} members")
         return record
 
     def _learn(self, record: Record, rumour: Rumour, but: str) -> None:

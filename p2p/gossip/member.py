@@ -119,15 +119,15 @@ def sign_record(node: str, identity: Identity, about: Description, sign: Sign, *
 def read_record(wire: bytes) -> Record:
     """Parse a record without checking its signature; FrameError if it is none."""
     if len(wire) > RECORD_BYTES_MAX:
-        raise FrameError(f"a record of {len(wire)} bytes is too large")
+        raise FrameError(f"invalid member record: {len(wire)} bytes exceeds the size limit")
     found = unpack(wire[SIGNATURE_BYTES:])
     if len(found) < FIELDS:
-        raise FrameError(f"a record has the wrong number of fields: {len(found)}")
+        raise FrameError(f"invalid member record: too few fields ({len(found)})")
     node, epoch, incarnation, left, addresses, reach, spot, oldest, newest, health, cause, manifest, champions, tag = (
         found[:FIELDS]
     )
     if type(addresses) is not tuple or len(addresses) > ADDRESSES_MAX:
-        raise FrameError("expected a list of addresses")
+        raise FrameError("invalid member record: its address list is malformed or too long")
     about = Description(
         addresses=tuple(text(it, ADDRESS_BYTES_MAX) for it in addresses),
         reach=choice(Reach, reach),

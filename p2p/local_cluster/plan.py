@@ -86,7 +86,8 @@ def plan_of(node: NodeSettings, nodes: int, cores: int, *, many_hosts: bool, tls
     ]
     if node.port < 1 or places[-1][1] > PORT_MAX:
         raise ConfigError(
-            f"port {node.port} leaves no room for {nodes} nodes; use a --port from 1 to {PORT_MAX - PORT_STEP * nodes}"
+            f"not enough valid ports from {node.port} upward for {nodes} nodes; use a --port from 1 to "
+            f"{PORT_MAX - PORT_STEP * nodes}"
         )
     peers = tuple(f"{host}:{port}" for host, port in places)
     share, more = divmod(cores, nodes)

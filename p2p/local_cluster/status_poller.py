@@ -55,7 +55,9 @@ class StatusPoller:
         else:
             stranger = status.node_id != self._name
             self.status = None if stranger else status
-            self.no_answer_reason = f"{status.node_id} is responding at this address" if stranger else ""
+            self.no_answer_reason = (
+                (f"a different node ({status.node_id}) is responding at this address") if stranger else ""
+            )
             self._polls += 1
 
     def forget(self, why: str) -> None:

@@ -92,7 +92,7 @@ class EventSpread:
         if not shared.signature and shared.node != sender:
             shared = await self._found(sender, shared)
         elif shared.signature and not self._seal.is_signed(shared):
-            raise RulesError(f"{shared.node} has not published the event {shared.plain_id[:100]}")
+            raise RulesError(f"invalid signature: {shared.node} did not publish the event {shared.plain_id[:100]}")
         if shared.source == SOURCE or (shared.source != shared.node and shared.source in self._members()):
             raise RulesError(f"{shared.node} published an event that claims to be from {shared.source}")
         if abs(shared.at - self._wall()) > NEAR_S:

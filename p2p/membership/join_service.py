@@ -178,7 +178,7 @@ class JoinService:
         `address` is that by which lists of peers name the other node; "" if it does not know.
         """
         if len(self._tickets) >= TICKETS_MAX or self._events.full():
-            raise BusyError("too many pending proposals on this node; try again")
+            raise BusyError("too many cluster id proposals are pending on this node; try again later")
         self._ticket += 1
         ticket = self._ticket
         answer: asyncio.Future[Card] = asyncio.get_running_loop().create_future()
@@ -324,9 +324,9 @@ class JoinService:
                 session = int(known) + 1
                 continue
             if admitted.cluster_id != cluster_id:
-                raise PeerError(f"{contact.address} is in the cluster {admitted.cluster_id} now", "busy")
+                raise PeerError(f"{contact.address} now belongs to a different cluster ({admitted.cluster_id})", "busy")
             return admitted
-        raise PeerError(f"{contact.address} keeps reporting a later session", "busy")
+        raise PeerError(f"{contact.address} keeps rejecting this node's session number as outdated", "busy")
 
     async def _more(self, contacts: tuple[Contact, ...]) -> tuple[Contact, ...]:
         """The contacts, and further ones from their cards."""

@@ -105,8 +105,8 @@ def remark_of(found: Mapping[str, VoterReport | CallError], without: list[VoterR
     if without:
         latest = max(without, key=lambda it: it.version)
         return (
-            f"this node is no longer a voter and will follow instead: {latest.node} reports that the voters are "
-            f"{', '.join(latest.voters)} (epoch {latest.epoch}, version {latest.version})"
+            f"this node is no longer a voter and will continue as a non-voter: {latest.node} reports that the "
+            f"voters are {', '.join(latest.voters)} (epoch {latest.epoch}, version {latest.version})"
         )
     if elsewhere := elsewhere_in(found):
         return (

@@ -121,7 +121,11 @@ async def _asked(calls: Calls, node: str) -> VoterReport | CallError:
         return error
     except ValidationError:
         return CallError(node, "it appears to run another version of RingRift")
-    return found if found.node == node else CallError(node, f"{found.node} is responding at its address")
+    return (
+        found
+        if found.node == node
+        else CallError(node, f"a different node ({found.node}) is responding at its address")
+    )
 
 
 def _runs(engine: object) -> Literal["alone", "voter", "follower"]:

@@ -99,7 +99,8 @@ class Whereabouts:
             return
         known = ", ".join(recorded) or "none"
         logger.warning(
-            "other nodes reach this one at %s, but its record lists %s: starting a new session",
+            "other nodes reach this one at %s, but its member record lists %s: starting a new session to update "
+            "the record",
             ", ".join(reached),
             known,
         )

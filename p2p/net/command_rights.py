@@ -89,7 +89,7 @@ def refusal_of(command: Command, node: str, state: ClusterState, *, clock: float
     if known is not None and command.sequence <= known.sequence:
         return None  # a repeated command changes nothing; the node only lacks the answer
     if command.epoch is not None:
-        return _not_allowed(f"{kind} carries an epoch: only the leader may send such commands")
+        return _not_allowed(f"the command {kind} specifies an epoch, which only the leader may do")
     right = RIGHTS.get(type(command.body))
     if right is None:
         return _not_allowed(f"{node} is not allowed to send the command {kind}")

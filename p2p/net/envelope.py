@@ -189,7 +189,7 @@ class Verifier:
         """Verify a call received at unix time `now` while this node is in `epoch`: its sender, or why it is refused."""
         envelope = open_header(header)
         if envelope is None:
-            return Refusal("malformed_envelope", 400, f"{HEADER} does not contain a valid envelope")
+            return Refusal("malformed_envelope", 400, f"the {HEADER} header is malformed")
         known = self._keys.known(envelope.sender)
         if known is None:
             return Refusal("unknown_sender", 401, f"{envelope.sender} is not a member of this cluster")
@@ -200,7 +200,11 @@ class Verifier:
 
     def _misdirected(self, envelope: Envelope, epoch: int) -> Refusal | None:
         if envelope.cluster != self._cluster_id:
-            return Refusal("other_cluster", 401, f"this node belongs to the cluster {self._cluster_id}")
+            return Refusal(
+                "other_cluster",
+                401,
+                f"the call is for another cluster; this node belongs to the cluster {self._cluster_id}",
+            )
         if envelope.audience != self._node_id:
             return Refusal("other_audience", 401, f"this node is {self._node_id}, but the call is for another node")
         if envelope.epoch < epoch:

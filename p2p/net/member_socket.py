@@ -140,7 +140,7 @@ async def greeted(socket: Socket, parties: Parties, own: Secrets, public: bytes)
         async with asyncio.timeout(HELLO_S):
             message = await socket.receive()
     except TimeoutError:
-        raise SocketError(f"{parties.called}: no greeting in {HELLO_S:g} s") from None
+        raise SocketError(f"{parties.called}: no handshake response within {HELLO_S:g} s") from None
     hello = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
     theirs, greeting = hello[:KEY_BYTES], _greeting(parties, own.public, hello[:KEY_BYTES])
     if len(theirs) != KEY_BYTES or not verify(public, greeting, hello[KEY_BYTES:]):
@@ -148,7 +148,7 @@ async def greeted(socket: Socket, parties: Parties, own: Secrets, public: bytes)
     try:
         return MemberSocket(socket, FrameTags(own.shared(theirs), greeting, is_caller=True))
     except ValueError:
-        raise SocketError(f"{parties.called}: its greeting has no key") from None
+        raise SocketError(f"{parties.called}: its handshake response contains an invalid key") from None
 
 
 def _greeting(parties: Parties, caller_key: bytes, called_key: bytes) -> bytes:

@@ -88,7 +88,7 @@ def decode_key(content: bytes) -> NodeKey:
         raise ValueError("it is not a key file")
     key = NodeKey(decode_base64url(private))
     if key.text != public:
-        raise ValueError("the two keys do not match")
+        raise ValueError("the public key does not match the private key")
     return key
 
 

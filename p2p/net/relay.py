@@ -96,7 +96,7 @@ class Relay:
     def check_room(self) -> None:
         """BusyError if no more connections can be parked."""
         if self._streams is None or sum(len(it.parked) for it in self._nodes.values()) >= PARKED_MAX:
-            raise BusyError("this node has reached its limit of parked relay connections")
+            raise BusyError("this relay cannot hold any more standby connections")
 
     def park(self, name: str, connection: socket.socket) -> None:
         """Keep a connection that a node has opened, until it is used or closed."""

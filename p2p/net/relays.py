@@ -137,7 +137,7 @@ class Relays:
         try:
             async with self._calls.open(NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=ASK_S)) as answer:
                 if answer.connection is None or answer.connection.transport is None:
-                    raise Unreachable(relay, "it responded without opening a connection")
+                    raise Unreachable(relay, "it responded without opening a relay connection")
                 return detached(answer.connection.transport)
         except CallError as error:
             if not (isinstance(error, CallRefused) and error.code == NOT_PARKED):

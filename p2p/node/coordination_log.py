@@ -47,7 +47,9 @@ def logging_to(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Ite
     try:
         handler, file = BoundedHandler(waiting), FileHandler(folder / NAME)
     except OSError as error:
-        raise StorageError(f"{folder / NAME}: cannot be written ({error.strerror}); move it away") from error
+        raise StorageError(
+            f"{folder / NAME}: cannot be written ({error.strerror}); move it away so that a new log can be created"
+        ) from error
     file.setFormatter(LineFormatter())
     file.addFilter(SecretsFilter(secrets))
     listener = QueueListener(waiting, file)

@@ -155,7 +155,7 @@ class VoterSync:
 
         await self._consensus.change(self._factory.follower, ready)
         self._consensus.remark = ""
-        logger.info("voters: this node is no longer a voter; it now follows the voters")
+        logger.info("voters: this node is no longer a voter; it now gets the cluster state from the voters")
 
     async def _forget_log(self) -> None:
         """Delete the log of the single-node cluster: started from it, the same cluster id would have two states."""

@@ -45,7 +45,9 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
         try:
             await renting.obey(form)
         except ValidationError as error:
-            raise RequestError(f"the plan is out of range: {error.errors()[0]['msg']}") from None
+            raise RequestError(
+                f"the rental plan has a value that is out of range: {error.errors()[0]['msg']}"
+            ) from None
         return json_answer(renting.costs())
 
     async def ledger(_request: web.Request) -> web.Response:
@@ -54,7 +56,7 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
     async def package(request: web.Request) -> web.Response:
         own = renting.package
         if own is None or not hmac.compare_digest(own.digest, request.match_info["digest"]):
-            raise RequestError("this node has no package with this digest", 404)
+            raise RequestError("this node has no RingRift package with the requested digest", 404)
         return web.Response(body=own.archive, content_type="application/gzip")
 
     return {

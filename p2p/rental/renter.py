@@ -183,7 +183,7 @@ class Renter:
         try:
             await self._cluster.resume(rental.node)
         except RingriftError as error:
-            logger.warning("rented machine %s is not getting work yet: %s", rental.node, error)
+            logger.warning("rented machine %s could not be put back to work yet: %s", rental.node, error)
         else:
             self.ledger = returned(self.ledger, rental, self._clock())
 
@@ -255,7 +255,7 @@ class Renter:
                 if self._cluster.may_rent() and await self._cluster.drain(rental.node):
                     self.ledger = drained(self.ledger, rental, self._clock())
             except RingriftError as error:
-                logger.warning("rented machine %s is not draining yet: %s", rental.node, error)
+                logger.warning("could not start draining rented machine %s yet: %s", rental.node, error)
 
     async def _keep_until(self, rental: Rental, until: float) -> None:
         try:

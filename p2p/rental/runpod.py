@@ -183,7 +183,7 @@ class Runpod:
                 _refuse_more(page)
                 return
             query = {"cursor": cursor}
-        raise ProviderError(f"{NAME} sent too many pages of machines")
+        raise ProviderError(f"{NAME} returned a machine list with too many pages to read")
 
     async def _runtime(self, machine_id: str) -> _Runtime | None:
         """What the list does not say of a running machine; None while its container starts, or if it is gone."""

@@ -160,7 +160,7 @@ class Vast:
                     raise ProviderError(f"{NAME} lists {len(found)} machines of {page.total_instances}")
                 return [_machine(it) for it in found.values()]
             query["after_token"] = page.next_token
-        raise ProviderError(f"{NAME} sent too many pages of machines")
+        raise ProviderError(f"{NAME} returned a machine list with too many pages to read")
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
         """Rent a machine; returns its id."""
@@ -176,8 +176,11 @@ class Vast:
         try:
             await self.destroy(str(result.new_contract))
         except ProviderError as error:
-            raise ProviderError(f"{refusal}; machine {result.new_contract} was left behind: {error}") from None
-        raise OfferGoneError(f"{refusal}; the leftover machine was destroyed")
+            raise ProviderError(
+                f"{refusal}; machine {result.new_contract} was left behind by the failed order and could not be "
+                f"destroyed: {error}"
+            ) from None
+        raise OfferGoneError(f"{refusal}; the machine left over from the failed order was destroyed")
 
     async def destroy(self, machine_id: str) -> None:
         """End a machine and all its costs."""

@@ -69,7 +69,7 @@ async def go_back(machines: Sequence[RolloutTarget], show: Show) -> bool:
     """Run on all machines what ran before; False if this failed somewhere."""
     show(f"rolling back on {', '.join(machine.name for machine in machines)}")
     _, faults = await _on_each(machines, lambda machine: machine.go_back())
-    show("\n".join(faults) or "they are running the previous release again")
+    show("\n".join(faults) or "the rolled-back machines are running the previous release again")
     return not faults
 
 

@@ -31,7 +31,7 @@ PLAYERS_BYTES_MAX = 1 << 20
 ADVICE = {
     401: f"set {CLUSTER_VARIABLE} to the token of the cluster",
     403: f"set {CLUSTER_VARIABLE} to the token of the cluster",
-    404: "it may be a node of an earlier version, or its champion has just changed",
+    404: "it may be running an earlier version of RingRift, or its champion has just changed",
     503: "it has not received its champion's net yet",
 }
 

@@ -40,7 +40,10 @@ class ServeOptions:
             raise ConfigError(f"unknown device {for_message(self.device)}; use cpu, cuda or cuda:0")
         for origin in self.origins:
             if ORIGIN.fullmatch(origin) is None:
-                raise ConfigError(f"--allow-origin {for_message(origin)} is not a website such as https://example.org")
+                raise ConfigError(
+                    f"--allow-origin {for_message(origin)} is not a website origin; use a form such as "
+                    "https://example.org"
+                )
         if self.follow and not self.nodes and (len(self.follow) > 1 or not Path(self.follow[0]).is_dir()):
             raise ConfigError(
                 f"--follow {for_message(self.follow[0])}: use one existing folder, or URLs such as http://gpu-1:8770"

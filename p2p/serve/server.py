@@ -72,7 +72,7 @@ ROUTES = (
     *MOVE_ROUTES,
     get("/health", "whether the server is accepting requests; 503 if not", ServeHealth, EVERYBODY),
     get("/metrics", "for Prometheus, as text", None),
-    get("/openapi.json", "these routes, as OpenAPI 3.1", OpenApiAnswer, EVERYBODY),
+    get("/openapi.json", "a description of this server's routes, in OpenAPI 3.1 format", OpenApiAnswer, EVERYBODY),
 )
 
 

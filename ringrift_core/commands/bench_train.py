@@ -153,7 +153,8 @@ def text_report(report: dict[str, Any]) -> str:
         lines += [f"  {way['precision']}, threads {way['threads']}: {way['samples_per_s']:.0f}" for way in it["ways"]]
         choice = it["choice"]
         lines.append(
-            f"  a job takes {choice['precision']}, threads {choice['threads']}: {it['choice_share']:.3f} of the fastest"
-            f", {it['precision_share']:.3f} of the faster precision"
+            f"  a training job would use {choice['precision']}, threads {choice['threads']}; its speed is "
+            f"{it['choice_share']:.3f} of the fastest option and {it['precision_share']:.3f} of the faster "
+            "precision"
         )
     return "\n".join(lines)

@@ -75,7 +75,7 @@ class TerminalTable:
                 self.console.print(f"stopped after {len(self.game.plies)} plies")
                 return
             if choice == RESIGN:
-                say(self.console, f"Seat {seat} resigns in turn {self.game.turn}.")
+                say(self.console, f"Seat {seat} resigns on turn {self.game.turn}.")
                 return
             if choice == UNDO:
                 self._undo()

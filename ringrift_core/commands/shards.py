@@ -155,7 +155,7 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
         write(text)
         return
     if not 0 <= number < len(shard):
-        raise StorageError(f"{path}: has {len(shard)} games, numbered 0 to {len(shard) - 1}")
+        raise StorageError(f"{path}: no such game; the shard has {len(shard)} games, numbered 0 to {len(shard) - 1}")
     game, before, choices = _shown_choices(shard, number)
     assert game.outcome is not None
     form = {

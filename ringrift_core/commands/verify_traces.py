@@ -98,7 +98,7 @@ def _verify_ply(game: Game, ply: object) -> None:
     if not isinstance(ply, dict):
         raise MismatchError(f"not an object: {ply!r}")
     if game.over:
-        raise MismatchError("the game is over before this ply")
+        raise MismatchError("this ply is recorded after the end of the game")
     _same("player p", ply.get("p"), game.player)
     _same("phase f", ply.get("f"), PHASE_CODES[PHASE_NAMES.index(game.phase)])
     legal = game.legal()
@@ -107,7 +107,7 @@ def _verify_ply(game: Game, ply: object) -> None:
         raise MismatchError(f"legal list: {_list_difference(listed, set(legal))}")
     index = ply.get("i")
     if type(index) is not int or not 0 <= index < len(listed):
-        raise MismatchError(f"the index i is {index!r}, but the list has only {len(listed)} plies")
+        raise MismatchError(f"invalid ply index: i is {index!r}, but the list has only {len(listed)} legal plies")
     for action_id in legal[listed[index]]:
         game.decide_legal(action_id)
     after = game.state()
@@ -133,7 +133,7 @@ def _verify_end(game: Game, end: object) -> None:
     _same("end: ranking values sc", end.get("sc"), {**_final_values(game), "e": outcome.eliminated})
     if outcome.reason.startswith("stalemate"):
         _same(
-            "end: leaders by the text of R173 wx",
+            "end: stalemate leaders wx (rule R173)",
             end.get("wx"),
             _leaders(outcome.territory, outcome.eliminated, outcome.markers),
         )

@@ -32,7 +32,11 @@ def check_match(match: StoredMatch) -> None:
         used = [game.opening for game in match.games[:: match.players]]
         for block, number in enumerate(used):
             if number >= len(book.openings) or number in used[:block]:
-                says = "has no such opening" if number >= len(book.openings) else "was already used in this match"
+                says = (
+                    "has no such opening"
+                    if number >= len(book.openings)
+                    else ("contains this opening, but it was already used in this match")
+                )
                 raise StorageError(f"game {block * match.players}: opening {number}: {match.book} {says}")
     for first in range(0, len(match.games), GAMES_AT_ONCE):
         part = match.games[first : first + GAMES_AT_ONCE]
@@ -52,10 +56,16 @@ def check_gauntlet(result: GauntletResult, folder: Path) -> tuple[StoredMatch, .
         match = read_match(folder / f"{row.match}.json")
         expected = (result.candidate, *[row.agent] * (match.players - 1))
         if (match.config_key, match.agents, match.book) != (result.config_key, expected, result.book):
-            raise StorageError(f"match {row.match} is not a match of {result.candidate.name} against {row.agent.name}")
+            raise StorageError(
+                f"inconsistent result: match {row.match} is not a match of {result.candidate.name} against "
+                f"{row.agent.name}"
+            )
         check_match(match)
         if tuple(match.blocks()) != row.blocks:
-            raise StorageError(f"match {row.match}: {match.blocks()} does not match the result against {row.opponent}")
+            raise StorageError(
+                f"inconsistent result: the score of match {row.match} (block counts {match.blocks()}) does not "
+                f"match the result against {row.opponent}"
+            )
         _check_row(row)
         matches.append(match)
     return tuple(matches)
@@ -71,12 +81,13 @@ def _check_row(row: GauntletRow) -> None:
     says, found = (row.llr, row.low, row.high), (test.llr(row.blocks), low, high)
     if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(says, found, strict=True)):
         raise StorageError(
-            f"the result against {row.opponent} records llr, low and high {says}, but its blocks give {found}"
+            f"inconsistent statistics: the result against {row.opponent} records llr, low and high as {says}, but "
+            f"its games give {found}"
         )
     if test.outcome(row.blocks) is not row.outcome:
         raise StorageError(
-            f"the result against {row.opponent} is recorded as {row.outcome}, but its test gives "
-            f"{test.outcome(row.blocks)}"
+            f"inconsistent outcome: the result against {row.opponent} is recorded as {row.outcome}, but its test "
+            f"gives {test.outcome(row.blocks)}"
         )
 
 
@@ -137,7 +148,8 @@ def _book_of(match: StoredMatch) -> Book | None:
     book = Book.of(match.config_key)
     if match.book != book.record:
         raise StorageError(
-            f"the openings are from the book {match.book.name} ({match.book.sha256[:16]}), but this version has "
-            f"{book.record.name} ({book.record.sha256[:16]})"
+            f"cannot check the match: the openings are from the book {match.book.name} "
+            f"({match.book.sha256[:16]}), but this version of RingRift has {book.record.name} "
+            f"({book.record.sha256[:16]})"
         )
     return book

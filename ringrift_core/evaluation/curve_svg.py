@@ -70,7 +70,10 @@ def _subheading(curve: Curve) -> str:
         if curve.anchored
         else ("heuristic-v1 did not play; the average rating is set to 1200 Elo")
     )
-    return f"{curve.tally.games:,} games of {len(curve.tally.agents)} agents, rated together; {zero}; bars: 95 %"
+    return (
+        f"{curve.tally.games:,} games of {len(curve.tally.agents)} agents, rated together; {zero}; bars: 95 % "
+        "confidence"
+    )
 
 
 def _legend(curve: Curve) -> list[str]:
@@ -83,7 +86,9 @@ def _legend(curve: Curve) -> list[str]:
         parts.append(f"<g class='{CLASSES[number]}'>{mark}</g>" + _text(x + 18, 90, label, "ink"))
         x += 40 + LETTER_PX * len(label)
     if not parts:
-        return [_text(LEFT_PX, 90, "no net has played a match against just random or just heuristic-v1", "faint")]
+        return [
+            _text(LEFT_PX, 90, "no net has played a match with only random or only heuristic-v1 as opponents", "faint")
+        ]
     parts.append(f"<line class='line' x1='{x:.1f}' y1='86' x2='{x + 24:.1f}' y2='86' stroke-dasharray='5 4'/>")
     return [*parts, _text(x + 30, 90, "needed to pass the gate", "ink")]
 
@@ -216,13 +221,13 @@ def _ticks_across(curve: Curve, across: Scale) -> list[str]:
 def _remarks(curve: Curve) -> list[str]:
     notes = []
     if any(not point.placed for point in curve.points):
-        notes.append("hollow: this net's amount of selfplay was not recorded, so it is plotted by version")
+        notes.append("hollow marker: this net's amount of selfplay was not recorded, so it is plotted by version")
     elif curve.axis is Axis.VERSION:
         notes.append("the amount of selfplay for these nets was not recorded, so they are plotted by version")
     if any(point.link is not Connection.MEASURED for point in curve.points):
         notes.append(
-            "pale: its group won or lost all games against the others, or played none; this Elo is little more "
-            "than a guess"
+            "pale marker: this net's group won or lost all games against the others, or played none; its Elo is "
+            "little more than a guess"
         )
     return notes
 

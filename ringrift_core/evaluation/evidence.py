@@ -63,7 +63,9 @@ def check_evidence(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[Sto
     if says != (str(wanted.key), wanted.candidate, settings.seed, settings.candidate_number, settings.games_min):
         raise StorageError("the result belongs to another gauntlet: its game, candidate, seed or test differs")
     if result.verdict is not wanted.verdict:
-        raise StorageError(f"its verdict is {result.verdict}, but {wanted.verdict} was reported")
+        raise StorageError(
+            f"inconsistent result: the stored verdict is {result.verdict}, but {wanted.verdict} was reported"
+        )
     due = wanted.opponents if result.verdict is SprtOutcome.PASSED else wanted.opponents[: len(result.rows)]
     if [(row.opponent, row.agent.sha256) for row in result.rows] != due:
         raise StorageError("the candidate did not play all the requested opponents")
@@ -84,7 +86,10 @@ def _check_row(wanted: WantedGauntlet, number: int, row: GauntletRow, match: Sto
     gauntlet, winners = GameGauntlet(wanted.key, settings, Path()), [game.winner for game in match.games]
     openings = gauntlet.openings(number, row.opponent)[: len(winners) // players]
     if (match.seed, match.purpose) != (settings.seed, PURPOSE) or not is_chunk(match.games, openings, players):
-        raise StorageError(f"the games against {row.opponent} are not the requested ones")
+        raise StorageError(
+            f"invalid result: the games against {row.opponent} are not the requested ones (their seed, openings "
+            "or purpose differ)"
+        )
     ends = [last * players for _, last in gauntlet.chunks(row.opponent)]
     decided = (
         end for end in ends
@@ -92,7 +97,10 @@ def _check_row(wanted: WantedGauntlet, number: int, row: GauntletRow, match: Sto
         and test.outcome(block_counts(winners[:end], players, 0)) is not SprtOutcome.UNDECIDED
     )  # fmt: skip
     if len(winners) != (end := next(decided, ends[-1])):
-        raise StorageError(f"{len(winners)} games were played against {row.opponent}, but the test ended after {end}")
+        raise StorageError(
+            f"inconsistent result: {len(winners)} games were played against {row.opponent}, but the test should "
+            f"have ended after {end} games"
+        )
 
 
 def check_players(
@@ -114,8 +122,8 @@ def check_players(
         found = look_again(book, chosen, examiners(match), rng, ROW_S)
         if found.odd > ODD_FEW + ODD_SHARE * found.decisions:
             raise StorageError(
-                f"{found.odd} of {found.decisions} decisions against {match.agents[1].name} differ from what the "
-                "named players would choose"
+                f"suspicious result: {found.odd} of {found.decisions} checked decisions in games against "
+                f"{match.agents[1].name} differ from what the named players would choose"
             )
         examined += found.decisions
     return examined

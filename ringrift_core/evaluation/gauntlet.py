@@ -90,7 +90,7 @@ class GauntletSettings:
         if not 0 < least <= most:
             raise RulesError(
                 f"games come in blocks of {players}, one per seat rotation: no whole number of blocks gives "
-                f"{self.games or 1} to {self.games_max} games"
+                f"{self.games or 1} to {self.games_max} games; raise the maximum"
             )
         return least, most
 

@@ -95,9 +95,12 @@ class GauntletResult(ResultFile):
     @model_validator(mode="after")
     def _fits(self) -> Self:
         if any(len(row.blocks) != ConfigKey.parse(self.config_key).players + 1 for row in self.rows):
-            raise ValueError(f"the block counts of a result do not match {self.config_key}")
+            raise ValueError(
+                f"the block counts of a result do not match {self.config_key}: they are for a different number of "
+                "players"
+            )
         if len({row.match for row in self.rows}) < len(self.rows):
-            raise ValueError("a match can count for only one opponent")
+            raise ValueError("the same match is listed twice, but a match can count for only one opponent")
         if any(not row.passes for row in self.rows[:-1]):
             raise ValueError("a gauntlet must stop at the first opponent that the candidate fails to beat")
         if self.verdict is not verdict_of(self.rows):

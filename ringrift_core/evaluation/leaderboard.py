@@ -60,7 +60,7 @@ def read_tally(paths: list[Path], key: ConfigKey | None = None) -> Tally:
     if not found:
         raise StorageError(f"{where}: no stored matches; play some with ringrift tournament --out FOLDER")
     if key is None and len(found) > 1:
-        raise StorageError(f"{where}: matches of {', '.join(found)}; choose one with --game")
+        raise StorageError(f"{where}: contains matches of {', '.join(found)}; choose one with --game")
     wanted = str(key) if key else next(iter(found))
     if wanted not in found:
         raise StorageError(f"{where}: no stored matches of {wanted}, only of {', '.join(found)}")
@@ -148,5 +148,6 @@ def _notes(board: Leaderboard) -> list[str]:
         residual += f": the ratings fit the results poorly, especially those of {worst}"
     return [
         f"beginning in {', '.join(seats)} Elo",
-        f"{residual}; {fit.sure_triads} clear cycles of three agents that beat each other ({fit.triads} by any margin)",
+        f"{residual}; {fit.sure_triads} clear cycles of three agents, where A beats B, B beats C and C beats A "
+        f"({fit.triads} including narrow wins)",
     ]

@@ -80,9 +80,14 @@ def games_of(match: StoredMatch, series: Series, chunk: ChunkRange) -> list[Matc
     """Check and replay a part and return its games; StorageError if they are not those of this chunk and series."""
     expected = (str(series.book.key), [agent.id for agent in series.identities], series.book.record, series.seed[0])
     if (match.config_key, [agent.id for agent in match.agents], match.book, match.seed) != expected:
-        raise StorageError("the part belongs to another match: its game, agents, book or seed differs")
+        raise StorageError(
+            "this partial result belongs to another match: its game, agents, opening book or seed differs"
+        )
     games = [MatchGame(**dict(game)) for game in match.games]
     if match.purpose != PURPOSE or not is_chunk(games, series.openings[slice(*chunk)], series.book.key.players):
-        raise StorageError(f"it does not contain the games of blocks {chunk[0]} to {chunk[1] - 1}")
+        raise StorageError(
+            f"this partial result does not contain the games of blocks {chunk[0]} to {chunk[1] - 1}, which were "
+            "requested"
+        )
     check_match(match)
     return games

@@ -100,7 +100,9 @@ class Sprt:
 
 def _checked(counts: Sequence[int]) -> Sequence[int]:
     if not 2 <= len(counts) <= GAMES_MAX + 1:
-        raise RulesError(f"blocks of 1 to {GAMES_MAX} games have 2 to {GAMES_MAX + 1} outcomes, not {len(counts)}")
+        raise RulesError(
+            f"expected 2 to {GAMES_MAX + 1} block counts (for blocks of 1 to {GAMES_MAX} games), not {len(counts)}"
+        )
     try:
         blocks = [operator.index(count) for count in counts]
     except TypeError:

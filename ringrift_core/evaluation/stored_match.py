@@ -80,11 +80,14 @@ class StoredMatch(ResultFile):
         if len(self.agents) != players:
             raise ValueError(f"{self.config_key} has {players} agents, not {len(self.agents)}")
         if len(self.games) % players:
-            raise ValueError("the number of games is not a whole number of blocks")
+            raise ValueError("the match is incomplete: its number of games is not a multiple of the number of players")
         for number, game in enumerate(self.games):
             first = self.games[number - number % players]
             if game.rotation != number % players or game.opening != first.opening:
-                raise ValueError(f"game {number} is not rotation {number % players} of its block")
+                raise ValueError(
+                    f"game {number} has the wrong seat rotation or opening; expected rotation {number % players} "
+                    "and the opening of its block"
+                )
             if game.winner >= players or len(game.ranks) != players or game.ranks[game.winner] != 1:
                 raise ValueError(f"game {number} has an invalid winner or invalid ranks")
         return self

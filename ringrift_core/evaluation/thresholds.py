@@ -90,5 +90,5 @@ def _row(row: GateRow, h0: float, players: int) -> GateRow:
     odds = h0 / (1 - h0) * (row.h1 / (1 - row.h1)) / (row.h0 / (1 - row.h0))
     high = share_at(odds / (1 + odds), players)
     if not low < high < 1:
-        raise RulesError(f"{row.opponent}: the threshold {h0} leaves no higher win rate to test against")
+        raise RulesError(f"{row.opponent}: the threshold {h0} leaves no higher win rate to test against; lower it")
     return GateRow(row.opponent, low, high, row.cap, row.needs)

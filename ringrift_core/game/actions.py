@@ -88,7 +88,7 @@ class ActionTable:
         except TypeError:
             raise RulesError(f"an action id must be an integer, not {action_id!r}") from None
         if not 0 <= number < self.size:
-            raise RulesError(f"action id {number} is outside the table: 0..{self.size - 1}")
+            raise RulesError(f"action id {number} is outside the table of actions; use 0..{self.size - 1}")
         return number
 
     def kind(self, action_id: int) -> ActionKind:
@@ -138,5 +138,5 @@ class ActionTable:
             rest = cell * per_cell + offset
         action_id = self.first[kind] + rest
         if rest < 0 or action_id >= self.size or self.kind(action_id) is not kind:
-            raise RulesError(f"the table has no {kind} action ({cell}, {number})")
+            raise RulesError(f"this board has no {kind} action ({cell}, {number})")
         return action_id

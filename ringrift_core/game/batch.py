@@ -232,7 +232,11 @@ class GameBatch:
             listed = self.legal(which[bad : bad + 1])[0]
             raise RulesError(
                 f"game {which[bad]}: decision {chosen[bad]} is not legal; "
-                + (f"there are {len(listed)}, such as {listed[:8].tolist()}" if len(listed) else "the game is over")
+                + (
+                    f"there are {len(listed)} legal decisions, such as {listed[:8].tolist()}"
+                    if len(listed)
+                    else "the game is over"
+                )
             )
         self._counts[which] = -1
 

@@ -143,7 +143,10 @@ def _movement(position: Position, cells: list[int], _rest: str) -> str:
         return "the two cells are not in a straight line (R091)"
     tall = len(rings_at(position.board, position.row, source))
     if len(between) + 1 < tall:
-        return f"a stack of height {tall} must move at least {tall} cells, but this move is {len(between) + 1} (R091)"
+        return (
+            f"a stack of height {tall} must move at least {tall} cells, but this move covers only "
+            f"{len(between) + 1} (R091)"
+        )
     return _blocked(position, [*between, landing])
 
 
@@ -169,11 +172,11 @@ def _capture(position: Position, cells: list[int], _rest: str) -> str:
         )
     cap, other = (len(r) - len(r.rstrip(r[-1])) for r in (rings, targets))
     if cap < other:
-        return f"a cap of {cap} cannot capture a cap of {other} (R101)"
+        return f"a stack with cap height {cap} cannot capture one with cap height {other} (R101)"
     if len(between) + 1 < len(rings):
         return (
-            f"a stack of height {len(rings)} must land at least {len(rings)} cells away, but this is "
-            f"{len(between) + 1} (R101)"
+            f"a stack of height {len(rings)} must land at least {len(rings)} cells away, but this capture covers "
+            f"only {len(between) + 1} (R101)"
         )
     return _blocked(position, [cell for cell in (*between, landing) if cell != target])
 
@@ -198,8 +201,8 @@ def _slide(_position: Position, _cells: list[int], _rest: str) -> str:
 
 def _elimination(position: Position, cells: list[int], _rest: str) -> str:
     return (
-        f"{position.board.cell_text[cells[0]]} holds {_content(position, cells[0])}, so it cannot pay (R122, "
-        "R145, R100)"
+        f"{position.board.cell_text[cells[0]]} holds {_content(position, cells[0])}, so it cannot pay the "
+        "required rings (R122, R145, R100)"
     )
 
 

@@ -73,7 +73,7 @@ class Game:
         """
         key = game if isinstance(game, ConfigKey) else ConfigKey.parse(game)
         if type(state) is not dict:
-            raise RulesError("state: must be a JSON object")
+            raise RulesError("invalid game state: it must be a JSON object")
         board = Board.of(key.board_type)
         variant = Variant(key.players, board.line_length(key.players), swap=False)
         return cls._begin(board, variant, deepcopy(state))
@@ -88,11 +88,17 @@ class Game:
         if head.start_state is None:
             game = cls.start(head.key, swap=head.swap)
         elif head.swap:
-            raise RulesError("head: a constructed position has no swap option, but sw is 1")
+            raise RulesError(
+                "invalid game record: a game that starts from a custom position (init) has no swap option, so sw "
+                "must be 0"
+            )
         else:
             game = cls.from_state(head.key, head.start_state)
         if head.line_length not in {None, game.variant.line_length}:
-            raise RulesError(f"head: L is {head.line_length}, but lines have {game.variant.line_length} markers (R120)")
+            raise RulesError(
+                f"invalid game record: the line length L is {head.line_length}, but in this game lines have "
+                f"{game.variant.line_length} markers (R120)"
+            )
         for number, text in enumerate(plies_of(record, plies), 1):
             try:
                 game.play(text)
@@ -107,7 +113,7 @@ class Game:
         if end is None:
             return
         if not isinstance(end, dict):
-            raise RulesError("end: must be a JSON object or null")
+            raise RulesError("invalid game record: 'end' must be a JSON object or null")
         here = {
             "r": REASONS[self._at.read[at.REASON]] if self.over else "truncated",
             "w": self._at.read[at.WINNER] or None,
@@ -116,7 +122,10 @@ class Game:
         }
         for key, value in here.items():
             if key in end and as_number(end[key]) != value:
-                raise RulesError(f"end: {key} is {end[key]!r}, but the plies lead to {value!r}")
+                raise RulesError(
+                    f"the game record has an inconsistent end: {key} is {end[key]!r}, but replaying the plies "
+                    f"gives {value!r}"
+                )
 
     def to_json(self, game_id: str) -> GameRecord:
         """The record of the game: head, plies, end (null while the game is active)."""
@@ -147,7 +156,10 @@ class Game:
         if state is not None:
             write_state(board, row, state)
             if row[at.PHASE] != at.PLACEMENT or set(state) & {"mm", "cc", "le", "rt"}:
-                raise RulesError("state: a game can only begin at the start of a turn (f: rp, no flags)")
+                raise RulesError(
+                    "invalid game state: a game can only begin at the start of a turn ('f' must be rp, without "
+                    "'mm', 'cc', 'le' or 'rt')"
+                )
         entries.begin_game(jit.for_kernel(board.flat), jit.for_kernel(row))
         return cls(board, variant, row, state)
 

@@ -105,16 +105,19 @@ class GameHead:
 def parse_head(record: GameRecord) -> GameHead:
     """Parse the head of a record; RulesError says what is missing or wrong."""
     if not isinstance(record, dict):
-        raise RulesError("head: a game must be a JSON object")
+        raise RulesError("invalid game record: it must be a JSON object")
     board_type, players, swap = record.get("bd"), as_number(record.get("n")), as_number(record.get("sw", 0))
     if not isinstance(board_type, str) or type(players) is not int or swap not in (0, 1):
         found = ", ".join(f"{key} {repr(record.get(key))[:SHOWN]}" for key in ("bd", "n", "sw") if key in record)
-        raise RulesError(f"head: needs bd (board type), n (players) and sw (0 or 1), has {found or 'none of them'}")
+        raise RulesError(
+            "invalid game record: it needs bd (board type), n (players) and sw (0 or 1), but has "
+            f"{found or 'none of them'}"
+        )
     state, length = record.get("init"), as_number(record.get("L"))
     if "init" in record and not isinstance(state, dict):
-        raise RulesError("head: init must be a state")
+        raise RulesError("invalid game record: init (the starting position) must be a JSON object")
     if length is not None and type(length) is not int:
-        raise RulesError("head: L must be a line length")
+        raise RulesError("invalid game record: L (the line length) must be an integer")
     if state is not None:
         # stacks ("s") are strings of digits, not numbers
         state = {key: value if key == "s" else _with_numbers(value) for key, value in state.items()}
@@ -143,7 +146,7 @@ def plies_of(record: GameRecord, count: int | None = None) -> list[str]:
     """Texts of the first `count` plies (None: all) of a record, ours or one of the reference engine."""
     plies = record.get("plies")
     if not isinstance(plies, list):
-        raise RulesError("plies: must be a list")
+        raise RulesError("invalid game record: 'plies' must be a list")
     if count is not None and not 0 <= count <= len(plies):
         raise RulesError(f"the game has only {len(plies)} plies, not {count}")
     return [_text_of(number, ply) for number, ply in enumerate(plies[:count], 1)]
@@ -154,8 +157,13 @@ def _text_of(number: int, ply: object) -> str:
     if isinstance(ply, dict) and isinstance(ply.get("l"), list) and type(index) is int:
         legal = ply["l"]
         if not 0 <= index < len(legal):
-            raise RulesError(f"ply {number}: i is {index}, but the list has only {len(legal)} plies")
+            raise RulesError(
+                f"ply {number}: invalid index: i is {index}, but the list has only {len(legal)} legal plies"
+            )
         ply = legal[index]
     if not isinstance(ply, str):
-        raise RulesError(f"ply {number}: must be a ply string or an object with l and i")
+        raise RulesError(
+            f"ply {number}: must be a ply string or an object with l (the legal plies) and i (the index of the "
+            "one played)"
+        )
     return ply

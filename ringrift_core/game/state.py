@@ -147,7 +147,7 @@ def write_state(board: Board, row: Row, state: dict[str, Any], *, complete: bool
     """
     unknown = sorted(map(str, set(state) - STATE_KEYS))
     if unknown:
-        raise RulesError(f"state: unknown key {unknown[0]!r}; choose from {' '.join(sorted(STATE_KEYS))}")
+        raise RulesError(f"invalid game state: unknown key {unknown[0]!r}; choose from {' '.join(sorted(STATE_KEYS))}")
     players = int(row[at.SEATS])
     for key, block in (("h", at.HAND), ("e", at.ELIMINATED), ("t", at.TERRITORY)):
         row[block + 1 : block + 1 + players] = _counts(state, key, players)
@@ -171,14 +171,14 @@ def _counts(state: dict[str, Any], key: str, players: int) -> list[int]:
         or len(values) != players
         or not all(type(value) is int and 0 <= value < 1000 for value in values)
     ):
-        raise RulesError(f"state: {key!r} must be a list of {players} counts, not {values!r}")
+        raise RulesError(f"invalid game state: {key!r} must be a list of {players} counts, not {values!r}")
     return values
 
 
 def _cells(state: dict[str, Any], key: str) -> list[tuple[str, Any]]:
     cells = state.get(key, {})
     if not isinstance(cells, dict):
-        raise RulesError(f"state: {key!r} must map cells to their content, not {cells!r}")
+        raise RulesError(f"invalid game state: {key!r} must map cells to their content, not {cells!r}")
     return list(cells.items())
 
 
@@ -189,7 +189,8 @@ def _free_cell(board: Board, row: Row, key: str, text: str) -> int:
         raise RulesError(f"state: {key!r}: {error}") from None
     if row[at.CODE + cell] != at.EMPTY:
         raise RulesError(
-            f"state: cell {text} is in {key!r} and under another key; a cell can hold only one thing (R020)"
+            f"invalid game state: cell {text} appears under both {key!r} and another key; a cell can hold only "
+            "one thing (R020)"
         )
     return cell
 
@@ -197,13 +198,16 @@ def _free_cell(board: Board, row: Row, key: str, text: str) -> int:
 def _write_stack(board: Board, row: Row, cell: int, text: str, rings: object) -> None:
     players = int(row[at.SEATS])
     if not isinstance(rings, str) or not re.fullmatch(f"[1-{players}]+", rings):
-        raise RulesError(f"state: stack {text} must be owner digits 1..{players}, bottom to top, not {rings!r}")
+        raise RulesError(
+            f"invalid game state: stack {text} must be a string of owner digits 1..{players}, bottom to top, not "
+            f"{rings!r}"
+        )
     n = board.cell_count
     size = players * board.shape.rings_per_player
     pool = at.CODE + 1 + CELL_FIELDS * n
     first = int(row[at.RING_COUNT])
     if first + len(rings) > size:
-        raise RulesError(f"state: more than {size} rings on the board (R020)")
+        raise RulesError(f"invalid game state: more than {size} rings on the board (R020)")
     for i, owner in enumerate(rings):
         row[pool + first + i] = int(owner)
         row[pool + size + first + i] = first + i - 1 if i else at.NONE
@@ -223,7 +227,7 @@ def _write_stack(board: Board, row: Row, cell: int, text: str, rings: object) ->
 def _write_owned(board: Board, row: Row, key: str, text: str, owner: object) -> None:
     cell = _free_cell(board, row, key, text)
     if type(owner) is not int or not 1 <= owner <= row[at.SEATS]:
-        raise RulesError(f"state: {key!r}: {text} must belong to a seat 1..{row[at.SEATS]}, not {owner!r}")
+        raise RulesError(f"invalid game state: {key!r}: {text} must belong to a seat 1..{row[at.SEATS]}, not {owner!r}")
     if key == "m":
         row[at.CODE + cell] = owner
         row[at.MARKERS + owner] += 1
@@ -234,10 +238,12 @@ def _write_owned(board: Board, row: Row, key: str, text: str, owner: object) -> 
 def _write_turn(board: Board, row: Row, state: dict[str, Any]) -> None:
     player = state.get("p", 1)
     if type(player) is not int or not 1 <= player <= row[at.SEATS]:
-        raise RulesError(f"state: 'p' must be a seat 1..{row[at.SEATS]}, not {player!r}")
+        raise RulesError(
+            f"invalid game state: 'p' must be a seat 1..{row[at.SEATS]} (the player to move), not {player!r}"
+        )
     phase = state.get("f", "rp")
     if phase not in PHASE_CODES:
-        raise RulesError(f"state: 'f' must be one of {' '.join(PHASE_CODES)}, not {phase!r}")
+        raise RulesError(f"invalid game state: 'f' must be one of the phases {' '.join(PHASE_CODES)}, not {phase!r}")
     row[at.PLAYER] = player
     row[at.PHASE] = PHASE_CODES.index(phase)
     row[at.ACTED] = phase not in {"rp", "fe"}
@@ -253,21 +259,24 @@ def _check_supply(board: Board, row: Row, *, complete: bool) -> None:
     supply = board.shape.rings_per_player
     if not complete:
         if row[at.RING_COUNT] + at.PLACE_MAX > players * supply:
-            raise RulesError("state: the stacks hold so many rings that none is left to place (R020)")
+            raise RulesError("invalid game state: the stacks hold so many rings that none is left to place (R020)")
         return
     for seat in range(1, players + 1):
         owned = int(row[at.RINGS + seat] + row[at.HAND + seat])
         if owned > supply:
             raise RulesError(
-                f"state: seat {seat} has {owned} rings on the board and in hand, but each player has only "
-                f"{supply} (R020)"
+                f"invalid game state: seat {seat} has {owned} rings on the board and in hand, but each player has "
+                f"only {supply} (R020)"
             )
         given, counted = int(row[at.TERRITORY + seat]), codes(board, row).count(at.COLLAPSED + seat)
         if counted != given:
-            raise RulesError(f"state: 't' gives seat {seat} {given} collapsed cells, but 'c' has {counted}")
+            raise RulesError(
+                f"invalid game state: the territory count 't' of seat {seat} is {given}, but 'c' lists {counted} "
+                "collapsed cells for that seat"
+            )
     on_board, in_hand, credited = (sum(per_seat(row, block)) for block in (at.RINGS, at.HAND, at.ELIMINATED))
     if on_board + in_hand + credited != players * supply:
         raise RulesError(
-            f"state: {on_board} rings on the board + {in_hand} in hands + {credited} eliminated do not add up to "
-            f"{players} x {supply} (R052)"
+            f"invalid game state: {on_board} rings on the board + {in_hand} in hands + {credited} eliminated do "
+            f"not add up to {players} x {supply} (R052)"
         )

@@ -101,7 +101,7 @@ def question(game: Game, legal: Collection[str]) -> str:
 
 def _placement(letters: Collection[str]) -> str:
     if "P" not in letters:
-        return "You cannot place a ring: continue."
+        return "You cannot place a ring; continue with your turn."
     also = ", or swap sides" if "SW" in letters else ", or place nothing" if "SP" in letters else ""
     return f"Place up to 3 rings on an empty cell, or one ring on any stack{also}."
 
@@ -153,7 +153,7 @@ def _line(ply: _Ply) -> str:
 
 
 def _part_of_line(ply: _Ply) -> str:
-    return f"turns only {ply.names[0]} to {ply.names[-1]} of a longer line into territory, for free"
+    return f"turns part of a longer line ({ply.names[0]} to {ply.names[-1]}) into territory without losing a ring"
 
 
 def _region(ply: _Ply) -> str:

@@ -65,7 +65,7 @@ def successor(judge: NamedEvaluator, model: str, key: ConfigKey, device: str) ->
     loaded = judge_of(model, key, device="cpu", deterministic=True)  # so nothing is measured
     before, after = judge.evaluator, loaded.evaluator
     if not isinstance(before, NetEvaluator) or not isinstance(after, NetEvaluator):
-        raise RulesError(f"{model} or {judge.name} is not a net")
+        raise RulesError(f"cannot switch nets: {model} or the current player {judge.name} is not a net")
     if before.net.arch != after.net.arch:
         return judge_of(model, key, device=device)
     before.net = after.net

@@ -36,7 +36,9 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     rows = in_playing_order(opponents)
     ends = {0, *(last for _, last in gauntlet.chunks(rows[spec.row].role))} if spec.row < len(rows) else set()
     if spec.first >= spec.last or not ends >= {spec.first, spec.last}:
-        raise RulesError(f"match {spec.row} of the gauntlet has no chunk with blocks {spec.first} to {spec.last - 1}")
+        raise RulesError(
+            f"invalid job: match {spec.row} of the gauntlet has no chunk with blocks {spec.first} to {spec.last - 1}"
+        )
     series = gauntlet.series(spec.row, candidate, rows[spec.row])
     try:
         games = series.play(spec.first, spec.last)

@@ -269,7 +269,8 @@ class Run:
         window = read_window(path)
         if window.config_key != str(self._key) or window.rules_digest != Game.RULES_DIGEST:
             raise StorageError(
-                f"{path}: its data window belongs to {window.config_key}, or to other rules; choose another folder"
+                f"{path}: this run's training data is for a different game or different rules (its game is "
+                f"{window.config_key}); choose another folder"
             )
         self._report(
             "window",
@@ -339,7 +340,9 @@ class Run:
             self._trainer.resume(state.trainer)
         except (LookupError, RuntimeError, ValueError, TypeError, AttributeError) as error:
             reason = str(error).splitlines()[0] if str(error) else type(error).__name__
-            raise StorageError(f"{path}: does not match the net: {reason}") from error
+            raise StorageError(
+                f"{path}: does not match the net being trained, so the run cannot resume: {reason}"
+            ) from error
         self._stream.cursor = state.cursor
         self._report("resumed")
 

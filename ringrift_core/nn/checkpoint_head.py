@@ -128,9 +128,11 @@ def _refuse_foreign(path: Path, form: Mapping[str, Any], key: ConfigKey | None) 
         expected["config_key"] = str(key)
     for name, value in expected.items():
         if form[name] != value:
-            raise StorageError(f"{path}: its {name} is {form[name]!r}, but it must be {value!r}")
+            raise StorageError(f"{path}: incompatible net: its {name} is {form[name]!r}, but it must be {value!r}")
     if not isinstance(form["arch"], str) or form["arch"] not in ARCHS:
-        raise StorageError(f"{path}: its arch is {form['arch']!r}; the known ones are {', '.join(ARCHS)}")
+        raise StorageError(
+            f"{path}: unknown net size: its arch is {form['arch']!r}; the known sizes are {', '.join(ARCHS)}"
+        )
     try:
         ConfigKey.parse(form["config_key"])
     except (RulesError, TypeError):

@@ -68,7 +68,7 @@ class GameFile(FrozenModel):
         if len(self.agents) != players or any(len(it.values) != players for it in self.findings.values()):
             raise ValueError(f"{self.config_key} needs {players} agents")
         if self.end is not None and self.end.winner > players:
-            raise ValueError("the recorded winner is not one of the agents")
+            raise ValueError("invalid game file: the recorded winner is not one of the players")
         return self
 
 

@@ -386,7 +386,7 @@ def _checked(head: GameHead, tape: Tape, plies: int | None) -> tuple[GameHead, T
     if outcome is None and head.reason == RESIGNED:
         winner, reason = head.winner, head.reason
     if plies is not None and (winner, reason, len(tape.plies)) != (head.winner, head.reason, plies):
-        raise StorageError(f"game {head.id} does not end as recorded")
+        raise StorageError(f"invalid record: when replayed, game {head.id} does not end as recorded")
     update = {
         "seats": tuple(head.seats[agent - 1] for agent in agents),
         "winner": None if winner is None else agents.index(winner) + 1,

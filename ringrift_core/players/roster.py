@@ -180,7 +180,9 @@ def _searching(name: str, key: ConfigKey, *, device: str = "auto", deterministic
     if name.startswith(PREFIX):
         raise RulesError(f"{name} has a fixed strength; expert:16 is the same net with 16 simulations")
     if name in BUILT_IN_PLAYERS.keys() - {"random", "heuristic"}:
-        raise RulesError(f"{name} has no search; heuristic:64 is the heuristic with 64 simulations")
+        raise RulesError(
+            f"{name} has no search, so it takes no number of simulations; use a player that does, such as heuristic:64"
+        )
     return judge_of(name, key, device=device, deterministic=deterministic)
 
 
@@ -189,7 +191,8 @@ def _parse(text: str) -> tuple[str, int | float | None]:
     match = re.fullmatch(r"(.+?)(?::([0-9]{1,7})([.][0-9]+)?(s?))?", player_name(text))
     if match is None:
         raise RulesError(
-            f"unknown player {text!r}; choose {', '.join(BUILT_IN_PLAYERS)}, {EXPERT}, or a net's path, with :SIMS"
+            f"unknown player {text!r}; choose {', '.join(BUILT_IN_PLAYERS)}, {EXPERT}, or a net's path, "
+            "optionally followed by :SIMS (the number of simulations)"
         )
     name, whole, part, unit = match.groups()
     if whole is None:

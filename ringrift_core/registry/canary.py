@@ -66,7 +66,10 @@ class Observations:
         known = {self.previous, *(baseline.opponent for baseline in self.baselines)}
         for block in self.blocks:
             if not 0 <= block.won <= self.key.players:
-                raise RulesError(f"a block of {self.key} must have 0 to {self.key.players} won games, not {block.won}")
+                raise RulesError(
+                    f"invalid canary result: a block of {self.key} games must have 0 to {self.key.players} won "
+                    f"games, not {block.won}"
+                )
             if block.opponent not in known:
                 raise RulesError(f"no baseline is known for the opponent {block.opponent[:80]!r}")
         for baseline in self.baselines:

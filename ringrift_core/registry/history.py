@@ -75,5 +75,7 @@ def read_history(path: Path) -> tuple[RollbackEvent, ...]:
             f"{path}: not a valid rollback history: {place}: {found['msg']}; delete it to have it rebuilt"
         ) from None
     if any(newer.timestamp < older.timestamp for newer, older in pairwise(events)):
-        raise StorageError(f"{path}: not sorted newest first; delete it to have it rebuilt from the events")
+        raise StorageError(
+            f"{path}: invalid rollback history: not sorted newest first; delete it to have it rebuilt from the events"
+        )
     return events

@@ -381,7 +381,7 @@ class ModelRegistry:
             if production is None or production.key != key:
                 return
             _promote(rows, PendingInstall(key, present, now, "found as canonical file", restores=False))
-            yield f"{key} version {production.version} is in production, according to its canonical file"
+            yield f"marked {key} version {production.version} as in production, because the canonical file contains it"
         if production is None:
             return
         blob, sha256 = self._files.blob(production.sha256), production.sha256

@@ -120,15 +120,15 @@ def _row_refusals(row: GauntletRow, rule: GateRow, alpha: float) -> Iterator[str
     if not row.games or not any(row.blocks):
         yield f"no games {who}"
     if row.needs is not rule.needs:
-        yield f"{who} the gate requires {rule.needs}, not {row.needs}"
+        yield f"{who} the gate requires the pass rule '{rule.needs}', but the gauntlet used '{row.needs}'"
     if row.outcome is SprtOutcome.FAILED:
         yield f"failed {who}: {score}"
     if not row.passes:
         yield f"undecided {who}: {score}"
     if _laxer(row, rule, alpha):
         yield (
-            f"tested {who} with H0 {row.h0:.4f}, H1 {row.h1:.4f}, alpha {row.alpha:.6f}, beta {row.beta:.6f}; the "
-            f"gate requires {rule.h0:.4f}, {rule.h1:.4f}, {alpha:.6f}, {BETA:.6f}"
+            f"tested {who} with H0 {row.h0:.4f}, H1 {row.h1:.4f}, alpha {row.alpha:.6f}, beta {row.beta:.6f}, "
+            f"which is too lenient; the gate requires {rule.h0:.4f}, {rule.h1:.4f}, {alpha:.6f}, {BETA:.6f}"
         )
     found = _outcome(row)
     if row.outcome is not found:
@@ -136,9 +136,12 @@ def _row_refusals(row: GauntletRow, rule: GateRow, alpha: float) -> Iterator[str
         yield f"inconsistent result {who}: recorded as {row.outcome}, but {shown}"
     known = BUILT_IN_PLAYERS.get(row.opponent)
     if known is not None and (row.agent.sha256, row.agent.sims) != (known.sha256, None):
-        yield f"{row.agent.sha256[:16]} played as {row.opponent}, but is a different agent"
+        yield (
+            f"wrong opponent: {row.agent.sha256[:16]} played as {row.opponent}, but is not the built-in player of "
+            "that name"
+        )
     if known is None and row.agent.sims != NET_SIMS:
-        yield f"{who} with {row.agent.sims} simulations, but the gate requires {NET_SIMS}"
+        yield f"tested {who} with {row.agent.sims} simulations for that opponent, but the gate requires {NET_SIMS}"
 
 
 def _laxer(row: GauntletRow, rule: GateRow, alpha: float) -> bool:
@@ -177,7 +180,10 @@ def _refuse_state(key: ConfigKey, candidate: str, rules_digest: str, present: Pr
         (key != present.key, lambda: f"a net for {key} cannot be champion of {present.key}"),
         (
             rules_digest != present.rules_digest,
-            lambda: f"made for rules {_short(rules_digest)}, but this version uses {_short(present.rules_digest)}",
+            lambda: (
+                f"the candidate or its gauntlet was made for rules {_short(rules_digest)}, but this version uses "
+                f"{_short(present.rules_digest)}"
+            ),
         ),
         (candidate == present.champion, lambda: f"{_short(candidate)} is already champion"),
     )

@@ -156,7 +156,7 @@ def spans_at(now_h: float, window_h: float, budget: Budget) -> Iterator[Span]:
     last = math.floor(now_h / step_h)
     for number in (last - 1, last):
         if number >= 1 and number * step_h < now_h:  # the test since the install covers the first window
-            yield Span(f"of a window of {window_h:g} h", number * step_h, alpha, recent=False)
+            yield Span(f"over a window of {window_h:g} h", number * step_h, alpha, recent=False)
 
 
 class RollbackPolicy:
@@ -183,14 +183,14 @@ class RollbackPolicy:
             trigger, bound = Trigger.AUTO_ERROR, found.error_bound
             reason = (
                 f"{found.error_rate:.1%} of {found.error_games} games failed, significantly more than "
-                f"{limits.error_rate_threshold:.1%} according to the test {errors.rejecting}"
+                f"{limits.error_rate_threshold:.1%} (tested {errors.rejecting})"
             )
         elif strength.rejecting:
             trigger, bound = Trigger.AUTO_ELO, found.drop_bound_elo
             reason = (
                 f"about {found.drop_elo:.0f} Elo lost over {found.games} games, significantly more than "
-                f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games "
-                f"according to the test {strength.rejecting}"
+                f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games (tested "
+                f"{strength.rejecting})"
             )
         else:
             return RollbackDecision(Action.KEEP, None, self._why_kept(found), None, found)
@@ -205,7 +205,10 @@ class RollbackPolicy:
     def _why_kept(self, found: RollbackStatistics) -> str:
         least = self.thresholds.min_games_for_evaluation
         if found.games < least and found.error_games < least:
-            return f"{found.games} canary games and {found.error_games} games from jobs so far; {least} are needed"
+            return (
+                f"too few games to judge: {found.games} canary games and {found.error_games} games from jobs so "
+                f"far; {least} are needed"
+            )
         return "no rollback threshold is significantly exceeded"
 
 

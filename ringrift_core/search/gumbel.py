@@ -169,7 +169,7 @@ class GumbelSearch:
         expected = (len(legal.ids),), (len(asked), self.players)
         found = evaluation.logits.shape, evaluation.values.shape
         if found != expected:
-            raise RulesError(f"the evaluation has shapes {found}; expected {expected}")
+            raise RulesError(f"the evaluator returned policy and value arrays with shapes {found}; expected {expected}")
         if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
             raise RulesError("an evaluation is NaN or infinite; the net that produced it is broken")
         values = np.zeros((len(asked), tree.AGENTS_MAX), np.float32)

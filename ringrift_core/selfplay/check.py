@@ -68,7 +68,8 @@ def _check_games(arrays: Path, shard: Shard) -> None:
     if shard.columns.count() != manifest.counts:
         found = shard.columns.count()
         raise ShardError(
-            ShardFault.COUNTS, f"{arrays}: the manifest records {manifest.counts}, but the shard has {found}"
+            ShardFault.COUNTS,
+            f"{arrays}: inconsistent shard: the manifest records {manifest.counts}, but the shard has {found}",
         )
 
 

@@ -179,7 +179,7 @@ class _Unpacking:
         if sorted(info.filename for info in archive.infolist()) != expected:
             raise StorageError("not a shard: its arrays do not match the format")
         if sum(info.file_size for info in archive.infolist()) > UNPACKED_BYTES_MAX:
-            raise StorageError(f"its unpacked size exceeds {UNPACKED_BYTES_MAX} bytes")
+            raise StorageError(f"invalid shard: its unpacked size exceeds the limit of {UNPACKED_BYTES_MAX} bytes")
 
     def columns(self) -> Columns:
         games, choices, rows, seats = self.counts.games, self.counts.decisions, self.counts.samples, self.seats
@@ -208,11 +208,13 @@ class _Unpacking:
         size = len(header) + int(np.prod(shape, dtype=np.int64)) * np.dtype(dtype).itemsize
         info = self.archive.getinfo(f"{name}.npy")
         if info.file_size != size:
-            raise StorageError(f"{name}: {info.file_size} bytes; the manifest's counts require {size}")
+            raise StorageError(
+                f"invalid shard: the array {name} has {info.file_size} bytes, but the manifest's counts require {size}"
+            )
         with self.archive.open(info) as member:
             content = member.read(size + 1)
         if len(content) != size or not content.startswith(header):
-            raise StorageError(f"{name}: not an array of {np.dtype(dtype)} {shape}")
+            raise StorageError(f"invalid shard: {name} is not an array of type {np.dtype(dtype)} and shape {shape}")
         return np.frombuffer(content, dtype, offset=len(header)).reshape(shape).copy()
 
 
@@ -229,26 +231,50 @@ def _check(columns: Columns, manifest: Manifest) -> None:
     seats = manifest.head.config_key.players
     full = (columns.flags & FULL) != 0
     for name, sound in (
-        ("counts: there are no games, or a game has no choices", len(columns.counts) > 0 and columns.counts.min() > 0),
-        ("counts: a game has too many choices", not len(columns.counts) or columns.counts.max() <= CHOICES_MAX),
-        ("counts: they do not add up to the choices", columns.counts.sum(dtype=np.int64) == len(columns.choices)),
-        ("flags: an entry is unknown", not (columns.flags & ~np.uint8(FLAGS)).any()),
         (
-            "flags: the number of full rows differs from the number of policy targets",
+            "invalid shard: there are no games, or a game has no choices recorded",
+            len(columns.counts) > 0 and columns.counts.min() > 0,
+        ),
+        (
+            "invalid shard: a game is too long (too many choices recorded)",
+            not len(columns.counts) or columns.counts.max() <= CHOICES_MAX,
+        ),
+        (
+            "invalid shard: the game lengths do not add up to the number of recorded choices",
+            columns.counts.sum(dtype=np.int64) == len(columns.choices),
+        ),
+        ("invalid shard: a recorded choice has an unknown flag", not (columns.flags & ~np.uint8(FLAGS)).any()),
+        (
+            "invalid shard: the number of choices flagged as fully searched differs from the number of policy targets",
             full.sum() == len(columns.policy_counts),
         ),
-        ("policy_counts: an entry is below two", (columns.policy_counts >= 2).all()),
-        ("root_values: an entry is not a probability", ((columns.root_values >= 0) & (columns.root_values <= 1)).all()),
+        ("invalid shard: a policy target has fewer than two entries", (columns.policy_counts >= 2).all()),
         (
-            "surprise: an entry is negative or not finite",
+            "invalid shard: an entry of root_values is not a probability",
+            ((columns.root_values >= 0) & (columns.root_values <= 1)).all(),
+        ),
+        (
+            "invalid shard: a surprise value is negative or not finite",
             (np.isfinite(columns.surprise) & (columns.surprise >= 0)).all(),
         ),
-        ("players: an entry is not in the table", (columns.players < len(manifest.head.players)).all()),
-        ("numbers: an entry is negative", (columns.numbers >= 0).all()),
-        ("winners: an entry is not an agent", ((columns.winners >= 1) & (columns.winners <= seats)).all()),
-        ("ranks: an entry is not a rank", ((columns.ranks >= 1) & (columns.ranks <= seats)).all()),
-        ("reasons: an entry is unknown", ((columns.reasons >= 1) & (columns.reasons < len(REASONS))).all()),
-        ("policy: a row has no entry of 255", _peaks(columns)),
+        (
+            "invalid shard: a game has a player that is not in the manifest",
+            (columns.players < len(manifest.head.players)).all(),
+        ),
+        ("invalid shard: a game number is negative", (columns.numbers >= 0).all()),
+        (
+            "invalid shard: a game's winner is not one of its players",
+            ((columns.winners >= 1) & (columns.winners <= seats)).all(),
+        ),
+        (
+            "invalid shard: a rank is not between 1 and the number of players",
+            ((columns.ranks >= 1) & (columns.ranks <= seats)).all(),
+        ),
+        (
+            "invalid shard: a game ended for an unknown reason",
+            ((columns.reasons >= 1) & (columns.reasons < len(REASONS))).all(),
+        ),
+        ("invalid shard: the largest entry of each policy target must be 255", _peaks(columns)),
     ):
         if not sound:
             raise StorageError(name)

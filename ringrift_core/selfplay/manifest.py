@@ -148,7 +148,9 @@ class Manifest:
             raise StorageError(f"manifest: not a shard manifest: its schema is not {SCHEMA!r}")
         version = form.get("version")
         if type(version) is not int or version not in {VERSION, MERGED_VERSION}:
-            raise StorageError(f"manifest: version {version!r}; this program reads {VERSION} and {MERGED_VERSION}")
+            raise StorageError(
+                f"manifest: unsupported version {version!r}; this program reads versions {VERSION} and {MERGED_VERSION}"
+            )
         keys = KEYS if version == VERSION else KEYS | {"parts"}
         if set(form) != keys:
             raise StorageError(f"manifest: missing or unknown keys: {', '.join(sorted(set(form) ^ keys))}")
@@ -207,7 +209,7 @@ class _ManifestReader:
     def players(self) -> tuple[ShardPlayer, ...]:
         table = self.form["players"]
         if not isinstance(table, list) or not 0 < len(table) <= PLAYERS_MAX:
-            raise StorageError(f"manifest: players: must be a list of 1 to {PLAYERS_MAX}")
+            raise StorageError(f"manifest: players: must be a list of 1 to {PLAYERS_MAX} entries")
         readers = [_ManifestReader({"players": entry}) for entry in table]
         return tuple(
             ShardPlayer(reader.text("players", "name"), reader.digest("players", "sha256")) for reader in readers
@@ -217,7 +219,7 @@ class _ManifestReader:
         """The parts of a merged shard, which together have its `counts`."""
         table = self.form["parts"]
         if not isinstance(table, list) or not 1 < len(table) <= PARTS_MAX:
-            raise StorageError(f"manifest: parts: must be a list of 2 to {PARTS_MAX}")
+            raise StorageError(f"manifest: parts: must be a list of 2 to {PARTS_MAX} entries")
         parts = tuple(map(_part, table))
         if (sum(it.games for it in parts), sum(it.samples for it in parts)) != (counts.games, counts.samples):
             raise StorageError("manifest: parts: their games and samples do not add up to those of the shard")

@@ -126,9 +126,14 @@ def _settings(search: Mapping[str, Any]) -> tuple[int, int, SearchSettings]:
     try:
         sims, drawn, settings = int(search["sims"]), int(search["drawn_decisions"]), SearchSettings(**search["search"])
     except (KeyError, TypeError, ValueError, RulesError) as error:
-        raise StorageError(f"the search of this shard cannot be repeated: {error!r}") from None
+        raise StorageError(
+            f"the search of this shard cannot be repeated, because its recorded settings are invalid: {error!r}"
+        ) from None
     if not (0 <= sims <= SIMS_MAX and settings.cache_entries <= SearchSettings().cache_entries):
-        raise StorageError(f"the search of this shard cannot be repeated: {sims} simulations, {settings}")
+        raise StorageError(
+            f"the search of this shard cannot be repeated, because its recorded settings are out of range: {sims} "
+            f"simulations, {settings}"
+        )
     return sims, drawn, settings
 
 

@@ -39,7 +39,7 @@ class SelfplaySettings:
     def __post_init__(self) -> None:
         """RulesError when a value is out of range."""
         if self.sims < 0 or self.cheap_sims < 0 or self.opening_max < 0 or self.drawn_decisions < 0:
-            raise RulesError("simulations and decisions must not be negative")
+            raise RulesError("the numbers of simulations, opening decisions and sampled decisions must not be negative")
         if not 0 < self.full_share <= 1:
             raise RulesError(f"the share of full searches must be above 0 and at most 1, not {self.full_share}")
         if min(self.opponent_shares, default=0) < 0 or sum(self.opponent_shares) > 1:

@@ -76,7 +76,10 @@ def replayed(start: GameBatch, games: Sequence[PlayedGame]) -> GameBatch:
         legal = batch.legal(rows)
         for i, row in enumerate(rows):
             if games[row].flags[at] & FULL and len(next(targets[row])) != len(legal[i]):
-                raise RulesError(f"game {row}: the policy target of choice {at} does not match its legal decisions")
+                raise RulesError(
+                    f"cannot resume game {row}: the policy target of choice {at} does not match the number of "
+                    "legal decisions"
+                )
         batch.apply([int(games[row].choices[at]) for row in rows], rows)
     return batch
 

@@ -24,11 +24,13 @@ def quality_problem(shard: Shard) -> str:
         if wins.max() > WIN_SHARE_MAX * len(shard):
             return f"agent {wins.argmax()} wins {wins.max()} of {len(shard)} games"
         if np.median(columns.counts) < CHOICES_MIN:
-            return f"its games have a median of {np.median(columns.counts):.0f} choices"
+            return f"its games are suspiciously short: a median of {np.median(columns.counts):.0f} choices per game"
     rows = len(columns.policy_counts)
     if rows >= ROWS_MIN:
         offsets = offsets_of(columns.policy_counts)
         soft = np.add.reduceat((columns.policy > 0).astype(np.int64), offsets[:-1]) > 1
         if soft.mean() < SOFT_SHARE_MIN:
-            return f"only {soft.mean():.1%} of its policy targets cover more than one decision"
+            return (
+                f"its selfplay seems broken: only {soft.mean():.1%} of its policy targets cover more than one decision"
+            )
     return ""

@@ -40,5 +40,5 @@ def read_state(path: Path) -> TrainState:
     except (KeyError, TypeError, ValueError):
         raise StorageError(f"{path}: not a training state file") from None
     if any(type(number) is not int or number < 0 for number in astuple(state.cursor)):
-        raise StorageError(f"{path}: not a training state file: its cursor is invalid")
+        raise StorageError(f"{path}: not a training state file: its saved position in the training data is invalid")
     return state

@@ -50,7 +50,7 @@ class WindowShard(WindowRecord):
     @model_validator(mode="after")
     def _duplicates_are_games(self) -> Self:
         if any(number >= self.games for number in self.duplicates):
-            raise ValueError(f"duplicates: a game number is out of range; the window has {self.games} games")
+            raise ValueError(f"duplicates: a game number is out of range; the shard has {self.games} games")
         return self
 
     @property
@@ -112,7 +112,10 @@ def read_window(path: Path) -> Window:
         return Window.model_validate_json(read_bounded(path, WINDOW_BYTES_MAX), strict=True)
     except ValidationError as error:
         found = error.errors()[0]
-        raise StorageError(f"{path}: not a valid window: {'.'.join(map(str, found['loc']))}: {found['msg']}") from None
+        raise StorageError(
+            f"{path}: not a valid window (the list of shards to train on): {'.'.join(map(str, found['loc']))}: "
+            f"{found['msg']}"
+        ) from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,13 +129,16 @@ class ShardStore:
         paths = [folder / wanted.file for folder in self.folders if (folder / wanted.file).exists()]
         if not paths:
             raise StorageError(
-                f"{wanted.file} belongs to the window, but was not found in {', '.join(map(str, self.folders))}; "
-                "restore it, or start a new run"
+                f"{wanted.file} is part of this run's training data, but was not found in "
+                f"{', '.join(map(str, self.folders))}; restore it, or start a new run"
             )
         shard = read_any(paths)
         counts = shard.manifest.counts
         if (shard.manifest.blob.sha256, counts.games, counts.samples) != (wanted.sha256, wanted.games, wanted.samples):
-            raise StorageError(f"{paths[0]}: differs from the shard that the window lists")
+            raise StorageError(
+                f"{paths[0]}: differs from the shard listed in this run's training data; restore the original, or "
+                "start a new run"
+            )
         return shard
 
 

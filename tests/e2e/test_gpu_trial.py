@@ -71,7 +71,7 @@ def test_one_job_in_fp32_beside_another_program_fails_with_all_three_causes(mach
     code, found = machine.examine("fp32", "--set", "jobs.gpu_slots_per_device=1")
     lines = failed(found)
     assert code == 1
-    assert lines["GPU 0 cause"].startswith("only 1 job may use it (jobs.gpu_slots_per_device is 1)")
+    assert lines["GPU 0 cause"].startswith("only 1 job may use the GPU (jobs.gpu_slots_per_device is 1)")
     assert "selfplay uses fp32" in lines["GPU 0 precision"]
     assert "blender (process 4242) is using 5.4 GB of GPU memory" in lines["GPU 0 programs"]
     assert lines.keys() == {"GPU 0 cause", "GPU 0 precision", "GPU 0 programs", "GPU 0 selfplay"}

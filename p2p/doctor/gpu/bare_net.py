@@ -99,7 +99,10 @@ def why_no_gpu() -> str:
 
 def refusal(error: str) -> str:
     """The text for an error of CUDA, with what to do."""
-    said = f"PyTorch {torch.__version__} with CUDA {torch.version.cuda} cannot use it: {error.strip().splitlines()[0]}"
+    said = (
+        f"PyTorch {torch.__version__} with CUDA {torch.version.cuda} cannot use the GPU: "
+        f"{error.strip().splitlines()[0]}"
+    )
     if "no kernel image" in error:
         return f"{said}; install a PyTorch version that supports this GPU: newer for new GPUs, older for old ones"
     if "driver" in error and "too old" in error:

@@ -74,7 +74,7 @@ def check_selfplay(name: str, gpu: MeasuredGpu, busy: float) -> CheckResult:
     """Whether selfplay keeps the GPU busy."""
     work = gpu.selfplay
     if work.trouble:
-        return fail(name, work.trouble, "fix this first: selfplay was not measured")
+        return fail(name, work.trouble, "selfplay could not be measured; fix this error and rerun the test")
     text = (
         f"{busy_words(work, busy)} with {jobs(work.jobs)}: {work.per_s:,.0f} positions/s, {work.games_per_h or 0:,.0f} "
         f"games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
@@ -93,7 +93,7 @@ def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured
         text = f"free GPU memory ({free}) is enough for {jobs(work.jobs)}, not for {wanted}"
         return fail(name, text, "stop other programs that use GPU memory")
     if wanted < possible:
-        limit = f"only {jobs(work.jobs)} may use it (jobs.gpu_slots_per_device is {found.slots})"
+        limit = f"only {jobs(work.jobs)} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
         text = f"{limit}, but {possible} cores are free"
         return fail(name, text, "set jobs.gpu_slots_per_device to auto")
     if work.cores_busy < CORES_BUSY * work.jobs and work.machine_busy_share >= MACHINE_BUSY:
@@ -116,7 +116,7 @@ def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> CheckResult:
     """Whether training keeps the GPU busy."""
     work, bare = gpu.training, gpu.net.best_samples_per_s
     if work.trouble:
-        return fail(name, work.trouble, "fix this first: training was not measured")
+        return fail(name, work.trouble, "training could not be measured; fix this error and rerun the test")
     busy = busy_share(work, bare)
     text = f"{busy_words(work, busy)}: {work.per_s:,.0f} samples/s (the net alone: {bare:,.0f} samples/s)"
     if busy < TRAINING_BUSY:

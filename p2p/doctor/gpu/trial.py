@@ -313,7 +313,7 @@ def trouble_of(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) -> str:
         if not it.works:
             return f"a job did not start computing within {start_s:.0f} s"
         if trouble := device_trouble(name_of(gpu), it.device):
-            return f"a job ran on another device: {trouble}"
+            return f"a job ran on the wrong device: {trouble}"
     return ""
 
 

@@ -180,7 +180,7 @@ def test_the_aim_the_rules_and_a_hint_are_at_hand_and_a_person_may_resign():
     assert shown.startswith("To win, eliminate 18 rings, or own at least 31 cells")
     assert [it.id for it in LESSONS if it.rule not in shown] == []
     assert "In your place, the computer places " in shown
-    assert shown.endswith("Seat 1 resigns in turn 1.\n")
+    assert shown.endswith("Seat 1 resigns on turn 1.\n")
 
 
 def test_the_end_says_who_won_by_what_and_for_whom_the_last_ring_scored():

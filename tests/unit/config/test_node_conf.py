@@ -82,7 +82,7 @@ def test_quotes_and_backslashes_are_those_of_systemd(written, value, tmp_path: P
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("\nsecret", "node.conf:2: not a setting; use NAME=VALUE, or put `#` before a comment"),
+        ("\nsecret", "node.conf:2: this line is not a setting; use NAME=VALUE, or put `#` before a comment"),
         ("PATH=/bin", "unknown variable 'PATH'; docs/reference/configuration.md lists all variables"),
         ("=x", "unknown variable ''; docs/"),
         ("RINGRIFT_P2PPORT=1", "unknown variable 'RINGRIFT_P2PPORT'; did you mean RINGRIFT_P2P_PORT?"),

@@ -229,7 +229,7 @@ def test_who_never_lost_is_drawn_pale_and_that_is_said():
     assert found.points[-1].link is Connection.ONE_SIDED
     picture = svg_curve(found)
     assert picture.count("<g opacity='.5'>") == 1
-    assert "pale:" in picture
+    assert "pale marker:" in picture
 
 
 def test_only_games_of_one_net_against_copies_count_as_a_share():

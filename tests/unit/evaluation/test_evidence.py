@@ -98,7 +98,7 @@ def test_a_row_that_went_on_after_its_test_had_decided_does_not_count(tmp_path: 
     stem = played(tmp_path, replace(SETTINGS, games=40))
     result, _ = read_all(tmp_path, stem)
     lie = write_gauntlet(tmp_path, result.model_copy(update={"games_min": 8}))
-    with pytest.raises(StorageError, match="the test ended after"):
+    with pytest.raises(StorageError, match="the test should have ended after"):
         check_evidence(WANTED, tmp_path, lie.stem)
 
 

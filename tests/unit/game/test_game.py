@@ -123,7 +123,7 @@ def test_a_record_whose_end_is_not_where_its_plies_lead_is_refused(change):
     with pytest.raises(RulesError, match=f"end: {next(iter(change))} is"):
         Game.from_json(record)
     record["end"] = 7
-    with pytest.raises(RulesError, match="end: must be"):
+    with pytest.raises(RulesError, match="'end' must be"):
         Game.from_json(record)
 
 
@@ -151,7 +151,7 @@ GOOD = {"s": {"0,0": "1"}, "m": {}, "c": {}, "h": [17, 18], "e": [0, 0], "t": [0
         ({"m": {"0,0": 1}}, "only one thing"),
         ({"m": {"1,0": 3}}, "seat 1..2"),
         ({"m": {"1,0": True}}, "seat 1..2"),
-        ({"c": {"1,0": 1}}, "'t' gives seat 1 0 collapsed cells, but 'c' has 1"),
+        ({"c": {"1,0": 1}}, "'t' of seat 1 is 0, but 'c' lists 1 collapsed cells"),
         ({"h": [17]}, "list of 2 counts"),
         ({"h": [17, -1]}, "list of 2 counts"),
         ({"h": [17, 1.0]}, "list of 2 counts"),

@@ -70,7 +70,7 @@ def test_a_lie_is_refused_with_a_report_and_changes_nothing(tmp_path: Path):
     offer = offered(tmp_path, part(tmp_path, 0, 2, 6, seed=4))
     helped = play(spec(tmp_path / "helped", parts=offer))
     (refused,) = (it for it in helped if it["event"] == "refused")
-    assert "the part belongs to another match" in refused["reason"]
+    assert "this partial result belongs to another match" in refused["reason"]
     assert outcome(helped[-1]) == outcome(alone[-1])
 
 

@@ -435,7 +435,7 @@ def test_a_run_goes_on_that_an_older_version_has_begun_in_its_own_precision(tmp_
 def test_another_game_in_the_same_folder_is_refused(tmp_path, data):
     asked = spec(data, tmp_path / "run", steps=1)
     train(asked)
-    with pytest.raises(StorageError, match="window belongs to hex8_2p"):
+    with pytest.raises(StorageError, match="its game is hex8_2p"):
         train(asked.model_copy(update={"game": "hex8_3p"}))
 
 

@@ -65,8 +65,8 @@ def test_a_net_that_loses_everything_is_taken_back_at_the_least_number_of_games(
     assert decision.bound is not None
     assert decision.bound > 50
     assert decision.reason == (
-        "about 2000 Elo lost over 50 games, significantly more than 50 Elo or 10.0% of the games according to "
-        "the test since the install"
+        "about 2000 Elo lost over 50 games, significantly more than 50 Elo or 10.0% of the games "
+        "(tested since the install)"
     )
     assert (decision.statistics.games, decision.statistics.share, decision.statistics.expected_share) == (50, 0.0, 0.5)
 
@@ -104,7 +104,7 @@ def test_games_of_another_net_before_the_install_or_still_to_come_do_not_count()
     decision = POLICY.should_rollback(replace(EMPTY, blocks=other + before + later), NOW + 13 * HOUR)
     assert decision.action is Action.KEEP
     assert decision.statistics.games == 0
-    assert decision.reason == "0 canary games and 0 games from jobs so far; 50 are needed"
+    assert decision.reason == "too few games to judge: 0 canary games and 0 games from jobs so far; 50 are needed"
 
 
 def test_a_win_rate_threshold_can_speak_before_the_elo_threshold():
@@ -128,7 +128,7 @@ def test_a_drop_after_a_long_good_time_is_found_within_a_window():
     decisions = [decided(replace(EMPTY, blocks=good + bad[: hours * PER_HOUR])) for hours in range(1, 13)]
     found = [decision.should_roll_back for decision in decisions].index(True)
     assert found < 10
-    assert "of a window of 24 h" in decisions[found].reason
+    assert "over a window of 24 h" in decisions[found].reason
 
 
 def test_a_bad_time_that_is_over_does_not_trigger_any_more():

@@ -157,7 +157,7 @@ def test_a_target_of_another_length_or_at_another_choice_is_found(path, tmp_path
 
 def test_a_policy_row_of_zeros_is_found(path, tmp_path):
     columns = read_shard(path).columns
-    refused(tampered(tmp_path / "a", path, policy=columns.policy * 0), ShardFault.FORMAT, "a row has no entry of 255")
+    refused(tampered(tmp_path / "a", path, policy=columns.policy * 0), ShardFault.FORMAT, "must be 255")
 
 
 def put(array: np.ndarray, value: float) -> np.ndarray:
@@ -172,19 +172,19 @@ def put(array: np.ndarray, value: float) -> np.ndarray:
         ("counts", 0, "a game has no choices"),
         ("counts", (1 << 16) + 1, "too many choices"),
         ("counts", 3, "do not add up"),
-        ("flags", 8, "an entry is unknown"),
-        ("policy_counts", 1, "an entry is below two"),
+        ("flags", 8, "an unknown flag"),
+        ("policy_counts", 1, "fewer than two entries"),
         ("root_values", np.nan, "not a probability"),
         ("root_values", -0.1, "not a probability"),
         ("root_values", np.inf, "not a probability"),
         ("surprise", np.nan, "negative or not finite"),
         ("surprise", np.inf, "negative or not finite"),
-        ("players", 2, "not in the table"),
+        ("players", 2, "not in the manifest"),
         ("numbers", -1, "negative"),
-        ("winners", 0, "not an agent"),
-        ("winners", 3, "not an agent"),
-        ("ranks", 0, "not a rank"),
-        ("ranks", 3, "not a rank"),
+        ("winners", 0, "not one of its players"),
+        ("winners", 3, "not one of its players"),
+        ("ranks", 0, "a rank is not between"),
+        ("ranks", 3, "a rank is not between"),
         ("reasons", 0, "unknown"),
         ("reasons", 9, "unknown"),
     ],
@@ -201,7 +201,7 @@ def test_numbers_out_of_their_range_are_found(path, tmp_path, name, value, text)
 def test_flags_that_are_not_as_many_as_the_targets_are_found(path, tmp_path):
     flags = read_shard(path).columns.flags.copy()
     for value in (flags | FULL, flags & ~np.uint8(FULL)):
-        refused(tampered(tmp_path / "a", path, flags=value), ShardFault.FORMAT, "the number of full rows differs")
+        refused(tampered(tmp_path / "a", path, flags=value), ShardFault.FORMAT, "flagged as fully searched")
 
 
 @pytest.mark.parametrize("count", ["games", "plies", "decisions", "samples"])

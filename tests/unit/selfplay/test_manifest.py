@@ -47,7 +47,7 @@ def test_what_is_no_manifest_is_refused(content, message):
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ({"version": 3}, "version 3; this program reads 1 and 2"),
+        ({"version": 3}, "version 3; this program reads versions 1 and 2"),
         ({"version": 2}, "missing or unknown keys: parts"),
         ({"version": 2, "parts": [PART]}, "parts: must be a list of 2"),
         ({"version": 2, "parts": [PART, {**PART, "stem": "x"}]}, "parts.stem"),

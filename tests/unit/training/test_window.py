@@ -202,7 +202,7 @@ def duplicate(folder: Path) -> Path:
 
 BAD = {
     lopsided: "agent 1 wins 50 of 50 games",
-    one_hot: "only 0.2% of its policy targets cover more than one decision",
+    one_hot: "its selfplay seems broken: only 0.2% of its policy targets cover more than one decision",
     foreign: "played under rules 0000000000000000",
     without_targets: "none of its rows has a policy target",
     with_other_winners: "game 0 does not replay: winner",

@@ -22,7 +22,7 @@ def test_a_job_that_its_node_does_not_even_name_is_taken_back_soon():
     assert not unstarted.decide(cluster.state, (), 0.0).bodies
     assert not unstarted.decide(cluster.state, (), SILENT_S).bodies
     cluster.follow(taken := unstarted.decide(cluster.state, (), SILENT_S + 1))
-    assert taken.bodies == (Release(job=name, fence=fence, reason="b did not start it in time"),)
+    assert taken.bodies == (Release(job=name, fence=fence, reason="b did not start the job in time"),)
     assert cluster.state.jobs.active[name].status is JobStatus.QUEUED
 
 

@@ -143,7 +143,7 @@ def test_a_gauntlet_against_a_former_champion_ends(cluster: Cluster):
     job = cluster.gauntlet()
     cluster.leased(job.id)
     forced(cluster, C)
-    assert decide(cluster)[0] == f"cancel {job.id}: the champion that the candidate was to play has been replaced"
+    assert decide(cluster)[0] == f"cancel {job.id}: the champion changed, so this gauntlet is out of date"
     cluster.follow(FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now))
     assert decide(cluster) == ["judge b"]
 
@@ -152,7 +152,7 @@ def test_a_gauntlet_that_waits_ends_when_a_newer_candidate_is_there(cluster: Clu
     cluster.candidate(A, gate=GateForm())
     old = cluster.gauntlet().id
     cluster.candidate(B, gate=GateForm())
-    assert decide(cluster) == [f"cancel {old}: a newer candidate is waiting"]
+    assert decide(cluster) == [f"cancel {old}: a newer candidate will be tested instead"]
 
 
 def test_a_gauntlet_that_runs_may_end_although_a_newer_candidate_is_there(cluster: Cluster):

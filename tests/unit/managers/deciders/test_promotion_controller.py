@@ -117,7 +117,7 @@ def test_a_gauntlet_that_cannot_be_read_promotes_nobody():
     controller = PromotionController(settings(), world.read)
     for later_s, is_trouble in ((0.0, False), (FETCH_S, True)):  # at first it may be on its way from another node
         decision = controller.decide(world.state, world.now + later_s)
-        assert why(decision) == f"the gauntlet cannot be read: there is no gauntlet {stem}"
+        assert why(decision) == f"the gauntlet result cannot be read: there is no gauntlet {stem}"
         assert decision.waits[0].is_trouble is is_trouble
 
 

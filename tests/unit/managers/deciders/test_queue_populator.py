@@ -220,7 +220,7 @@ def test_a_job_whose_time_is_over_ends_for_another_configuration(cluster: Cluste
     assert ends(cluster, populator(GAME, OTHER)) == {}
     cluster.later(1)
     assert ends(cluster, populator(GAME, OTHER)) == {
-        name: "stopped at the end of its time slice, to give another game a turn"
+        name: "stopped at the end of its time slice, to give another configuration a turn"
     }
     assert [task.game for task in queues(cluster, populator(GAME, OTHER))] == [OTHER]
 

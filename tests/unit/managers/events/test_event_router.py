@@ -543,7 +543,7 @@ def test_a_flood_from_a_thread_is_bounded(monkeypatch: pytest.MonkeyPatch):
         (DONE, {"config": "hex9_2p"}, "config_key: .*hex9_2p"),
         (DONE, {**PAYLOAD, "final_loss": "low"}, "final_loss"),
         (DONE, {**PAYLOAD, "losss": 1.0}, "losss: Extra inputs"),
-        (DONE, {**PAYLOAD, "seq": 4}, "seq: is an event field"),
+        (DONE, {**PAYLOAD, "seq": 4}, "seq: this name is reserved"),
         (DONE, {**PAYLOAD, "board_type": "hex8"}, "board_type is 'hex8', but config_key has 'square8'"),
         ("EVALUATION_RESULT", {**PAYLOAD, "games_played": 0, "passed": True}, "games_played"),
     ],

@@ -112,7 +112,9 @@ def test_shards_that_wait_for_a_copy_are_told(folder: NodeFolder):
     counter.announced = lambda _game: frozenset()
     cluster.node(settings.node.node_id)
     cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
-    assert counter.decide(cluster.state).waits[0].why == "1 shards will count once another node has verified a copy"
+    assert (
+        counter.decide(cluster.state).waits[0].why == "1 shards will be counted once another node has verified a copy"
+    )
 
 
 def test_what_was_begun_to_be_fetched_goes_after_a_day(folder: NodeFolder):

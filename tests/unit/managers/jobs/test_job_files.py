@@ -80,7 +80,7 @@ def test_a_log_that_cannot_be_written_is_said_once_and_its_gap_when_it_can_again
         path.parent.unlink()
         job_log.write(b"67890")
     assert len(caplog.records) == 1
-    assert path.read_bytes() == b"[15 bytes could not be written here]\n67890"
+    assert path.read_bytes() == b"[15 bytes of output are missing here: the log could not be written]\n67890"
 
 
 def test_the_oldest_logs_are_removed(tmp_path: Path):

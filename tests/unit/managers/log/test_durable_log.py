@@ -184,7 +184,7 @@ def test_what_is_too_large_is_refused_and_the_log_goes_on(tmp_path):
     log = opened(tmp_path)
     with pytest.raises(RulesError, match=f"at most {RECORD_BYTES_MAX}"):
         log.append([b"x" * (RECORD_BYTES_MAX + 1)])
-    with pytest.raises(RulesError, match=f"{FRAME_BYTES_MAX} can be appended at once"):
+    with pytest.raises(RulesError, match=f"{FRAME_BYTES_MAX} bytes can be appended at once"):
         log.append([b"x" * RECORD_BYTES_MAX] * 4)
     assert log.append([b"x" * RECORD_BYTES_MAX]) == 1
     log.close()

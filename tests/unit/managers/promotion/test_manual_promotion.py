@@ -248,7 +248,7 @@ def test_a_stored_gauntlet_that_cannot_be_read_for_a_minute_promotes_nobody():
         return await asking
 
     desk, result = asked(ask)
-    assert str(result.failure_reason).startswith("the gauntlet cannot be read: there is no gauntlet")
+    assert str(result.failure_reason).startswith("the gauntlet result cannot be read: there is no gauntlet")
     assert desk.learner.champion is None
 
 

@@ -155,7 +155,7 @@ def test_should_rollback_says_whether_and_why(tmp_path, nets):
         return rollback.should_rollback(GAME), rollback.should_rollback("hex8_3p")
 
     one, other = asked(tmp_path, nets[:2], ask)
-    assert one == (False, "0 canary games and 0 games from jobs so far; 50 are needed")
+    assert one == (False, "too few games to judge: 0 canary games and 0 games from jobs so far; 50 are needed")
     assert other == (False, "hex8_3p has no champion")
 
 

@@ -45,7 +45,7 @@ def test_machines_count_in_every_phase():
         ({"end_all_at": 1.0}, "all machines are being shut down"),
         (
             {"trusted_from": 1_000_100.0},
-            "another node may have rented machines; the providers will list them within 100 s",
+            "another node may have just rented machines; waiting up to 100 s for the providers to list them",
         ),
         (
             {"failed_starts": 4, "failed_at": 999_990.0},

@@ -31,10 +31,10 @@ def test_a_job_that_waits_for_memory_says_how_much_each_node_has_left():
     machines = {"a": NodeCapacity(GB // 10, 0, frozenset(), frozenset())}
     around = Surroundings(cluster.state, cluster.now, machines=machines)
     room = "has capacity; the job will start within a second"
-    small = f"a: has 0.10 GB of memory left for jobs; the job needs {NET_BYTES / GB:.2f}"
+    small = f"a: has 0.10 GB of memory left for jobs; the job needs {NET_BYTES / GB:.2f} GB"
     assert why_of(cluster.state.jobs.active[player], around) == (
         f"waiting for a node ({small}; b: has 0.00 GB of memory left for jobs; the job needs "
-        f"{NET_BYTES / GB:.2f}; c: {room})"
+        f"{NET_BYTES / GB:.2f} GB; c: {room})"
     )
     text = why_of(cluster.state.jobs.active[other], around)
     assert f"b: {room}" in text, "selfplay makes room for it"
@@ -124,7 +124,10 @@ def test_a_part_says_what_it_plays_and_its_gauntlet_who_has_played():
     )
     fence = cluster.leased(part, "b")
     around = Surroundings(cluster.state, cluster.now)
-    assert why_of(cluster.job(part), around) == f"running on b: part of {gauntlet.id}, played here to save time"
+    assert (
+        why_of(cluster.job(part), around)
+        == f"running on b: part of {gauntlet.id}, played here so that the gauntlet finishes sooner"
+    )
     cluster.do(Complete(job=part, fence=fence, outcome=PLAYED))
     around = Surroundings(cluster.state, cluster.now)
     assert why_of(cluster.gauntlet(), around).endswith("); parts played by other nodes: 1 by b")

@@ -20,7 +20,8 @@ def test_it_says_what_was_chosen_and_why():
     )
     busy(cluster, 16, 40_000_000)
     assert said(cluster).startswith(
-        "A nano net is playing with 256 simulations per decision, because training cannot keep up with more games."
+        "A nano net is playing with 256 simulations per decision, because training could not keep up if "
+        "games were played faster."
     )
 
 

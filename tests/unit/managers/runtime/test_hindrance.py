@@ -15,7 +15,7 @@ from managers.runtime.hindrance import Hindrance, hindrance_of
         ("memory: 1.0 of 64.0 GB are free", Hindrance.MEMORY),
         ("two processes run with its key, because its data folder was copied: stop one of them", Hindrance.TWIN),
         ("speaks protocol 1, but the oldest supported version is 2: update it", Hindrance.PROTOCOL),
-        ("plays by other rules (0123456789ab, here ba9876543210): update it", Hindrance.RULES),
+        ("plays by other rules (0123456789ab, but this node's rules are ba9876543210): update it", Hindrance.RULES),
         (TWIN, Hindrance.TWIN),
         ("silent for 40 s", None),
         ("", None),

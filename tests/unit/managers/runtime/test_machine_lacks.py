@@ -73,7 +73,9 @@ def test_a_quota_is_measured_by_the_time_that_it_stopped_jobs(
     found = meter.measure()
     assert (found.quota_cores, found.stopped_share) == (4.0, pytest.approx(share))
     texts = [it.text for it in slowdowns(found, ())]
-    expected = "its quota of 4 cores throttled its jobs for 25% of the time: raise the quota, or set node.cores to 3"
+    expected = (
+        "its CPU quota of 4 cores throttled its jobs for 25% of the time: raise the quota, or set node.cores to 3"
+    )
     assert texts == ([expected] if share else [])
 
 

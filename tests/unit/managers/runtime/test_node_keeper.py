@@ -116,7 +116,7 @@ def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: 
     asyncio.run(life())
     assert world.lacks[:6] == [()] * 6, "an hour shows no trend"
     (latest,) = world.lacks[-1]
-    assert latest.text == "42 GB free and shrinking by 6.0 GB per hour: jobs will run out of space in 7 h"
+    assert latest.text == "the disk has 42 GB free and is losing 6.0 GB per hour: jobs will run out of space in 7 h"
 
 
 @pytest.mark.parametrize(("first", "last"), [(50e9, 50e9), (50e9, 60e9), (500e9, 499e9), (9e9, 1e9)])

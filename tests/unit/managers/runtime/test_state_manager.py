@@ -100,7 +100,7 @@ def test_the_cluster_epoch_never_falls(path: Path):
         ({"cluster_epoch": None}, "must be a whole number of at least 0"),
         ({"cluster_epoch": 1 << 62}, "must be a whole number of at least 0"),
         ({"\ud800": 1}, "cannot be saved"),
-        ({str(number): 1 for number in range(FACTS_MAX + 1)}, f"at most {FACTS_MAX} facts"),
+        ({str(number): 1 for number in range(FACTS_MAX + 1)}, f"at most {FACTS_MAX} entries"),
     ],
 )
 def test_what_cannot_be_kept_is_refused_and_changes_nothing(path: Path, facts, message):

@@ -78,7 +78,7 @@ def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_els
     assert known["rows"] == filed["rows"]
 
     async def use_elsewhere(client: Client) -> None:
-        assert (f"the result {stored.stem} is only on nodes that are not responding") in str(
+        assert (f"the gauntlet result {stored.stem} is stored only on nodes that are not responding") in str(
             await read(client, path, 404)
         )
         empty.files[stored.stem] = ("gone", "b")

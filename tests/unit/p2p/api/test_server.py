@@ -209,7 +209,7 @@ def test_a_port_that_is_taken_is_said_and_nothing_else(runtime: Path, tmp_path: 
                 assert (await request(tmp_path, "GET", "/health"))["status"] == "ok"
 
     asyncio.run(run())
-    assert "set node.metrics_port; the loop works without it" in notes[1]
+    assert "set node.metrics_port; the training loop works without this port" in notes[1]
 
 
 def get(port: int, path: str) -> int:
@@ -247,7 +247,7 @@ def test_a_port_that_is_taken_is_an_error_only_where_it_must_be_there(runtime: P
                 assert found.addresses == ()
 
     asyncio.run(run())
-    assert notes[0].endswith("set node.port; the loop works without it")
+    assert notes[0].endswith("set node.port; the training loop works without this port")
     assert list((runtime / "ringrift").iterdir()) == []
 
 

@@ -45,7 +45,7 @@ def test_a_group_begins_behind_what_a_blank_node_has():
     assert (store.base.version, store.base.dump, store.voters) == (5, b"dump", ("a", "b"))
     assert store.getRaftCommitIndex() == 3
     assert not store.must_not_vote
-    with pytest.raises(RulesError, match="belongs to a group"):
+    with pytest.raises(RulesError, match="already holds the state of a Raft group"):
         store.found(1, b"", ["a"])
 
 

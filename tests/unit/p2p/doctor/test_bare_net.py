@@ -70,5 +70,5 @@ def test_a_machine_without_a_gpu_is_told_why(spec: NetSpec, monkeypatch: pytest.
 )
 def test_what_cuda_refuses_comes_with_what_to_do(error: str, advice: str):
     what, _, said = refusal(error).partition("; ")
-    assert what.endswith(f"cannot use it: {error.splitlines()[0]}")
+    assert what.endswith(f"cannot use the GPU: {error.splitlines()[0]}")
     assert said.startswith(advice)

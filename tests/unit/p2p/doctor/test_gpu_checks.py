@@ -41,7 +41,7 @@ def test_a_healthy_gpu_passes():
     [
         (
             {"selfplay": {"jobs": 1, "busy_share": 0.16}}, {"slots": 1}, "cause",
-            "only 1 job may use it (jobs.gpu_slots_per_device is 1), but 16 cores are free",
+            "only 1 job may use the GPU (jobs.gpu_slots_per_device is 1), but 16 cores are free",
             "set jobs.gpu_slots_per_device to auto",
         ),
         (
@@ -100,10 +100,12 @@ def test_a_healthy_gpu_passes():
             "it reached 91 °C and was thermally throttled 43% of the time", "clean its fans",
         ),
         (
-            {"selfplay": {"trouble": "a job ran on another device: it was granted GPU-a but is running on CPU cores"}},
-            {}, "selfplay", "a job ran on another device", "fix this first",
+            {"selfplay": {"trouble": "a job ran on the wrong device: it was granted GPU-a but is running "
+            "on CPU cores"}},
+            {}, "selfplay", "a job ran on the wrong device", "selfplay could not be measured",
         ),
-        ({"training": {"trouble": "a job ended: no memory"}}, {}, "training", "a job ended: no memory", "fix this"),
+        ({"training": {"trouble": "a job "
+        "ended: no memory"}}, {}, "training", "a job ended: no memory", "training could"),
     ],
 )  # fmt: skip
 def test_each_fault_is_named_with_its_figure_and_what_to_do(

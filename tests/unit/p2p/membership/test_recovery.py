@@ -236,7 +236,7 @@ def test_a_follower_leaves_too(tmp_path: Path):
     keep_facts(folder, {NAME_FACT: "w", FACT: OLD, FOLLOWS_FACT: True})
     done = CliRunner().invoke(app, ["voters", "leave", "--data-dir", str(tmp_path)], input="w\n")
     assert done.exit_code == 0, done.output
-    assert "its log is kept" not in done.output
+    assert "its old log is kept" not in done.output
 
 
 def test_the_last_command_decides_of_a_client_as_it_did_before(tmp_path: Path):
