@@ -157,7 +157,7 @@ class Watcher:
         rows = (await self.get(f"{self._urls[0]}/games?limit=1") or {}).get("games")
         if rows and await self.get(f"{self._urls[0]}/games/{rows[0]['id']}"):
             await self._page.js(f"location.hash = 'games/{rows[0]['id']}/20'")
-            await self._page.until("document.querySelector('.middle .board ellipse')")
+            await self._page.until("document.querySelector('.middle .board')")
             self._run.replayed_s, self._requests = self.now_s, []
             await self._page.js("location.hash = 'overview'")
 
