@@ -84,7 +84,7 @@ def read_yaml(path: Path, name: str) -> dict[str, Entry]:
     if top is None or (top.below is None and top.value is None):
         return {}
     if top.below is None:
-        raise ConfigError(f"{name}: contains no settings; add sections such as `training:` with `steps: 1500` under it")
+        raise ConfigError(f"{name} contains no settings; add sections such as `training:` with `steps: 1500` under it")
     return top.below
 
 

@@ -97,7 +97,7 @@ class Database:
 
     def _open(self) -> sqlite3.Connection:
         if self.path.stat().st_size == 0:
-            raise StorageError(f"{self.path}: is damaged (the file is empty); {self._form.damaged}")
+            raise StorageError(f"{self.path} is damaged (the file is empty); {self._form.damaged}")
         uri = f"file:{quote(str(self.path))}?mode=rw"
         connection = connect(uri)
         try:
@@ -112,10 +112,10 @@ class Database:
         (owner,) = connection.execute("PRAGMA application_id").fetchone()
         (version,) = connection.execute("PRAGMA user_version").fetchone()
         if owner != self._form.application_id:
-            raise StorageError(f"{self.path}: belongs to another program; {self._form.damaged}")
+            raise StorageError(f"{self.path} belongs to another program; {self._form.damaged}")
         if version != self._form.version:
             raise StorageError(
-                f"{self.path}: has format version {version}, but this program reads version {self._form.version}: "
+                f"{self.path} has format version {version}, but this program reads version {self._form.version}: "
                 "use the program that wrote it"
             )
 
@@ -127,7 +127,7 @@ class Database:
         make_folder(self.path.parent)
         if Path(f"{self.path}-wal").exists() and not self.path.exists():
             raise StorageError(
-                f"{self.path}: is missing, but its -wal file exists; restore the database, or move the -wal and "
+                f"{self.path} is missing, but its -wal file exists; restore the database, or move the -wal and "
                 "-shm files elsewhere too"
             )
         aside = self.path.with_name(f"{TEMPORARY}{self.path.name}-{secrets.token_hex(4)}")

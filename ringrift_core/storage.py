@@ -21,7 +21,7 @@ FLUSHED_BYTES = 1 << 22
 TEMPORARY = ".tmp-"  # prefix of the names of unfinished files
 ADVICE = {
     errno.ENOSPC: "the disk is full: free some space",
-    errno.EDQUOT: "the disk quota is exceeded: free some space",
+    errno.EDQUOT: "disk quota exceeded: free some space",
     errno.EACCES: "make the folder writable by this user",
     errno.EPERM: "make the folder writable by this user",
     errno.EROFS: "the file system is read-only: choose another folder",

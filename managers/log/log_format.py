@@ -128,12 +128,12 @@ def _salt(content: bytes, magic: bytes, number: int, name: str) -> bytes:
     _, version, salt, found = HEAD.unpack(fields)
     if version != VERSION:
         raise StorageError(
-            f"{name}: has format version {version}, but this program reads version {VERSION}: use the program "
+            f"{name} has format version {version}, but this program reads version {VERSION}: use the program "
             "that wrote it"
         )
     if found != number:
         raise StorageError(
-            f"{name}: the file was written for record {found}, but its name gives a different number; {MEND}"
+            f"{name} was written for record {found} of the log, but its name gives another number; {MEND}"
         )
     return bytes(salt)
 

@@ -175,7 +175,7 @@ class NodeStore:
 
     def _opened(self) -> sqlite3.Connection:
         if self._connection is None:
-            raise StorageError(f"{self.path}: is not open")
+            raise StorageError(f"{self.path} is not open")
         return self._connection
 
     def _connect(self) -> None:
@@ -185,10 +185,10 @@ class NodeStore:
         (version,) = connection.execute("PRAGMA user_version").fetchone()
         (tables,) = connection.execute("SELECT count(*) FROM sqlite_master").fetchone()
         if owner != APPLICATION_ID and (owner or version or tables):
-            raise StorageError(f"{self.path}: belongs to another program; {DAMAGED}")
+            raise StorageError(f"{self.path} belongs to another program; {DAMAGED}")
         if version > len(MIGRATIONS):
             raise StorageError(
-                f"{self.path}: has format version {version}, but this program supports {len(MIGRATIONS)}: use the "
+                f"{self.path} has format version {version}, but this program supports {len(MIGRATIONS)}: use the "
                 "program that wrote it, or move the file aside; the node can run without its contents"
             )
         found = [str(row[0]) for row in connection.execute("PRAGMA quick_check(1)")]

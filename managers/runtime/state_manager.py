@@ -177,7 +177,7 @@ class StateManager:
         call = _Call(loop, loop.create_future(), action, read)
         with self._turn:  # only ever held briefly
             if not self._open:
-                raise StorageError(f"{self._store.path}: is closed")
+                raise StorageError(f"{self._store.path} is closed")
             if len(self._waiting) >= WAITING_MAX:
                 raise BusyError(f"{WAITING_MAX} calls are already waiting for {self._store.path}; try again")
             self._waiting.append(call)

@@ -443,7 +443,7 @@ def net_new(
     game: GameOption = None,
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
-    size: Annotated[str | None, typer.Option(help=f"{SIZES} (default: nano, or as large as --from).")] = None,
+    size: Annotated[str | None, typer.Option(help=f"{SIZES} (default: the size of --from, otherwise nano).")] = None,
     seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed of the weights.")] = 0,
     start: Annotated[
         Path | None,

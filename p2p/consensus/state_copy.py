@@ -30,4 +30,4 @@ def read_copy(path: Path) -> Base | None:
     try:
         return decode_base(read_bounded(path, 2 * DUMP_BYTES_MAX))
     except ValueError as error:
-        raise StorageError(f"{path}: is damaged ({error}); run the recovery on another node") from error
+        raise StorageError(f"{path} is damaged ({error}); run the recovery on another node") from error

@@ -88,7 +88,7 @@ class RaftStore:
             for content in _joined(records):
                 self._read_change(unpack(content), lost=lost)
         except ValueError as error:
-            raise StorageError(f"{self._where}: does not contain a voter's log ({error}); move it away") from error
+            raise StorageError(f"{self._where} does not contain a voter's log ({error}); move it aside") from error
         self._durable_meta = self._meta
         self._durable_entries = len(self._entries)
         self._bytes = sum(len(command) for command, _, _ in self._entries)
@@ -144,9 +144,9 @@ class RaftStore:
     def found(self, version: int, dump: bytes, voters: Collection[str]) -> None:
         """Start a group from a snapshot, durably; RulesError when the store has one already, StorageError as `sync`."""
         if not self.blank:
-            raise RulesError(f"{self._where}: already holds the state of a Raft group; use an empty folder")
+            raise RulesError(f"{self._where} already holds the state of a Raft group; use an empty folder")
         if len(self._entries) > 1:
-            raise RulesError(f"{self._where}: already holds log entries of a Raft group; use an empty folder")
+            raise RulesError(f"{self._where} already holds log entries of a Raft group; use an empty folder")
         base = Base.founding(version, dump, tuple(sorted(voters)))
         self.clear()
         self.add(*base.before)

@@ -94,7 +94,7 @@ def folder(root: Path, *, held: bool) -> FolderFacts:
     try:
         faults, installed = models_found(paths.models, held=held)
     except (StorageError, OSError) as error:
-        advice = "repair the file or move it away; the node will rebuild its index from the nets"
+        advice = "repair the file or move it aside; the node will rebuild its index from the nets"
         return facts.model_copy(update={"faults": (fail("models", str(error), advice),)})
     not_installed = [
         f"{game}: the champion is {sha256[:10]}, but {installed.get(game, 'none')[:10]} is installed"

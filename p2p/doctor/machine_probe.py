@@ -46,7 +46,7 @@ def disk_found(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_
             advice = ADVICE.get(error.errno or 0, "check the disk")
             trouble = f"{folder}: cannot be written ({error.strerror}); {advice}"
     elif not standing.is_dir():
-        trouble = f"{standing}: is not a folder"
+        trouble = f"{standing} is not a folder"
     elif not os.access(standing, os.W_OK | os.X_OK):
         trouble = f"{folder}: cannot be created, because {standing} is not writable by this user"
     return DiskFacts(

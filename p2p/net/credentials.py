@@ -135,7 +135,7 @@ def _load(variable: str, setting: str, path: Path | None, environment: Mapping[s
     except (StorageError, ValueError) as error:
         raise ConfigError(f"{setting}: {error}; {ADVICE}") from error
     if variable in text:  # VARIABLE=TOKEN would pass as a token
-        raise ConfigError(f"{setting}: {path}: contains the name {variable}; the file must contain only the token")
+        raise ConfigError(f"{setting}: {path} contains the name {variable}; the file must contain only the token")
     return text, f"{setting}: {path}"
 
 

@@ -71,7 +71,7 @@ def node_key(data_dir: Path) -> NodeKey:
         return decode_key(read_private(path, FILE_BYTES_MAX))
     except ValueError:
         raise StorageError(
-            f"{path}: is damaged; restore it from a backup, or move it away: the node will then get a new key and "
+            f"{path} is damaged; restore it from a backup, or move it aside: the node will then get a new key and "
             "must rejoin its cluster"
         ) from None
 

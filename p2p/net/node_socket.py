@@ -81,7 +81,7 @@ def make_private(folder: Path) -> None:
     except OSError as error:
         raise StorageError(f"{folder}: cannot be created ({error.strerror})") from error
     if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid():
-        raise StorageError(f"{folder}: is not a folder owned by this user; remove it")
+        raise StorageError(f"{folder} is not a folder owned by this user; remove it")
     if stat.S_IMODE(found.st_mode) & 0o077:
         raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
 

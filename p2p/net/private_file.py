@@ -29,9 +29,9 @@ def read_private(path: Path, size_max: int) -> bytes:
     try:
         found = os.fstat(handle)
         if not stat.S_ISREG(found.st_mode):
-            raise StorageError(f"{path}: is not a file; move it away")
+            raise StorageError(f"{path} is not a file; move it aside")
         if found.st_uid not in {os.getuid(), 0}:
-            raise StorageError(f"{path}: belongs to another user; create your own")
+            raise StorageError(f"{path} belongs to another user; create your own")
         if stat.S_IMODE(found.st_mode) & OTHERS:
             raise StorageError(
                 f"{path}: readable by other users: create a new one, or run chmod 600 on it if nobody has read it"
@@ -85,11 +85,11 @@ def make_private_folder(folder: Path) -> None:
         advice = ADVICE.get(error.errno or 0, "check the disk")
         raise StorageError(f"{folder}: cannot be created ({error.strerror}); {advice}") from error
     if not stat.S_ISDIR(found.st_mode):
-        raise StorageError(f"{folder}: is a file, not a folder; move it away")
+        raise StorageError(f"{folder} is a file, not a folder; move it aside")
     if (found.st_uid != os.getuid() or stat.S_IMODE(found.st_mode) & OTHERS) and (why := why_no_secrets(folder.parent)):
         raise StorageError(why)
     if found.st_uid != os.getuid():
-        raise StorageError(f"{folder}: belongs to another user; choose another folder")
+        raise StorageError(f"{folder} belongs to another user; choose another folder")
     if stat.S_IMODE(found.st_mode) & OTHERS:
         raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
 

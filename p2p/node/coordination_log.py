@@ -48,7 +48,7 @@ def logging_to(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Ite
         handler, file = BoundedHandler(waiting), FileHandler(folder / NAME)
     except OSError as error:
         raise StorageError(
-            f"{folder / NAME}: cannot be written ({error.strerror}); move it away so that a new log can be created"
+            f"{folder / NAME}: cannot be written ({error.strerror}); move it aside so that a new log can be created"
         ) from error
     file.setFormatter(LineFormatter())
     file.addFilter(SecretsFilter(secrets))

@@ -101,7 +101,7 @@ def kind_of(folder: NodeFolder, known: Mapping[str, object]) -> ConsensusMode:
     """
     if (folder.log / RECOVERED).exists() and not folder.group.exists():
         raise StorageError(
-            f"{folder.root}: has an unfinished recovery; complete it with: ringrift-p2p voters recover --data-dir "
+            f"{folder.root} has an unfinished recovery; complete it with: ringrift-p2p voters recover --data-dir "
             f"{folder.root}"
         )
     if has_group(folder):

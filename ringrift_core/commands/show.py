@@ -64,9 +64,9 @@ def find_record(path: Path, game_id: str | None) -> GameRecord:
             return record
         ids.append(str(record.get("id")))
     if not ids:
-        raise StorageError(f"{path}: contains no game")
+        raise StorageError(f"{path} contains no game")
     more = f" and {len(ids) - 5} more" if len(ids) > 5 else ""
-    raise StorageError(f"{path}: has no game {game_id!r}; it contains {', '.join(ids[:5])}{more}")
+    raise StorageError(f"{path} has no game {game_id!r}; it contains {', '.join(ids[:5])}{more}")
 
 
 def recorded_game(path: Path) -> GameRecord:
@@ -81,7 +81,7 @@ def match_record(path: Path, game: str) -> GameRecord:
     """Game number `game` of a stored match; StorageError when there is none or it cannot be played."""
     match = read_match(path)
     if not (game.isdecimal() and len(game) < 10) or int(game) >= len(match.games):
-        raise StorageError(f"{path}: has no game {game!r}; its {len(match.games)} games are numbered from 0")
+        raise StorageError(f"{path} has no game {game!r}; its {len(match.games)} games are numbered from 0")
     played = Game.start(match.config_key)
     try:
         for decision in match.games[int(game)].decisions:

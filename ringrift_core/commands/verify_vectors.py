@@ -105,7 +105,7 @@ def verify_file(path: Path) -> tuple[VectorCounts, str]:
     tally, first = VectorCounts(), ""
     document = _load(path)
     if not isinstance(document.get("vectors"), list):
-        raise StorageError(f"{path}: has no 'vectors' list")
+        raise StorageError(f"{path} has no 'vectors' list")
     for vector in document["vectors"]:
         tally.vectors += 1
         name = str(vector.get("id")) if isinstance(vector, dict) else repr(vector)

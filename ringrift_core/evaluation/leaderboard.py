@@ -60,7 +60,7 @@ def read_tally(paths: list[Path], key: ConfigKey | None = None) -> Tally:
     if not found:
         raise StorageError(f"{where}: no stored matches; play some with ringrift tournament --out FOLDER")
     if key is None and len(found) > 1:
-        raise StorageError(f"{where}: contains matches of {', '.join(found)}; choose one with --game")
+        raise StorageError(f"{where} contains matches of {', '.join(found)}; choose one with --game")
     wanted = str(key) if key else next(iter(found))
     if wanted not in found:
         raise StorageError(f"{where}: no stored matches of {wanted}, only of {', '.join(found)}")

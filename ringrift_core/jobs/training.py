@@ -335,13 +335,13 @@ class Run:
         path = self._spec.out / STATE
         state = read_state(path)
         if state.run != self._identity:
-            raise StorageError(f"{path}: belongs to another run; choose another folder")
+            raise StorageError(f"{path} belongs to another run; choose another folder")
         try:
             self._trainer.resume(state.trainer)
         except (LookupError, RuntimeError, ValueError, TypeError, AttributeError) as error:
             reason = str(error).splitlines()[0] if str(error) else type(error).__name__
             raise StorageError(
-                f"{path}: does not match the net being trained, so the run cannot resume: {reason}"
+                f"{path} does not match the net being trained, so the run cannot resume: {reason}"
             ) from error
         self._stream.cursor = state.cursor
         self._report("resumed")

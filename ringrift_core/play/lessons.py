@@ -198,7 +198,7 @@ LESSONS = (
                 "Under your ring on -4,4 lies one of your opponent's. Pay with the stack that has two of your rings.",
             ),
         ),
-        success="You gained four cells of territory, and the ring you paid scored for you.",
+        success="You gained four cells of territory, and the ring you spent counts toward your score.",
     ),
     Lesson(
         id="long-line",

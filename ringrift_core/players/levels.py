@@ -42,7 +42,7 @@ LEVELS = {  # temperature, simulations and Elo, the weakest first
     "hex8_4p": _ladder((4.0, 0, 840), (1.15, 0, 1070), (0.2, 0, 1210), (0.0, 20, 1390)),
     "hexagonal_2p": _ladder((1.2, 0, 900), (0.75, 0, 1140), (0.3, 0, 1410), (0.0, 20, 1660)),
     "hexagonal_3p": _ladder((2.5, 0, 950), (1.1, 0, 1100), (0.2, 0, 1270), (0.0, 20, None)),
-    "hexagonal_4p": _ladder((2.5, 0, None), (1.1, 0, None), (0.2, 0, None), (0.0, 20, None)),
+    "hexagonal_4p": _ladder((2.5, 0, 900), (1.1, 0, 1080), (0.2, 0, 1290), (0.0, 20, 1470)),
 }
 
 

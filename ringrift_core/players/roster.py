@@ -200,7 +200,7 @@ def _parse(text: str) -> tuple[str, int | float | None]:
     if unit:
         seconds = float(whole + (part or ""))
         if not 0 < seconds <= SECONDS_MAX:
-            raise RulesError(f"{text!r}: a search must last more than 0 and at most {SECONDS_MAX:g} seconds")
+            raise RulesError(f"{text!r}: the search time must be above 0 and at most {SECONDS_MAX:g} seconds")
         return name, seconds
     if part or int(whole) > SIMS_MAX:
         raise RulesError(f"{text!r}: a search is limited to {SIMS_MAX} simulations; for a time in seconds, append s")

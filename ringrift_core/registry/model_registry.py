@@ -75,7 +75,7 @@ class ModelRegistry:
         measured = None if metrics is None else plain_json(metrics)
         content, sha256, known = self._look_up(path)
         if known is not None and key not in {None, known.key}:
-            raise StorageError(f"{path}: contains a net for {known.key}, not {key}")
+            raise StorageError(f"{path} contains a net for {known.key}, not {key}")
         described = _load(path, sha256, key) if known is None else None
         utc_text(now)
         make_folder(self._files.root)

@@ -136,7 +136,7 @@ class ShardStore:
         counts = shard.manifest.counts
         if (shard.manifest.blob.sha256, counts.games, counts.samples) != (wanted.sha256, wanted.games, wanted.samples):
             raise StorageError(
-                f"{paths[0]}: differs from the shard listed in this run's training data; restore the original, or "
+                f"{paths[0]} differs from the shard listed in this run's training data; restore the original, or "
                 "start a new run"
             )
         return shard

@@ -550,7 +550,7 @@ def test_a_state_that_does_not_fit_the_net_is_refused(tmp_path, data, spoil):
     state = read_state(asked.out / "state.pt")
     spoil(state.trainer)
     write_state(asked.out / "state.pt", state)
-    with pytest.raises(StorageError, match=r"state\.pt: does not match the net"):
+    with pytest.raises(StorageError, match=r"state\.pt does not match the net"):
         train(asked)
 
 

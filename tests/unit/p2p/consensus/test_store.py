@@ -169,7 +169,7 @@ def test_a_lost_base_is_not_taken_for_a_blank_store(entries):
         store.sync()
     store.close()
     damage(disk, 1)
-    with pytest.raises(StorageError, match="move it away"):
+    with pytest.raises(StorageError, match="move it aside"):
         opened(disk)
 
 
@@ -241,5 +241,5 @@ def test_a_log_of_something_else_is_refused_with_advice(record):
     log.recover()
     log.append([record])
     log.close()
-    with pytest.raises(StorageError, match="move it away"):
+    with pytest.raises(StorageError, match="move it aside"):
         opened(disk)

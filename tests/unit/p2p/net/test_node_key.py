@@ -76,7 +76,7 @@ def test_a_damaged_key_is_said_and_kept(tmp_path: Path):
     node_key(tmp_path)
     path = key_file(tmp_path)
     path.write_bytes(b"nonsense")
-    with pytest.raises(StorageError, match="damaged; restore it from a backup, or move it away"):
+    with pytest.raises(StorageError, match="damaged; restore it from a backup, or move it aside"):
         node_key(tmp_path)
     assert path.read_bytes() == b"nonsense"
     path.write_bytes(b"x" * 2000)

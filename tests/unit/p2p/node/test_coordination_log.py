@@ -52,7 +52,7 @@ def test_debug_writes_down_more(tmp_path: Path):
 
 def test_a_log_that_cannot_be_opened_is_said_with_its_name(tmp_path: Path):
     (tmp_path / "coordination.log").mkdir()
-    message = r"coordination.log: cannot be written \(Is a directory\); move it away"
+    message = r"coordination.log: cannot be written \(Is a directory\); move it aside"
     with pytest.raises(StorageError, match=message), logging_to(tmp_path, debug=False):
         pass
 
