@@ -27,6 +27,7 @@ WORDINGS = tuple(
         (r"(the folder of \S+ has another key): bring back (.+) work in (.+)", r"\1: restore \2 use \3"),
         (r"decided in epoch (\d+); this is epoch (\d+)", r"decided in epoch \1, but the current epoch is \2"),
         (r"(\S+) has asked command (\d+) since", r"\1 has already sent the later command \2"),
+        (r"won (.+) games is not what this gauntlet was asked for: (.+)", r"invalid result: \1 games won; expected \2"),
         (r"only the champion is watched", "a canary job can only test the champion"),
         (r"(\S+) meets no champion", r"\1 has no champion to play against"),
         (r"this is the cluster (\S+) already", r"the cluster already has the id \1"),

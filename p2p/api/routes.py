@@ -200,13 +200,14 @@ GAME_ROUTES = (
     Route("POST", "/play/{id}/ply", READERS, "play one of the legal plies", play.PlayState, PlyForm),
     Route("POST", "/play/{id}/undo", READERS, "undo the last choice in the current turn", play.PlayState,
           forms.EmptyForm),
-    Route("POST", "/play/{id}/takeback", READERS, "undo a person's latest turn, and the replies to it", play.PlayState,
+    Route("POST", "/play/{id}/takeback", READERS, "undo the human player's last turn and "
+    "all later moves", play.PlayState,
           forms.EmptyForm),
     Route("POST", "/play/{id}/resign", READERS, "resign the game for the person whose turn it is", play.PlayState,
           forms.EmptyForm),
     Route("POST", "/play/{id}/hint", READERS, "search the current position for the best plies", play.HintAnswer,
           forms.EmptyForm),
-    Route("POST", "/play/{id}/save", READERS, "save a finished game to the recorded games", play.GameRow,
+    Route("POST", "/play/{id}/save", READERS, "save a finished game, so that /games lists it", play.GameRow,
           forms.EmptyForm),
     Route("DELETE", "/play/{id}", READERS, "end a game", play.PlayEndAnswer),
     get("/lessons", "the lessons, with the rules that they teach", play.LessonsAnswer),
@@ -220,7 +221,7 @@ GAME_ROUTES = (
 )  # fmt: skip
 
 MOVE_ROUTES = (  # `ringrift serve` has them too
-    Route("POST", "/move", READERS, "the ply that a given level or player chooses in a position", serving.MoveAnswer,
+    Route("POST", "/move", READERS, "the move of a net or a difficulty level in a position", serving.MoveAnswer,
           serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
     Route("POST", "/analysis", READERS, "like /move, but with a longer search and with all plies that were considered",
           serving.MoveAnswer, serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),

@@ -288,7 +288,8 @@ SCRIPTS = (
     Documented("scripts/unified_cluster_monitor.py", f"{LOOP} `--watch`"),
     Documented(
         "scripts/launch_daemons.py",
-        f"{LOOP} runs them all; `ringrift daemons` (`--all`, `--sync`, `--training-only`, `--status`)",
+        f"{LOOP} runs all daemons; control them with `ringrift daemons` (`--all`, `--sync`, "
+        f"`--training-only`, `--status`)",
     ),
     Documented("scripts/unified_data_sync.py", SYNC),
     Documented("scripts/cluster_orchestrator.py", "`ringrift-p2p` on every node"),

@@ -191,7 +191,7 @@ def check_peers(facts: Sequence[PeerFacts], own: str = "") -> list[CheckResult]:
         text = "; ".join(f"{', '.join(addresses)} in {cluster}" for cluster, addresses in clusters.items())
         advice = (
             "clusters are never merged: remove one cluster's nodes from the peers; if a node has adopted a "
-            "cluster id but not joined yet, run there: ringrift-p2p voters forget-id"
+            "cluster id but not joined yet, run `ringrift-p2p voters forget-id` on that node"
         )
         found.append(fail("clusters", text, advice))
     return found

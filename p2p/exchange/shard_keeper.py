@@ -107,7 +107,7 @@ class ShardKeeper:
         if seen == self._settled:
             return 0
         if unused := [ref for ref in contents.of("shard", None) if ref.guest in withdrawn]:
-            logger.warning("SHARD_SYNC: deleting %d shards of guests whose games are no longer used", len(unused))
+            logger.warning("SHARD_SYNC: deleting %d shards from guest nodes whose games were withdrawn", len(unused))
             await asyncio.to_thread(delete_shards, self._folder, unused)
         mine = [ref for ref in contents.of("shard", None) if ref.guest not in withdrawn]
         holders = await asyncio.to_thread(self._holders, alive)

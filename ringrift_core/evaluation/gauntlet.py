@@ -89,7 +89,7 @@ class GauntletSettings:
             least = min(least, most)
         if not 0 < least <= most:
             raise RulesError(
-                f"games come in blocks of {players}, one per seat rotation: no whole number of blocks gives "
+                f"the number of games must be a multiple of {players}, so that the seats rotate; none fits "
                 f"{self.games or 1} to {self.games_max} games; raise the maximum"
             )
         return least, most

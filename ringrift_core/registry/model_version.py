@@ -138,4 +138,4 @@ def _refuse_unplain(name: str, value: object, depth: int) -> None:
         if not math.isfinite(value):
             raise RulesError(f"{name}: {value} is not a finite number")
     elif value is not None and type(value) not in {str, int, bool}:
-        raise RulesError(f"{name}: {type(value).__name__} is not a plain value")
+        raise RulesError(f"{name}: {type(value).__name__} cannot be stored; use a string, number, list or dict")

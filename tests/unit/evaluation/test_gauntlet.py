@@ -142,9 +142,9 @@ def test_what_makes_no_gauntlet_is_refused(tmp_path: Path):
         run(tmp_path, strong(), opponents_of(HEX), games_max=2050)
     with pytest.raises(RulesError, match="the maximum of 10 games is below the minimum of 20"):
         run(tmp_path, strong(), opponents_of(HEX), games=20, games_max=10)
-    with pytest.raises(RulesError, match=r"blocks of 2, .*: no whole number of blocks gives 1 to 1 games"):
+    with pytest.raises(RulesError, match=r"multiple of 2, .*; none fits 1 to 1 games"):
         run(tmp_path, strong(), opponents_of(HEX), games_max=1)
-    with pytest.raises(RulesError, match="no whole number of blocks gives 7 to 7 games"):
+    with pytest.raises(RulesError, match="none fits 7 to 7 games"):
         run(tmp_path, strong(), opponents_of(HEX), games=7, games_max=7)
     with pytest.raises(RulesError, match="at least one game"):
         run(tmp_path, strong(), opponents_of(HEX), games=0)

@@ -299,7 +299,7 @@ def test_a_full_disk_is_said_and_the_job_goes_on_afterwards(tmp_path, monkeypatc
         ({"champion": "heuristic"}, "the candidate cannot also be the champion"),
         ({"anchors": ["heuristic"]}, "the candidate cannot also be the anchor"),
         ({"games": 50}, "the maximum of 24 games is below the minimum of 50"),
-        ({"games": 1, "games_max": 1}, "no whole number of blocks"),
+        ({"games": 1, "games_max": 1}, "must be a multiple of 2"),
         ({"qualify_games": 5000}, "the book of hex8_2p has 1024 openings"),
         ({"rates": {"random": 0.9999999999999999}}, "a threshold must be a share between 0 and 1"),
     ],
