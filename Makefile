@@ -64,51 +64,51 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.sim.gossip_runs --seeds 20 --nodes 1000 --scenario killed
 	$(BIN)/python -m tests.sim.rental_runs --seeds 1000
 	rm -rf $(OUT)/rented
-	$(BIN)/python -m tests.e2e.rented_cluster $(OUT)/rented
-	$(BIN)/python -m tests.e2e.node_soak --minutes 20
+	$(BIN)/python -m tests.soak.rented_cluster $(OUT)/rented
+	$(BIN)/python -m tests.soak.node_soak --minutes 20
 	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/e2e/test_serve.py -k guide
 	RINGRIFT_TEST_SCALE=25 $(BIN)/python -m pytest tests/e2e/test_faulty_nodes.py tests/e2e/test_removed_voter.py
 	$(BIN)/ringrift warmup
 	rm -rf $(OUT)/killed-loop
-	$(BIN)/python -m tests.e2e.loop_killer $(OUT)/killed-loop --kills 50
+	$(BIN)/python -m tests.soak.loop_killer $(OUT)/killed-loop --kills 50
 	rm -rf $(OUT)/killed-cluster
-	$(BIN)/python -m tests.e2e.cluster_killer $(OUT)/killed-cluster --kills 100
+	$(BIN)/python -m tests.soak.cluster_killer $(OUT)/killed-cluster --kills 100
 	rm -rf $(OUT)/peer-lists $(OUT)/stopped-raft
-	$(BIN)/python -m tests.e2e.peer_lists $(OUT)/peer-lists
-	$(BIN)/python -m tests.e2e.stopped_raft $(OUT)/stopped-raft --minutes 10
-	$(BIN)/python -m tests.e2e.tls_bodies --bodies 1000
+	$(BIN)/python -m tests.soak.peer_lists $(OUT)/peer-lists
+	$(BIN)/python -m tests.soak.stopped_raft $(OUT)/stopped-raft --minutes 10
+	$(BIN)/python -m tests.soak.tls_bodies --bodies 1000
 	rm -rf $(OUT)/slurm
-	$(BIN)/python -m tests.e2e.slurm_loop $(CURDIR)/$(OUT)/slurm
+	$(BIN)/python -m tests.soak.slurm_loop $(CURDIR)/$(OUT)/slurm
 	rm -rf $(OUT)/upgrade
-	$(BIN)/python -m tests.e2e.upgrade $(OUT)/upgrade/first --back
-	$(BIN)/python -m tests.e2e.upgrade $(OUT)/upgrade/second --back --released 29547593
+	$(BIN)/python -m tests.soak.upgrade $(OUT)/upgrade/first --back
+	$(BIN)/python -m tests.soak.upgrade $(OUT)/upgrade/second --back --released 29547593
 	rm -rf $(OUT)/dashboard
-	$(BIN)/python -m tests.e2e.dashboard_cluster $(OUT)/dashboard/cluster
-	$(BIN)/python -m tests.e2e.dashboard_games $(OUT)/dashboard/games
-	$(BIN)/python -m tests.e2e.dashboard_page
-	$(BIN)/python -m tests.e2e.first_minutes $(OUT)/dashboard/first
+	$(BIN)/python -m tests.soak.dashboard_cluster $(OUT)/dashboard/cluster
+	$(BIN)/python -m tests.soak.dashboard_games $(OUT)/dashboard/games
+	$(BIN)/python -m tests.soak.dashboard_page
+	$(BIN)/python -m tests.soak.first_minutes $(OUT)/dashboard/first
 	sh tests/get_web_servers.sh $(VENV)/web
-	$(BIN)/python -m tests.e2e.proxied_dashboard $(OUT)/dashboard/proxied
-	$(BIN)/python -m tests.e2e.dashboard_load $(OUT)/dashboard/load
-	$(BIN)/python -m tests.e2e.planted_causes $(OUT)/dashboard/causes
+	$(BIN)/python -m tests.soak.proxied_dashboard $(OUT)/dashboard/proxied
+	$(BIN)/python -m tests.soak.dashboard_load $(OUT)/dashboard/load
+	$(BIN)/python -m tests.soak.planted_causes $(OUT)/dashboard/causes
 	rm -rf $(OUT)/killed-voters
-	$(BIN)/python -m tests.e2e.voters_killer $(OUT)/killed-voters --rounds 20 --writes 1000
+	$(BIN)/python -m tests.soak.voters_killer $(OUT)/killed-voters --rounds 20 --writes 1000
 
 hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small internet of their own; some hours
 	$(BIN)/ringrift warmup
 	rm -rf $(OUT)/hosts
-	$(BIN)/python -m tests.e2e.servers $(OUT)/hosts/servers
-	$(BIN)/python -m tests.e2e.mixes $(OUT)/hosts/mixes
-	$(BIN)/python -m tests.e2e.lossy_path $(OUT)/hosts/lossy
-	$(BIN)/python -m tests.e2e.idle_cluster $(OUT)/hosts/idle
+	$(BIN)/python -m tests.soak.servers $(OUT)/hosts/servers
+	$(BIN)/python -m tests.soak.mixes $(OUT)/hosts/mixes
+	$(BIN)/python -m tests.soak.lossy_path $(OUT)/hosts/lossy
+	$(BIN)/python -m tests.soak.idle_cluster $(OUT)/hosts/idle
 	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/e2e/test_laptop.py
-	$(BIN)/python -m tests.e2e.upgrade $(OUT)/hosts/upgrade --hosts --back
+	$(BIN)/python -m tests.soak.upgrade $(OUT)/hosts/upgrade --hosts --back
 	sh tests/get_sshd.sh $(VENV)/sshd
-	$(BIN)/python -m tests.e2e.rollout $(OUT)/hosts/rollout
-	$(BIN)/python -m tests.e2e.debian $(CURDIR)/$(OUT)/hosts/debian
-	$(BIN)/python -m tests.e2e.rented_from_node $(OUT)/hosts/rented
-	$(BIN)/python -m tests.e2e.slurm_shared_disk $(OUT)/hosts/slurm
-	$(BIN)/python -m tests.e2e.cluster_killer $(OUT)/hosts/killed --hosts --kills 100
+	$(BIN)/python -m tests.soak.rollout $(OUT)/hosts/rollout
+	$(BIN)/python -m tests.soak.debian $(CURDIR)/$(OUT)/hosts/debian
+	$(BIN)/python -m tests.soak.rented_from_node $(OUT)/hosts/rented
+	$(BIN)/python -m tests.soak.slurm_shared_disk $(OUT)/hosts/slurm
+	$(BIN)/python -m tests.soak.cluster_killer $(OUT)/hosts/killed --hosts --kills 100
 
 fmt: $(VENV)/dev.stamp  ## format and fix what can be fixed
 	$(BIN)/ruff format .

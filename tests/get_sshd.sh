@@ -1,5 +1,5 @@
 #!/bin/sh
-# Unpacks sshd of Debian or Ubuntu into the folder $1, for the rollout to machines of tests/e2e/rollout.py. Installs and
+# Unpacks sshd of Debian or Ubuntu into the folder $1, for the rollout to machines of tests/soak/rollout.py. Installs and
 # starts nothing on this machine.
 [ ! -x "$1/sshd" ] || exit 0
 mkdir -p "$1" && to=$(cd "$1" && pwd) || exit 0

@@ -9,7 +9,7 @@ from enum import StrEnum
 
 CLUSTER, COORDINATION, DEPLOYMENT = "cluster-integration", "coordination", "deployment"
 ORCHESTRATOR, RUNBOOK = "orchestrator-selection", "promotion-runbook"
-SYSTEMD = "tests/e2e/debian.py runs it in a Debian of its own"
+SYSTEMD = "tests/soak/debian.py runs it in a Debian of its own"
 LAUNCHD = "tests/deploy/test_services.py runs it with a script for launchctl"
 Edits = tuple[tuple[str, str], ...]
 

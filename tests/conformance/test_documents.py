@@ -20,7 +20,7 @@ from p2p.client.events import RemoteRouter
 from tests.conformance.document_rows import ROWS, SYSTEMD, Row, When
 from tests.conformance.documented_node import DocumentedNode, documented_node
 from tests.conformance.snippets import Snippet, commands, snippets
-from tests.e2e.debian import LOOP, NODE, SERVICES
+from tests.soak.debian import LOOP, NODE, SERVICES
 from tests.tidy import ROOT
 
 FOLDER = Path(os.environ.get("RINGRIFT_DOCUMENTS") or ROOT.parent / "shared" / "documents")

@@ -10,8 +10,8 @@ import pytest
 
 from managers.runtime.gpu_probe import GpuProbe
 from tests.cards.shared_card import busy_share
-from tests.e2e.card_node import playing_node, plug_in
 from tests.e2e.loop_process import GAME
+from tests.soak.card_node import playing_node, plug_in
 from tests.waiting import until
 
 CORES = 8

@@ -11,7 +11,7 @@ from tests.tidy import ROOT
 
 def killed(folder: Path, *arguments: str) -> dict[str, Any]:
     """The last line of the killer, and its exit code."""
-    command = [sys.executable, "-m", "tests.e2e.loop_killer", str(folder), *arguments]
+    command = [sys.executable, "-m", "tests.soak.loop_killer", str(folder), *arguments]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=280, check=False)
     assert done.stdout, done.stderr
     report: dict[str, Any] = json.loads(done.stdout.splitlines()[-1])

@@ -8,10 +8,10 @@ import pytest
 
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.registry.model_files import digest_of
-from tests.e2e.cluster_killer import learning_settings
-from tests.e2e.servers import GAME, Servers, crown, hindered, servers, voting
 from tests.mesh_cluster import Answer
 from tests.property import SCALE
+from tests.soak.cluster_killer import learning_settings
+from tests.soak.servers import GAME, Servers, crown, hindered, servers, voting
 
 COMPUTES = ("node.disable_local_tasks=false", "node.cores=1")
 
@@ -25,7 +25,7 @@ def cluster(tmp_path: Path) -> Iterator[Servers]:
         pytest.skip(f"SKIPPED LOUDLY: {why}")
     with servers(tmp_path, {**dict.fromkeys("abc", "public"), "l": "nat"}) as made:
         made.settings = [*learning_settings(), "node.disable_local_tasks=true"]
-        made.module = ("-m", "tests.e2e.cluster_node")
+        made.module = ("-m", "tests.soak.cluster_node")
         for name in "abc":
             made.start(name)
         made.until(voting)

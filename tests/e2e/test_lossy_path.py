@@ -1,4 +1,4 @@
-"""A path that drops large packets in one direction; tests/e2e/lossy_path.py has a whole cluster behind one."""
+"""A path that drops large packets in one direction; tests/soak/lossy_path.py has a whole cluster behind one."""
 
 import os
 import subprocess
@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from tests.e2e.lossy_path import MTU, drop_large_packets
-from tests.e2e.servers import HOSTS, hindered, hosts
+from tests.soak.lossy_path import MTU, drop_large_packets
+from tests.soak.servers import HOSTS, hindered, hosts
 
 SERVER = """
 from aiohttp import web

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.e2e.node_soak import Sample, grown, judged, rise_of
+from tests.soak.node_soak import Sample, grown, judged, rise_of
 
 SECONDS = 1200
 

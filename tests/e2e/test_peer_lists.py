@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.peer_lists import LISTS, Watch, start
 from tests.mesh_cluster import Cluster, agreed
+from tests.soak.peer_lists import LISTS, Watch, start
 
 DOCTOR_S = 60.0
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from tests.clouds.market import Fault, Host
-from tests.e2e.rented_machines import Owner, RentedMachines, joined
+from tests.soak.rented_machines import Owner, RentedMachines, joined
 
 
 def test_one_command_rents_a_cluster_and_another_one_ends_it(tmp_path: Path):

@@ -15,7 +15,7 @@ import pytest
 
 from p2p.rental.order import PORT, machine_order
 from tests.clouds.container import Container
-from tests.e2e.servers import HOSTS, Servers, hindered, hosts, servers
+from tests.soak.servers import HOSTS, Servers, hindered, hosts, servers
 from tests.tidy import ROOT
 
 SOURCE_PORT = 9000

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.servers import healthy, hindered, outlive_the_leader, servers
+from tests.soak.servers import healthy, hindered, outlive_the_leader, servers
 
 
 def test_three_servers_by_address_are_three_healthy_voters_and_outlive_their_leader(tmp_path: Path):

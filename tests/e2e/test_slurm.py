@@ -1,4 +1,4 @@
-"""Jobs through a real Slurm; tests/e2e/slurm_loop.py has a whole loop, with faults."""
+"""Jobs through a real Slurm; tests/soak/slurm_loop.py has a whole loop, with faults."""
 
 import json
 import re

@@ -17,8 +17,8 @@ from ringrift_core.selfplay.manifest import Manifest
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import shards_in
 from ringrift_core.selfplay.unfinished_files import unfinished_in
-from tests.e2e.servers import promote
 from tests.mesh_cluster import SETTINGS, Cluster
+from tests.soak.servers import promote
 from tests.unit.registry.nets import saved_net
 
 GAME = "hex8_2p"

@@ -1,8 +1,8 @@
-"""Bodies over TLS arrive as they were sent; a short form of tests/e2e/tls_bodies.py."""
+"""Bodies over TLS arrive as they were sent; a short form of tests/soak/tls_bodies.py."""
 
 import asyncio
 
-from tests.e2e.tls_bodies import harmed
+from tests.soak.tls_bodies import harmed
 
 
 def test_bodies_of_all_sizes_arrive_unharmed_from_every_client():

@@ -1,4 +1,4 @@
-"""The guard behind real web servers; tests/e2e/proxied_dashboard.py has a cluster and a browser."""
+"""The guard behind real web servers; tests/soak/proxied_dashboard.py has a cluster and a browser."""
 
 import asyncio
 import json

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster_ledger import Ledger
+from tests.soak.cluster_ledger import Ledger
 
 JOB = {"work_id": "training-1", "work_type": "training"}
 A = {"node_id": "a"}

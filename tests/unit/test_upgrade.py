@@ -1,6 +1,6 @@
 """The upgrade soak finds lost and changed events."""
 
-from tests.e2e.upgrade import faults
+from tests.soak.upgrade import faults
 
 BEFORE = {"7.0": {"type": "MODEL_PROMOTED", "payload": {"reason": "by hand"}}}
 HALTED = {"9.0": {"type": "LOOP_HALTED", "payload": {"reason": "halt 1"}}}

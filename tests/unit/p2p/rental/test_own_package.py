@@ -1,4 +1,4 @@
-"""The package that a node serves; tests/e2e/rented_from_node.py installs it on a rented machine."""
+"""The package that a node serves; tests/soak/rented_from_node.py installs it on a rented machine."""
 
 import io
 import shutil

@@ -1,4 +1,4 @@
-"""The order of a rollout, and what happens when a machine fails; tests/e2e/rollout.py has real machines."""
+"""The order of a rollout, and what happens when a machine fails; tests/soak/rollout.py has real machines."""
 
 import asyncio
 from dataclasses import dataclass, field

@@ -1,0 +1,62 @@
+"""A node whose selfplay jobs lie: `python -m tests.soak.false_player OPTIONS`, with RINGRIFT_LIE.
+
+`random`: it plays at random, and reports honest searches. `winners`: it reports another winner. `targets`: another net
+searches than the shard names (RINGRIFT_OTHER_NET).
+"""
+
+import os
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from p2p.cli.node import main
+from p2p.node import orchestrator
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs import selfplay
+from ringrift_core.jobs.__main__ import main as run_job
+from ringrift_core.players.names import NET_FREE_DIGESTS
+from ringrift_core.players.roster import NamedEvaluator, judge_of
+from ringrift_core.selfplay.shard import read_shard, write_columns, write_shard
+
+JOB = (sys.executable, "-m", "tests.soak.false_player", "job")
+LIE, OTHER_NET = "RINGRIFT_LIE", "RINGRIFT_OTHER_NET"
+
+
+def turned(folder: Path, *written: Any) -> Path:
+    """A shard in which the other seat has won."""
+    path = write_shard(folder, *written)
+    made = read_shard(path)
+    for each in (path, path.with_suffix(".json")):
+        each.unlink()
+    return write_columns(folder, replace(made.columns, winners=3 - made.columns.winners), made.manifest.head)
+
+
+def under_its_name(model: str, key: ConfigKey, **options: Any) -> NamedEvaluator:
+    """Another net under the name of the one that is asked for."""
+    judge = judge_of(model, key, **options)
+    if judge.sha256 in NET_FREE_DIGESTS:
+        return judge
+    return replace(judge, evaluator=judge_of(os.environ[OTHER_NET], key, **options).evaluator)
+
+
+def lie(how: str) -> None:
+    """Let the selfplay of this process lie."""
+    match how:
+        case "random":
+            from tests.unit.selfplay.test_second_search import RandomMoves
+
+            setattr(selfplay, "Selfplay", RandomMoves)  # noqa: B010 - mypy refuses to assign to a class
+        case "winners":
+            setattr(selfplay, "write_shard", turned)  # noqa: B010
+        case "targets":
+            setattr(selfplay, "judge_of", under_its_name)  # noqa: B010
+
+
+if __name__ == "__main__":
+    if sys.argv[1:2] == ["job"]:
+        del sys.argv[1]
+        lie(os.environ[LIE])
+        sys.exit(run_job())
+    setattr(orchestrator, "job_command", lambda _settings: JOB)  # noqa: B010
+    main()
