@@ -23,10 +23,10 @@ class Level:
     name: str
     temperature: float  # of the policy; 0 always takes its best decision
     sims: int  # of a search, which replaces the temperature; 0: none
-    elo: int | None  # None: not measured
+    elo: int
 
 
-def _ladder(*rungs: tuple[float, int, int | None]) -> tuple[Level, ...]:
+def _ladder(*rungs: tuple[float, int, int]) -> tuple[Level, ...]:
     return tuple(Level(name, *rung) for name, rung in zip(NAMES, rungs, strict=True))
 
 
@@ -35,13 +35,13 @@ LEVELS = {  # temperature, simulations and Elo, the weakest first
     "square8_3p": _ladder((2.2, 0, 960), (1.1, 0, 1140), (0.2, 0, 1350), (0.0, 20, 1540)),
     "square8_4p": _ladder((2.4, 0, 1010), (1.1, 0, 1180), (0.2, 0, 1360), (0.0, 20, 1580)),
     "square19_2p": _ladder((1.2, 0, 1350), (0.75, 0, 1590), (0.3, 0, 1800), (0.0, 12, 1990)),
-    "square19_3p": _ladder((1.9, 0, 840), (1.0, 0, 1100), (0.45, 0, 1300), (0.0, 20, None)),
-    "square19_4p": _ladder((2.0, 0, 1020), (1.05, 0, 1160), (0.4, 0, 1260), (0.0, 20, None)),
+    "square19_3p": _ladder((1.9, 0, 840), (1.0, 0, 1100), (0.45, 0, 1300), (0.0, 20, 1590)),
+    "square19_4p": _ladder((2.0, 0, 1020), (1.05, 0, 1160), (0.4, 0, 1260), (0.0, 20, 1480)),
     "hex8_2p": _ladder((1.7, 0, 1020), (0.9, 0, 1240), (0.3, 0, 1450), (0.0, 20, 1740)),
     "hex8_3p": _ladder((5.0, 0, 810), (1.15, 0, 1030), (0.2, 0, 1210), (0.0, 20, 1400)),
     "hex8_4p": _ladder((4.0, 0, 840), (1.15, 0, 1070), (0.2, 0, 1210), (0.0, 20, 1390)),
     "hexagonal_2p": _ladder((1.2, 0, 900), (0.75, 0, 1140), (0.3, 0, 1410), (0.0, 20, 1660)),
-    "hexagonal_3p": _ladder((2.5, 0, 950), (1.1, 0, 1100), (0.2, 0, 1270), (0.0, 20, None)),
+    "hexagonal_3p": _ladder((2.5, 0, 950), (1.1, 0, 1100), (0.2, 0, 1270), (0.0, 20, 1430)),
     "hexagonal_4p": _ladder((2.5, 0, 900), (1.1, 0, 1080), (0.2, 0, 1290), (0.0, 20, 1470)),
 }
 

@@ -80,7 +80,7 @@ def test_a_higher_level_beats_a_lower_one():
 
 @pytest.mark.parametrize("game", LEVELS)
 def test_levels_are_listed_from_the_weakest_to_the_strongest(game):
-    elos = [level.elo for level in LEVELS[game] if level.elo is not None]
+    elos = [level.elo for level in LEVELS[game]]
     assert elos == sorted(elos)
 
 
