@@ -289,10 +289,7 @@ class TrainingSettings(Hyperparameters, Section):
         default=None,
         ge=1,
         le=256,
-        description=(
-            "threads that the first training run may use, even if it was assigned fewer cores; null: no more "
-            "threads than cores"
-        ),
+        description="threads that the first training run may use, even with fewer cores; null: one per core",
     )
 
 
@@ -543,10 +540,7 @@ class ExchangeSettings(Section):
         default=0,
         ge=0,
         le=1e6,
-        description=(
-            "Mbit/s limit for background shard transfers and for relaying; 0: no limit; values from 1 to 7 are "
-            "raised to 8"
-        ),
+        description="Mbit/s limit for background shard transfers and relaying; 0: no limit; 1 to 7 count as 8",
     )
     backup_folder: Folder | None = Field(
         default=None,

@@ -188,9 +188,7 @@ def selfplay(
     seed: Annotated[int | None, typer.Option(min=0, help="Seed of the run (default: a new one).")] = None,
     full_share: Annotated[
         float | None,
-        typer.Option(
-            help="Share of decisions that get a full search (default: 0.3 with 32 simulations or more, otherwise 1)."
-        ),
+        typer.Option(help="Share of decisions with a full search (default: 0.3 from 32 simulations, else 1)."),
     ] = None,
     cheap_sims: Annotated[
         int | None, typer.Option(min=0, help="Simulations per fast search (default: a quarter of --sims).")
@@ -250,9 +248,7 @@ def train(
     ] = None,
     steps: Annotated[
         int,
-        typer.Option(
-            min=0, help="Training steps (0: enough for two passes over the recent positions, limited by --passes)."
-        ),
+        typer.Option(min=0, help="Training steps (0: two passes over the recent positions, limited by --passes)."),
     ] = 0,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
     learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,

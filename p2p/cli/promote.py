@@ -50,12 +50,7 @@ def promote(
     force: ForceOption = False,
     reason: Annotated[str, typer.Option(help="Reason for --force or --rollback, kept in the history.")] = BY_HAND,
     sync_to_cluster: SyncOption = False,
-    rollback: Annotated[
-        bool,
-        typer.Option(
-            "--rollback", help="Restore an earlier champion, and block the current one from being promoted again."
-        ),
-    ] = False,
+    rollback: Annotated[bool, typer.Option("--rollback", help="Undo a promotion and block that net.")] = False,
     to_version: ToVersionOption = None,
     daemon: Annotated[bool, typer.Option("--daemon", help="Test and promote nets, without training.")] = False,
     interval: Annotated[float, typer.Option(min=1, help="Seconds between status lines with --daemon.")] = 300,

@@ -63,8 +63,8 @@ class MergedParts:
             if len(self.false) < FALSE_MAX:
                 self.false.add(merged.sha256)
             logger.warning(
-                "SHARD_MERGER: merged shard %s of %s lacks games from %d shards that it lists; keeping those "
-                "shards: %s",
+                "SHARD_MERGER: merged shard %s of %s is missing games from %d shards that it lists; keeping "
+                "those shards: %s",
                 *(merged.stem, ", ".join(nodes), len(parts) - len(found), answer.problem or "they differ"),
             )
         return found

@@ -390,10 +390,10 @@ def test_a_judgement_of_another_size_is_refused(states):
         Evaluation(good.logits, good.values[:, :1]),
         Evaluation(good.logits[:, None], good.values),
     ):
-        with pytest.raises(RulesError, match="evaluation"):
+        with pytest.raises(RulesError, match="the evaluator returned"):
             search.feed(bad)
     search.feed(good)
-    with pytest.raises(RulesError, match="evaluation"):
+    with pytest.raises(RulesError, match="the evaluator returned"):
         search.feed(good)  # it was taken already
 
 

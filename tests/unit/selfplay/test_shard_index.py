@@ -175,7 +175,7 @@ def test_a_folder_that_is_none_changes_nothing(index, folder, tmp_path):
 def test_a_damaged_index_is_said_with_what_to_do(folder, tmp_path, content):
     path = tmp_path / "shards.sqlite"
     path.write_bytes(content)
-    with pytest.raises(StorageError, match=r"shards\.sqlite: .*move it elsewhere .*the next scan rebuilds it"):
+    with pytest.raises(StorageError, match=r"shards\.sqlite\b.*move it elsewhere .*the next scan rebuilds it"):
         ShardIndex(path).scan(folder)
 
 

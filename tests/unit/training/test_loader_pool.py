@@ -132,7 +132,7 @@ def test_a_window_that_does_not_fill_a_batch_is_refused(tmp_path):
 def test_a_shard_that_vanished_is_named_in_one_line(data):
     stream = stream_of(data)
     (data / stream.window.shards[1].file).unlink()
-    with pytest.raises(StorageError, match=rf"^{stream.window.shards[1].file} belongs .* not found in .*run$"):
+    with pytest.raises(StorageError, match=rf"^{stream.window.shards[1].file} is part .* not found in .*run$"):
         taken(stream, 2, 70)
 
 

@@ -130,4 +130,4 @@ def test_a_part_says_what_it_plays_and_its_gauntlet_who_has_played():
     )
     cluster.do(Complete(job=part, fence=fence, outcome=PLAYED))
     around = Surroundings(cluster.state, cluster.now)
-    assert why_of(cluster.gauntlet(), around).endswith("); parts played by other nodes: 1 by b")
+    assert why_of(cluster.gauntlet(), around).endswith("champion; parts played by other nodes: 1 by b")

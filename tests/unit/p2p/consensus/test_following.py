@@ -449,7 +449,7 @@ def test_a_voter_that_is_behind_takes_nothing_back_unless_all_are_for_long():
                 version = follower.version
                 calls.down = {"v1"}
                 await until(lambda: "v2" in follower._reach.missed)
-                assert "behind" in follower._reach.missed["v2"]
+                assert "older than" in follower._reach.missed["v2"]
                 assert follower.version == version
                 follower._timing = replace(timing, behind_s=0.01)
                 await until(lambda: follower.version != version)

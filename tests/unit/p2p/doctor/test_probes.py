@@ -142,7 +142,7 @@ def test_a_gpu_that_the_node_had_before_is_missed(tmp_path: Path):
     KnownGpus(NodeFolder(tmp_path).known_gpus, None).missing([Gpu(0, "H100", "GPU-aaaaaaaa-1")], 1.0)
     before = NodeFolder(tmp_path).known_gpus.read_bytes()
     found = gpus_found(tmp_path, "no-such-command", GpuProbe(lambda: 0.0, nvml=FakeNvml()))
-    assert found.cause.startswith("a GPU of this machine disappeared: H100 (GPU-aaaaaaaa); see dmesg")
+    assert found.cause.startswith("a GPU of this machine disappeared: H100 (GPU-aaaaaaaa); check dmesg")
     assert NodeFolder(tmp_path).known_gpus.read_bytes() == before, "the doctor changes nothing"
 
 
