@@ -8,7 +8,6 @@ limit. After a first signal the jobs stop cleanly and return to the queue; a sec
 """
 
 import asyncio
-import gc
 import logging
 import secrets
 import time
@@ -145,7 +144,6 @@ async def run_node(
     `provenance` says where each setting comes from; without it only defaults are recognised.
     """
     stop, environment = Stop(), process_environment()
-    gc.freeze()  # a full collection pauses the node; this spares it the objects of all modules
     async with reporting(environment, screen) as shown:
         with signals(stop, shown, notices(environment)):
             await _run_until(stop, settings, wish, shown, provenance)
