@@ -228,7 +228,7 @@ class SelfplaySettings(Section):
         default=0.5,
         ge=0,
         le=1,
-        description="share of cores reserved for selfplay, even when training runs and gauntlets are waiting",
+        description="share of cores reserved for selfplay, even when other jobs are waiting",
     )
 
     @model_validator(mode="after")

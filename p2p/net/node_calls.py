@@ -425,7 +425,7 @@ async def _bounded(node: str, answer: aiohttp.ClientResponse, bytes_max: int) ->
     except TooLargeError as error:
         raise AnswerTooLarge(node, f"an answer of {error}") from None
     except TimeoutError:
-        raise CallTimedOut(node, "its response was cut off") from None
+        raise CallTimedOut(node, "its response stalled") from None
     except (aiohttp.ClientError, OSError) as error:
         raise Unreachable(node, f"the connection was lost ({one_line(str(error))})") from error
 

@@ -61,7 +61,7 @@ class PathWatch:
         )
 
     async def probe_some(self) -> None:
-        """Probe some addresses that are suspect, or new at the start or after a loss; else rarely the oldest one."""
+        """Probe some addresses that are suspect, or new at the start or after a loss, and rarely the oldest one."""
         self._round += 1
         names, failed = self.members(), self.failed()
         self._probed = {it: self._probed.get(it, 0) for it in (*self.peers, *names)}
@@ -70,9 +70,9 @@ class PathWatch:
         waiting = sorted(self._probed, key=lambda it: (self._probed[it], it not in self.peers, hash(it)))
         is_eager = self._round <= FIRST_MAX or bool(self._losses)
         urgent = [it for it in waiting if names.get(it) in failed or (is_eager and not self._probed[it])]
-        is_due = self._round % (LOSSY_ROUNDS if self._losses else ROUTINE_ROUNDS) == 0
+        routine = waiting[:1] if self._round % (LOSSY_ROUNDS if self._losses else ROUTINE_ROUNDS) == 0 else []
         async with asyncio.TaskGroup() as probes:
-            for address in urgent[:FIRST_MAX] or waiting[:is_due]:
+            for address in {*urgent[:FIRST_MAX], *routine}:
                 probes.create_task(self._probe(address))
 
     async def _probe(self, address: str) -> None:

@@ -74,3 +74,8 @@ def test_many_failed_calls_cause_few_probes(paths):
     many = {f"n{it}:1": f"n{it}" for it in range(100)}
     paths.watch.members, paths.failed = many.copy, {*many.values()}
     assert len(paths.rounds(1)) == FIRST_MAX
+
+
+def test_a_node_that_keeps_failing_does_not_keep_the_other_paths_from_being_probed(paths):
+    paths.watch.failed = lambda: {"c"}
+    assert "b:1" in paths.rounds(ROUTINE_ROUNDS)
