@@ -265,9 +265,10 @@ def test_a_running_game_that_ends_breaks_no_view():
 
     async def use(page: Page, prepared: Prepared) -> None:
         await page.open(prepared.url)
-        await page.until("document.querySelector('.small .board')")
+        title = "document.querySelector('.small:has(.board) h2')?.innerText"
+        await page.until(f"{title} === 'Live game'")
         prepared.changed = ended
-        await page.until("!document.querySelector('.small .board')")
+        await page.until(f"{title} === 'A recent game'")
         assert await page.js("document.querySelectorAll('.game').length") == 3, "the rest of the page stays"
         prepared.changed = gone
         await go(page, "games")
