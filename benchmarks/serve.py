@@ -2,10 +2,13 @@
 
     python -m benchmarks.serve [--game hex8_2p] [--games 200] [--sims 64] [--ms 1000] [--workers 2]
 
-First a match and the server play the same openings with the same net; their speeds are in searched decisions per
-second of CPU time, that of the server with all its processes. Then games are played with a time limit while the
-champion is replaced, a worker is killed, and the server is killed and started again. Every answer is checked by a copy
-of its game. Prints JSON, and exits with 1 if an answer was wrong or was lost without a reason.
+First the same net plays in one match, in one match for each worker at once, and in the server; speeds are in searched
+decisions per second. A match uses one core, so the matches at once are the bound for the server: two virtual cores are
+often one physical core, and then each is slower while both are busy.
+
+Then games are played with a time limit while the champion is replaced, a worker is killed, and the server is killed
+and started again. Every answer is checked by a copy of its game. Prints JSON, and exits with 1 if an answer was wrong
+or was lost without a reason.
 """
 
 import argparse
@@ -16,8 +19,11 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count, cycle
+from multiprocessing import get_context
 from pathlib import Path
 from time import monotonic, process_time
 from typing import Any
@@ -109,6 +115,14 @@ def match_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening]) -
     return {"moves": moves, "per_cpu_s": round(moves / cpu_s, 1), "per_s": round(moves / wall_s, 1)}
 
 
+def matches_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening], matches: int) -> dict[str, float]:
+    """The openings divided among matches that run at once; each counts with its own speed, so none waits for another."""
+    with ProcessPoolExecutor(matches, get_context("spawn")) as pool:
+        speeds = list(pool.map(partial(match_speed, key, net, sims), (openings[i::matches] for i in range(matches))))
+    total = {name: round(sum(it[name] for it in speeds), 1) for name in ("moves", "per_s")}
+    return total | {"per_cpu_s": round(sum(it["per_cpu_s"] for it in speeds) / matches, 1)}
+
+
 async def serve_speed(server: ServeProcess, games: list[Game], sims: int) -> dict[str, float]:
     """Play all games at once."""
     tally, begun, begun_cpu = Tally(), monotonic(), server.cpu_s()
@@ -177,11 +191,15 @@ def main() -> None:
     openings = list(openings_for(key, asked.games * key.players, 1)[0])  # one for each game of the server
     with tempfile.TemporaryDirectory() as folder:
         net = Path(shutil.copy(expert_net(key), Path(folder) / f"canonical_{key}.pth"))
-        match = match_speed(key, net, asked.sims, openings[: -(-asked.games // key.players)])
+        blocks = openings[: -(-asked.games // key.players)]  # a match plays each opening once for each seat
+        peers = {
+            "match": matches_speed(key, net, asked.sims, blocks, 1),
+            "matches": matches_speed(key, net, asked.sims, blocks, asked.workers),
+        }
         with ServeProcess("--follow", folder, "--workers", str(asked.workers)) as server:
             speed = asyncio.run(serve_speed(server, [opened(key, it) for it in openings], asked.sims))
-            ratio = round(speed["per_cpu_s"] / match["per_cpu_s"], 2)
-            print(json.dumps({"game": str(key), "match": match, "serve": speed, "ratio": ratio}), flush=True)
+            ratios = {name: round(speed["per_s"] / it["per_s"], 2) for name, it in peers.items()}
+            print(json.dumps({"game": str(key), **peers, "serve": speed, "ratios": ratios}), flush=True)
             others, effort = cycle(openings_for(key, 20 * asked.games, 2)[0]), {"sims": asked.sims, "ms": asked.ms}
             faults = asyncio.run(with_faults(server, lambda: opened(key, next(others)), asked.games, effort, net))
     print(json.dumps({"promised_ms": asked.ms, **faults}))

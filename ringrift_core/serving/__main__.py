@@ -6,6 +6,7 @@ by as many bytes of JSON. Answers come when they are ready; the first has the nu
 started. The process exits when its standard input closes.
 """
 
+import io
 import json
 import logging
 import os
@@ -26,14 +27,15 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.serving.answers import Answering, move_answer, position_answer
 from ringrift_core.serving.judges import Judges
-from ringrift_core.serving.orders import MoveOrder
-from ringrift_core.serving.records import PositionForm, UnplayableError
+from ringrift_core.serving.orders import MoveOrder, order_of
+from ringrift_core.serving.records import MoveForm, PositionForm, UnplayableError
 from ringrift_core.serving.replays import Replays
 from ringrift_core.serving.searches import IDLE_S, Searches, SearchResult
 
 INTAKE_S = 0.02  # for new requests between two steps of the searches
 READ_BYTES = 1 << 20
 MESSAGE_CHARS_MAX = 1000  # errors quote what the caller has sent
+REHEARSAL = MoveForm(game="hex8_2p", plies=["P 0,0 2"], sims=2)
 
 logger = logging.getLogger(__name__)
 
@@ -123,6 +125,15 @@ class Worker:
         self.send(number, status, json.dumps({"message": message[:MESSAGE_CHARS_MAX], "code": code}).encode())
 
 
+def rehearse(judges: Judges) -> None:
+    """Answer one request to nobody: it loads the kernels, for which the first callers would wait a second."""
+    worker = Worker(judges, io.BytesIO())
+    order = order_of(REHEARSAL, "move", None, monotonic()).model_dump_json().encode()
+    worker.receive(b"0 move %d\n%s" % (len(order), order))
+    while worker.is_busy:
+        worker.step()
+
+
 def main() -> None:
     """Answer the requests on the standard streams."""
     device, nice = sys.argv[1:]
@@ -131,7 +142,9 @@ def main() -> None:
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # so that nothing else gets between the answers
     ensure_compiled(KernelSet.ALL, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
-    worker = Worker(Judges(device), answers)
+    judges = Judges(device)
+    rehearse(judges)
+    worker = Worker(judges, answers)
     worker.send(0, 200, b"{}")
     try:
         while True:

@@ -16,7 +16,7 @@ from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.play.thinker import Snapshot, Thinker
 from ringrift_core.players.names import expert_net
 from ringrift_core.serving import searches
-from ringrift_core.serving.__main__ import Worker
+from ringrift_core.serving.__main__ import REHEARSAL, Worker
 from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.orders import order_of
 from ringrift_core.serving.records import MoveForm, ServedPlayer
@@ -194,3 +194,8 @@ def test_bad_input_is_refused_with_its_reason_while_others_are_searched(asked: A
     assert message in asked.move(status, **form)["message"]
     assert other not in asked.answers
     assert asked.answer(other)["sims"] == 4
+
+
+def test_the_rehearsal_at_the_start_replays_and_searches(asked: Asked):
+    assert REHEARSAL.plies
+    assert asked.move(**REHEARSAL.model_dump(exclude_unset=True))["sims"] > 0
