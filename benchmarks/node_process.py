@@ -57,12 +57,12 @@ class NodeProcess:
 
 
 @contextmanager
-def running_node(folder: Path, settings: Mapping[str, str]) -> Iterator[NodeProcess]:
+def running_node(folder: Path, settings: Mapping[str, str], command: Path = COMMAND) -> Iterator[NodeProcess]:
     """Run a node in a folder until the block ends; RulesError if it does not start to answer."""
     with socket.create_server((HERE, 0)) as probe:
         port: int = probe.getsockname()[1]
     options = [word for path, value in {**SETTINGS, **settings}.items() for word in ("--set", f"{path}={value}")]
-    words = [str(COMMAND), "--data-dir", str(folder / "node"), "--port", str(port), *options]
+    words = [str(command), "--data-dir", str(folder / "node"), "--port", str(port), *options]
     with (folder / "node.log").open("wb") as log:
         process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)  # noqa: S603 - ours
     node = NodeProcess(port, psutil.Process(process.pid))
@@ -71,7 +71,7 @@ def running_node(folder: Path, settings: Mapping[str, str]) -> Iterator[NodeProc
         while not _answers(node):
             if process.poll() is not None or monotonic() > until:
                 raise RulesError(f"the node does not answer: {(folder / 'node.log').read_text()[-1000:]}")
-            sleep(0.1)
+            sleep(0.02)
         yield node
     finally:
         process.send_signal(signal.SIGTERM)

@@ -2,9 +2,9 @@
 
 python -m benchmarks.versions OTHER_CHECKOUT [--runs 10]
 
-OTHER_CHECKOUT has an environment in `.venv`. For engine, search and selfplay one line of JSON says how many times as
-fast this version is: the geometric mean of all pairs of runs, and its 95 % interval. Each version compiles its kernels
-first, into a folder of its own.
+OTHER_CHECKOUT has an environment in `.venv`. For engine, search, selfplay and the start of a node, one line of JSON says
+how many times as fast this version is: the geometric mean of all pairs of runs, and its 95 % interval. Each version
+compiles its kernels first, into a folder of its own.
 """
 
 import argparse
@@ -15,13 +15,16 @@ from collections.abc import Callable, Mapping
 from math import exp, log, sqrt
 from pathlib import Path
 from statistics import mean, stdev
+from time import monotonic
 from typing import Any
 
 from scipy.stats import t as student
 
+from benchmarks.node_process import running_node
 from config.environment import process_environment
 
 COMMAND = "import sys; from p2p.cli.main import main; sys.argv[0] = 'ringrift'; main()"
+START = "start"
 Figure = Callable[[Mapping[str, Any]], float]
 
 
@@ -37,8 +40,18 @@ WORK: Mapping[str, tuple[str, Figure]] = {
 }  # fmt: skip
 
 
+def starts_per_s(checkout: Path) -> float:
+    """The inverse of the time from the start of a node in an empty folder to its first healthy answer."""
+    with tempfile.TemporaryDirectory() as folder:
+        begun = monotonic()
+        with running_node(Path(folder), {}, checkout / ".venv" / "bin" / "ringrift-p2p"):
+            return 1 / (monotonic() - begun)
+
+
 def measured(checkout: Path, cache: Path, name: str) -> float:
     """One run of a benchmark in a checkout."""
+    if name == START:
+        return starts_per_s(checkout)
     words, figure = WORK[name]
     line = [str(checkout / ".venv" / "bin" / "python"), "-P", "-c", COMMAND, *words.split(), "--json"]
     environment = {**process_environment(), "RINGRIFT_CACHE_DIR": str(cache)}
@@ -67,10 +80,11 @@ def main() -> None:
     parser.add_argument("other", type=Path)
     parser.add_argument("--runs", type=int, default=10)
     parser.add_argument("--caches", type=Path, help="folder for the kernels of both, to be used again")
+    parser.add_argument("--work", nargs="+", choices=[*WORK, START], default=[*WORK, START])
     options = parser.parse_args()
     ours = Path(__file__).parents[1]
     with tempfile.TemporaryDirectory() as spare:
-        for name in WORK:
+        for name in options.work:
             print(
                 json.dumps(compared(name, ours, options.other.resolve(), options.caches or Path(spare), options.runs)),
                 flush=True,
