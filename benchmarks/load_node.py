@@ -12,7 +12,7 @@ from functools import wraps
 from time import monotonic
 from typing import Any
 
-from managers.pipeline import Pipeline
+from managers.local_node import LocalNode
 from managers.state.commands import TakeRole
 from managers.state.jobs import Job
 from managers.state.ports import Report
@@ -34,29 +34,29 @@ def on_report(job: Job, report: Report) -> None:
         tell("played", job=job.id, decisions=report["decisions"])
 
 
-async def write(node: Pipeline) -> None:
+async def write(node: LocalNode) -> None:
     """Write for ever while this node leads."""
-    claim = TakeRole(role=ROLE, node=node.identity.node, session=node.identity.session, lease_s=1.0)
+    claim = TakeRole(role=ROLE, node=node.name, session=node.session, lease_s=1.0)
     while True:
         await asyncio.sleep(PAUSE_S)
-        if node.leadership.leads and any(it.champion for it in node.consensus.state.learners.values()):
+        if node.leads and any(it.champion for it in node.consensus.state.learners.values()):
             began = monotonic()
             await node.proposer(ROLE).propose(claim)
             tell("written", ms=1000 * (monotonic() - began))
 
 
 def listen() -> None:
-    """Make every Pipeline of this process tell these things."""
-    begin: Any = Pipeline.__init__
+    """Make every LocalNode of this process tell these things."""
+    begin: Any = LocalNode.__init__
     tasks = set[asyncio.Task[None]]()  # the loop itself keeps no reference
 
     @wraps(begin)
-    def begun(self: Pipeline, *arguments: object, **named: object) -> None:
+    def begun(self: LocalNode, *arguments: object, **named: object) -> None:
         begin(self, *arguments, **named)
         self.report_listeners.append(on_report)
         tasks.add(asyncio.get_running_loop().create_task(write(self)))
 
-    setattr(Pipeline, "__init__", begun)  # noqa: B010 - mypy refuses to assign to a function
+    setattr(LocalNode, "__init__", begun)  # noqa: B010 - mypy refuses to assign to a function
 
 
 if __name__ == "__main__":

@@ -77,9 +77,9 @@ async def loop(asked: argparse.Namespace) -> None:
         Promote(game=asked.game, candidate=net, expected=None, how="manual", reason="benchmark"),
     )
     async with running_node(settings) as pipeline:
-        pipeline.report_listeners.append(write)
+        pipeline.node.report_listeners.append(write)
         for body in bodies:
-            await pipeline.proposer("benchmark").propose(body)
+            await pipeline.node.proposer("benchmark").propose(body)
         orders = asyncio.StreamReader()
         await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(orders), sys.stdin)
         await orders.read()

@@ -9,18 +9,18 @@ from functools import wraps
 from typing import Any
 
 from benchmarks.selfplay_sides import progress_line
-from managers.pipeline import Pipeline
+from managers.local_node import LocalNode
 from managers.state.jobs import Job
 from managers.state.ports import Report
 from p2p.cli.node import main
 
 
 def listen(output: int) -> None:
-    """Make every Pipeline of this process write its reports to the file descriptor `output`."""
-    begin: Any = Pipeline.__init__
+    """Make every LocalNode of this process write its reports to the file descriptor `output`."""
+    begin: Any = LocalNode.__init__
 
     @wraps(begin)
-    def begun(self: Pipeline, *arguments: object, **named: object) -> None:
+    def begun(self: LocalNode, *arguments: object, **named: object) -> None:
         begin(self, *arguments, **named)
         self.report_listeners.append(write)
 
@@ -28,7 +28,7 @@ def listen(output: int) -> None:
         if (line := progress_line(job, report)) is not None:
             os.write(output, line)
 
-    setattr(Pipeline, "__init__", begun)  # noqa: B010 - mypy refuses to assign to a function
+    setattr(LocalNode, "__init__", begun)  # noqa: B010 - mypy refuses to assign to a function
 
 
 if __name__ == "__main__":

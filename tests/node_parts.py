@@ -7,8 +7,9 @@ from config.schema import Settings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
+from managers.local_node import NodeRun
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import REQUESTS, NodeRun
+from managers.pipeline import REQUESTS
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.state.machine import StateMachine

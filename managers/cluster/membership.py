@@ -6,7 +6,7 @@ replicated state says who the members are.
 """
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import asdict
 
 from config.schema import Settings
@@ -15,7 +15,7 @@ from managers.cluster.machine_records import LACKS_MAX, MachineReport, NodeGpus
 from managers.cluster.observation import champions_digest
 from managers.cluster.reliance import Reliance
 from managers.cluster.sightings import NodeReport, Seen, Sightings, gpus_of
-from managers.cluster.silence import GossipReports, NoGossip, Silence
+from managers.cluster.silence import GossipReports, Silence
 from managers.cluster.size import is_large
 from managers.deciders.decision import Decision
 from managers.deciders.gauntlet_parts import Ahead
@@ -27,6 +27,7 @@ from managers.runtime.machine_lacks import Lack
 from managers.runtime.resource_watch import Resources
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
+from managers.state.leadership import Leadership
 from managers.state.line import one_line
 from managers.state.members import Member, nodes_in
 
@@ -38,15 +39,15 @@ FRESH_S = 1.0  # all nodes that ask for the leader's summary meanwhile get the s
 class Membership:
     """Who is silent, who gets no jobs and why, and what the others' machines can take; `at` is monotonic seconds."""
 
-    def __init__(self, own: NodeIdentity, settings: Settings, jobs: JobManager, leads: Callable[[], bool]) -> None:
-        """`leads`: whether this node is the leader."""
+    def __init__(
+        self, own: NodeIdentity, settings: Settings, jobs: JobManager, leadership: Leadership, gossip: GossipReports
+    ) -> None:
         self._own = own
         self._jobs = jobs
-        self._leads = leads
+        self._leadership = leadership
         self._lease_s, self._hang_s = settings.jobs.lease_seconds, settings.jobs.hang_seconds
-        self.gossip: GossipReports = NoGossip()
+        self.gossip = gossip
         self.sightings = Sightings()  # the latest heartbeat of every other node, received while this one leads
-        self.unreached: Callable[[], dict[str, str]] = dict  # nodes that this one cannot call, and why
         self.troubles: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
         self.reliance = Reliance(self._lease_s)
         self._silence = Silence()
@@ -106,7 +107,7 @@ class Membership:
 
         Members that this node has `accused`, or that others have, get no more jobs.
         """
-        if not self._leads():
+        if not self._leadership.leads:
             return Decision()
         late = self.reliance.take_back(state, self.job_progress(state), at)
         false = self.reliance.stop(state, {**self.sightings.accused(), **(accused or {})})
@@ -116,7 +117,7 @@ class Membership:
 
     def unfit(self, state: ClusterState, at: float) -> dict[str, str]:
         """Nodes that get no jobs now, and why."""
-        if not self._leads():
+        if not self._leadership.leads:
             return {**self._with_own(self._summary.unfit), **self.silent(state, at)}
         heard = {node for node, it in self.sightings.latest.items() if is_session(state, node, it.report.session)}
         found = dict.fromkeys(nodes_in(state.members).keys() - heard, UNHEARD)
@@ -127,7 +128,7 @@ class Membership:
     @property
     def machines(self) -> Mapping[str, NodeCapacity]:
         """Free memory, GPUs and running jobs of the others; only the leader knows them."""
-        return self.sightings.machines() if self._leads() else {}
+        return self.sightings.machines() if self._leadership.leads else {}
 
     def champions(self, state: ClusterState) -> Mapping[str, Mapping[str, str]]:
         """Digests of the champions that the others have installed, by node and configuration.
@@ -135,7 +136,7 @@ class Membership:
         The leader knows them from heartbeats. Other nodes of a large cluster learn through gossip who has all current
         ones.
         """
-        if self._leads():
+        if self._leadership.leads:
             return {node: it.report.champions for node, it in self.sightings.latest.items()}
         present = {it.game: it.champion for it in state.learners.values() if it.champion is not None}
         digest, observed = champions_digest(present), self.gossip.observations() if is_large(state) else {}
@@ -154,7 +155,7 @@ class Membership:
 
     def seen(self, state: ClusterState, at: float) -> Seen:
         """All that is known of other nodes."""
-        leads, others = self._leads(), [it for it in state.members.values() if it.node != self._own.node]
+        leads, others = self._leadership.leads, [it for it in state.members.values() if it.node != self._own.node]
         latest = self.sightings.latest if leads else {}
         return Seen(
             sightings=latest,
@@ -178,7 +179,7 @@ class Membership:
 
     def job_progress(self, state: ClusterState) -> Mapping[str, JobProgress]:
         """The progress of jobs, here and elsewhere, as last reported."""
-        own, others = self.own_progress(), self.sightings.words(state) if self._leads() else self._summary.jobs
+        own, others = self.own_progress(), self.sightings.words(state) if self._leadership.leads else self._summary.jobs
         return own | {job: progress for job, progress in others.items() if job not in own}
 
     def _unfit_here(self, state: ClusterState, at: float) -> dict[str, str]:
@@ -206,13 +207,15 @@ class Membership:
         granted = {name: it.gpus for name, it in self._jobs.running.items()}
         return gpus_of(resources, granted).model_copy(update={"astray": one_line(self._jobs.device_trouble)})
 
-    def own_machine(self, resources: Resources | None, stored: tuple[Lack, ...]) -> MachineReport:
+    def own_machine(
+        self, resources: Resources | None, stored: tuple[Lack, ...], unreached: dict[str, str]
+    ) -> MachineReport:
         """What this node's machine is and lacks, and which nodes it cannot call."""
         if resources is None:
-            return MachineReport(unreached=self.unreached())
+            return MachineReport(unreached=unreached)
         present = {it.kind for it in resources.lacks}
         lacks = (*resources.lacks, *(it for it in stored if it.kind not in present))
-        return MachineReport(**asdict(resources.hardware), lacks=lacks[:LACKS_MAX], unreached=self.unreached())
+        return MachineReport(**asdict(resources.hardware), lacks=lacks[:LACKS_MAX], unreached=unreached)
 
 
 def is_session(state: ClusterState, node: str, session: int) -> bool:

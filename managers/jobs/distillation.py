@@ -7,7 +7,6 @@ that is not in the state: no decision of the loop depends on this net.
 import asyncio
 import logging
 import shutil
-from collections.abc import Callable
 
 from config.sections import NET_SIZES
 from managers.deciders.gpu_slots import uses_gpu
@@ -16,12 +15,12 @@ from managers.jobs.gpu_grants import names_of
 from managers.jobs.job_manager import OWN, JobManager
 from managers.jobs.job_outcome import outcome_of
 from managers.runtime.every import every
+from managers.runtime.local_machine import LocalMachine
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ClusterRole
-from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
-from managers.state.ports import Child, EndCause, Launcher, Report
+from managers.state.ports import Child, EndCause, JobInputs, Report, StateSource
 from managers.state.proposer import Clock
 from managers.state.tasks import TrainingOutcome
 from ringrift_core.errors import RingriftError, RulesError, StorageError
@@ -46,21 +45,22 @@ class Distillation:
         self,
         size: str,
         jobs: JobManager,
-        launcher: Launcher,
+        inputs: JobInputs,
         coordinator: TrainingCoordinator,
         role: ClusterRole,
-        state: Callable[[], ClusterState],
-        fit: Callable[[], bool],
+        source: StateSource,
+        machine: LocalMachine,
         clock: Clock,
     ) -> None:
-        """`size` is that of the small nets; `fit`: whether the machine has room for jobs."""
+        """`size` is that of the small nets."""
         self._size = size
         self._jobs = jobs
-        self._launcher = launcher
+        self._launcher = jobs.launcher
+        self._inputs = inputs
         self._coordinator = coordinator
         self._role = role
-        self._state = state
-        self._fit = fit
+        self._source = source
+        self._machine = machine
         self._clock = clock
         self._folder: NodeFolder = jobs.host.folder
         self._registry = ModelRegistry(self._folder.models)
@@ -96,13 +96,13 @@ class Distillation:
     @property
     def _is_free(self) -> bool:
         """Whether this node may run such a job now."""
-        state = self._state()
+        state = self._source.state
         member = state.members.get(self._jobs.host.node)
-        return self._fit() and state.halt is None and member is not None and not member.draining
+        return not self._machine.unfit and state.halt is None and member is not None and not member.draining
 
     def _due(self, game: str) -> Job | None:
         """The training of a small net, if one is due."""
-        state, now, path = self._state(), self._clock(), self._folder.distilled(game)
+        state, now, path = self._source.state, self._clock(), self._folder.distilled(game)
         learner, champion = state.learner(game), self._registry.production(ConfigKey.parse(game))
         if champion is None or not learner.reigns or not _is_larger(champion.arch, self._size):
             return None
@@ -121,7 +121,7 @@ class Distillation:
         await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)  # of a training run that was stopped
         gpus = self._jobs.gpus.take(job.id, job.kind) if uses_gpu(job.task) else ()
         try:
-            await self._jobs.inputs.fetch(job)
+            await self._inputs.fetch(job)
             order = await self._jobs.host.order(job, 1, names_of(gpus))
             done = await self._attend(await self._launcher.start(order), beat)
         finally:

@@ -36,6 +36,7 @@ from managers.state.commands import Body, Complete, Enqueue, Fail, Qualify, Rele
 from managers.state.jobs import Job, JobStatus
 from managers.state.line import one_line
 from managers.state.ports import (
+    NO_INPUTS,
     Child,
     EndCause,
     Ending,
@@ -175,19 +176,17 @@ class JobManager:
         proposer_of: Callable[[str], Proposer],
         on_report: OnReport,
         gpus: GpuGrants,
-        inputs: JobInputs,
     ) -> None:
         """`proposer_of` returns the proposer of this session with a client name."""
         self._identity = identity
         self._settings = settings
         self._folder = folder
-        self._launcher = launcher
+        self.launcher = launcher
         self._proposer_of = proposer_of
         self._on_report = on_report
         self.host = JobHost(identity.node, identity.session, settings, folder)
-        self.inputs = inputs
         self.gpus = gpus
-        self._next_nets = NextNets(folder, inputs.net)
+        self._next_nets = NextNets(folder)
         self.pause = ""  # why this node runs no jobs now and returns those it has; "" when it may
         self.selfplay_pause = ""  # why no selfplay runs here, set by OwnSelfplay; "" when it may run
         self._running: dict[str, ActiveJob] = {}
@@ -243,8 +242,11 @@ class JobManager:
 
     # ---- running jobs ----
 
-    def reconcile(self, state: ClusterState, group: asyncio.TaskGroup) -> None:
-        """Start and stop jobs as the state says; returns at once, because tasks in `group` do the work."""
+    def reconcile(self, state: ClusterState, group: asyncio.TaskGroup, inputs: JobInputs = NO_INPUTS) -> None:
+        """Start and stop jobs as the state says; returns at once, because tasks in `group` do the work.
+
+        `inputs` fetches the files that the jobs need.
+        """
         mine = {job.id: job for job in state.jobs.on(self._identity.node) if job.session == self._identity.session}
         for name, running in self._running.items():
             job = mine.get(name)
@@ -261,12 +263,12 @@ class JobManager:
         for name, job in mine.items():
             if name not in self._running and not (self.selfplay_pause and job.kind == "selfplay"):
                 cores = max(1, min(job.cores, state.members[self._identity.node].cores))
-                task = group.create_task(self._run_job(name), name=name)
+                task = group.create_task(self._run_job(name, inputs), name=name)
                 self._running[name] = ActiveJob(
                     job, cores, task, stopping=self.pause
                 )  # in a pause it is only given back
         given = [net for it in self._running.values() if not it.stopping for net in it.given]
-        self._next_nets.update(state, given, group)
+        self._next_nets.update(state, given, group, inputs)
 
     async def close(self, state: ClusterState, trouble: Callable[[], str] = lambda: "") -> None:
         """Stop all jobs and give them back; where the state cannot be written, the node's next start does that.
@@ -309,7 +311,7 @@ class JobManager:
         if running.child is not None:
             group.create_task(running.child.stop(self.stop_s))
 
-    async def _run_job(self, name: str) -> None:
+    async def _run_job(self, name: str, inputs: JobInputs) -> None:
         """Run one job from start to end."""
         running = self._running[name]
         job = running.job
@@ -319,7 +321,7 @@ class JobManager:
             if running.stopping:
                 return
             try:
-                if not await self._fetch_inputs(running):
+                if not await self._fetch_inputs(running, inputs):
                     return
                 running.child = child = await self._start(running)
             except (LaunchError, StorageError) as error:
@@ -344,9 +346,9 @@ class JobManager:
                     await self._give_back(running, proposer)
             self._running.pop(name, None)
 
-    async def _fetch_inputs(self, running: ActiveJob) -> bool:
+    async def _fetch_inputs(self, running: ActiveJob, inputs: JobInputs) -> bool:
         """Fetch what the job needs from other nodes; False if it is stopped meanwhile, LaunchError if that fails."""
-        running.fetching = asyncio.ensure_future(self.inputs.fetch(running.job))
+        running.fetching = asyncio.ensure_future(inputs.fetch(running.job))
         try:
             await asyncio.wait([running.fetching])
         finally:
@@ -364,7 +366,7 @@ class JobManager:
             logger.warning("job %s requested %d cores; limited to the %d on this node", job.id, job.cores, cores)
         try:
             for process in team_of(job, cores):
-                children.append(await self._launcher.start(await self._order(running, process)))
+                children.append(await self.launcher.start(await self._order(running, process)))
         except BaseException:
             await asyncio.gather(*(child.stop(0.0) for child in children))
             raise

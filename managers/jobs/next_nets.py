@@ -7,13 +7,14 @@ on another machine through Slurm share this folder, too.
 import asyncio
 import logging
 import secrets
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
+from managers.state.ports import JobInputs
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import TEMPORARY
@@ -22,7 +23,6 @@ LINK = "player.pth"  # in the folder of a job
 FETCH_S = 600.0  # for one net
 RETRY_S = 60.0  # after a net that could not be fetched
 
-Fetch = Callable[[str, str], Awaitable[None]]  # a net of a configuration, by its digest
 logger = logging.getLogger(__name__)
 
 
@@ -57,14 +57,14 @@ def lead_to(link: Path, net: Path) -> None:
 class NextNets:
     """Follows the nets that selfplay should play with; call `update` with every new state and `close` at the end."""
 
-    def __init__(self, folder: NodeFolder, fetch: Fetch) -> None:
-        """`fetch` returns when a net is on this node, or raises a RingriftError."""
+    def __init__(self, folder: NodeFolder) -> None:
         self._folder = folder
-        self._fetch = fetch
         self._tasks: dict[str, asyncio.Task[None]] = {}  # by configuration
         self._failed: dict[str, tuple[str, float]] = {}  # by configuration: the net, and when to try it again
 
-    def update(self, state: ClusterState, given: Collection[GivenNet], group: asyncio.TaskGroup) -> None:
+    def update(
+        self, state: ClusterState, given: Collection[GivenNet], group: asyncio.TaskGroup, inputs: JobInputs
+    ) -> None:
         """Begin to give running jobs the nets that are current now; returns at once."""
         now = asyncio.get_running_loop().time()
         for game in {it.game for it in given}:
@@ -72,17 +72,18 @@ class NextNets:
             behind = [it for it in given if it.game == game and it.net != net]
             failed, again_at = self._failed.get(game, ("", 0.0))
             if net is not None and behind and game not in self._tasks and (net != failed or now >= again_at):
-                self._tasks[game] = group.create_task(self._give(game, net, behind), name=f"next net of {game}")
+                giving = self._give(game, net, behind, inputs)
+                self._tasks[game] = group.create_task(giving, name=f"next net of {game}")
 
     def close(self) -> None:
         """Stop fetching nets."""
         for task in self._tasks.values():
             task.cancel()
 
-    async def _give(self, game: str, net: str, to: Collection[GivenNet]) -> None:
+    async def _give(self, game: str, net: str, to: Collection[GivenNet], inputs: JobInputs) -> None:
         try:
             async with asyncio.timeout(FETCH_S):
-                await self._fetch(game, net)
+                await inputs.net(game, net)
             for given in to:
                 await asyncio.to_thread(lead_to, given.link, self._folder.net(net))
                 given.net = net

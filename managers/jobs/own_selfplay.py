@@ -19,9 +19,10 @@ from managers.deciders.gpu_slots import uses_gpu
 from managers.jobs.gpu_grants import names_of
 from managers.jobs.job_manager import OWN, JobManager
 from managers.jobs.job_progress import progress_text
+from managers.runtime.local_machine import LocalMachine
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
-from managers.state.ports import Child, Launcher, LaunchError
+from managers.state.ports import Child, LaunchError
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.errors import RingriftError
 
@@ -51,14 +52,11 @@ class OwnSelfplay:
     Call `update` each second, and `end` when the node stops.
     """
 
-    def __init__(
-        self, launcher: Launcher, jobs: JobManager, fit: Callable[[], bool], monotonic: Callable[[], float]
-    ) -> None:
-        """`fit`: whether the machine has room for jobs."""
+    def __init__(self, jobs: JobManager, machine: LocalMachine, monotonic: Callable[[], float]) -> None:
         self._host = jobs.host
-        self._launcher = launcher
+        self._launcher = jobs.launcher
         self._jobs = jobs
-        self._fit = fit
+        self._machine = machine
         self._monotonic = monotonic
         self._since_s: float | None = None  # since when the state cannot be written
         self._failed_s = -FAILED_S
@@ -81,7 +79,7 @@ class OwnSelfplay:
         self._since_s = None if not trouble else now if self._since_s is None else self._since_s
         silent_s = 0.0 if self._since_s is None else now - self._since_s
         self._jobs.selfplay_pause = TOO_LONG if silent_s >= LONGEST_S else ""
-        if not PATIENCE_S <= silent_s < LONGEST_S or state.halt is not None or not self._fit():
+        if not PATIENCE_S <= silent_s < LONGEST_S or state.halt is not None or self._machine.unfit:
             await self._stop()
         elif (task := self._next_task(state)) is not None and now - self._failed_s >= FAILED_S:
             await self._begin(await asyncio.to_thread(self._with_next_net, task, state), group)

@@ -29,7 +29,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord
 from managers.state.members import is_guest
-from managers.state.ports import Child, Launcher, Order
+from managers.state.ports import Child, Launcher, Order, StateSource
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
@@ -56,14 +56,14 @@ class Evidence:
         self,
         folder: NodeFolder,
         launcher: Launcher,
-        state: Callable[[], ClusterState],
+        source: StateSource,
         doubts: Doubts,
         clock: Callable[[], float] = monotonic,
         withdrawn: Withdrawn = dict,
     ) -> None:
         self._folder = folder
         self._launcher = launcher
-        self._state = state
+        self._source = source
         self._doubts = doubts
         self._clock = clock
         self._withdrawn = withdrawn
@@ -79,7 +79,7 @@ class Evidence:
 
     def is_refuted(self, learner: Learner, net: NetRecord) -> bool:
         """Whether the verdict on a net has failed verification, as far as this node knows so far."""
-        job = self._state().jobs.judging(net.sha256, net.gauntlet) if self._has_guests(learner) else None
+        job = self._source.state.jobs.judging(net.sha256, net.gauntlet) if self._has_guests(learner) else None
         return job is not None and bool(self._fault_of(job))
 
     def result(self, game: str, stem: str) -> GauntletResult:
@@ -88,7 +88,7 @@ class Evidence:
 
     def objection(self, learner: Learner, net: NetRecord) -> Objection | None:
         """Why a net cannot become champion, or not yet; None if it can."""
-        state = self._state()
+        state = self._source.state
         if not is_vouched(state, net.sha256) and not self._folder.net(net.sha256).exists():
             return Objection(f"none of the cluster's own machines has checked the net {net.sha256[:16]} yet")
         if net.gauntlet is None:
@@ -106,12 +106,12 @@ class Evidence:
 
     def _has_guests(self, learner: Learner) -> bool:
         """Whether any guest machine has ever been a member."""
-        return any(map(is_guest, (*self._state().members, *learner.data)))
+        return any(map(is_guest, (*self._source.state.members, *learner.data)))
 
     def _fault_of(self, job: Job) -> str | None:
         """What is wrong with a gauntlet; "" if nothing, None while that is being found out."""
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
-        if not any(blocks_of_others(self._state(), job)):
+        if not any(blocks_of_others(self._source.state, job)):
             return ""
         if (stem := job.outcome.result) not in self._found:
             self._wanted[stem] = job
@@ -126,7 +126,7 @@ class Evidence:
         await every(LOOK_S, look, timeout_s=LOOKS_S, beat=beat)
 
     async def _list_unrated(self) -> None:
-        state, guests = self._state(), frozenset(self._withdrawn())
+        state, guests = self._source.state, frozenset(self._withdrawn())
         refuted = frozenset(stem for stem, fault in self._found.items() if fault)
         busy = frozenset(job.id for guest in guests for job in state.jobs.on(guest))  # these may still hand in matches
         if (guests, refuted, busy) == self._listed:
@@ -152,7 +152,7 @@ class Evidence:
             return
         try:
             async with asyncio.timeout(CHECK_S):
-                fault = await self._check(stem, job, blocks_of_others(self._state(), job))
+                fault = await self._check(stem, job, blocks_of_others(self._source.state, job))
                 self._conclude(stem, job, fault, await self._guilty(stem, job) if fault else ())
         except (RingriftError, TimeoutError) as error:
             self._asked_at[stem] = now + AGAIN_S
@@ -162,7 +162,7 @@ class Evidence:
         """Find out who submitted the invalid results: the node that ran the gauntlet, or some of its helpers."""
         if is_foreign(job) and await self._check(stem, job, ()):
             return {job.node}  # not only the decisions are wrong
-        parts = [it for it in parts_of(self._state(), job) if it.status is JobStatus.SUCCEEDED and is_foreign(it)]
+        parts = [it for it in parts_of(self._source.state, job) if it.status is JobStatus.SUCCEEDED and is_foreign(it)]
         helpers = {it.node for it in parts}
         found = {
             it for it in helpers if await self._check(stem, job, [_blocks(part) for part in parts if part.node == it])

@@ -5,7 +5,6 @@ configuration begins as any other does.
 """
 
 import logging
-from collections.abc import Callable
 from contextlib import suppress
 
 from config.schema import Settings
@@ -15,8 +14,8 @@ from managers.promotion.net_intake import READ_S, NetIntake, version_path
 from managers.promotion.promotion_ticket import Request
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_state import ClusterState
-from managers.state.ports import BusyError
+from managers.state.leadership import Leadership
+from managers.state.ports import BusyError, StateSource
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 
@@ -33,14 +32,14 @@ class FirstNets:
         settings: Settings,
         intake: NetIntake,
         promotion: ManualPromotion,
-        state: Callable[[], ClusterState],
-        leads: Callable[[], bool],
+        source: StateSource,
+        leadership: Leadership,
     ) -> None:
         self._settings = settings
         self._intake = intake
         self._promotion = promotion
-        self._state = state
-        self._leads = leads
+        self._source = source
+        self._leadership = leadership
         self._tried = set[str]()  # configurations, so that a failure is not repeated for ever
         self._ready: dict[str, Request] = {}  # by configuration, until there is room for them
 
@@ -55,8 +54,8 @@ class FirstNets:
     async def look(self) -> None:
         """Submit a net for each configuration that has had none, if a related one has a champion."""
         for game in self._settings.games:
-            state = self._state()
-            if not self._leads() or state.halt is not None:
+            state = self._source.state
+            if not self._leadership.leads or state.halt is not None:
                 return
             found = None if game in self._tried else related_champion(state, game)
             if found is not None:

@@ -117,8 +117,8 @@ class ManualPromotion:
     @property
     def _here(self) -> dict[int, Ticket]:
         """The requests that the state does not have, by number; those of an earlier epoch are another leader's now."""
-        if self._epoch != self._proposer.epoch():
-            self._tickets, self._epoch = {}, self._proposer.epoch()
+        if self._epoch != self._proposer.epoch:
+            self._tickets, self._epoch = {}, self._proposer.epoch
         return self._tickets
 
     def ticket(self, number: int) -> Ticket | None:

@@ -7,13 +7,14 @@ import asyncio
 import re
 import subprocess
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
 from pydantic import ValidationError
 
 from managers.runtime.node_folder import NodeFolder
+from managers.state.ports import NO_INPUTS, JobInputs
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, expert_net
@@ -25,11 +26,6 @@ VERSION = re.compile("versions/([0-9a-f]{64})[.]pth")  # a net of the registry, 
 HOLDERS_MAX = 100  # latest nets whose offering node is remembered
 READ_S = 180.0  # for one net; importing torch takes most of it on a busy machine
 TEXT_CHARS_MAX = 500
-Fetch = Callable[[str, ConfigKey, str | None], Awaitable[None]]  # digest, configuration, node to ask first
-
-
-async def fetch_nothing(_sha256: str, _key: ConfigKey, _holder: str | None) -> None:
-    """Fetches nothing, on a node without others."""
 
 
 class NetIntake:
@@ -40,7 +36,7 @@ class NetIntake:
         folder: NodeFolder,
         clock: Callable[[], float],
         command: Sequence[str] = COMMAND,
-        fetch: Fetch = fetch_nothing,
+        inputs: JobInputs = NO_INPUTS,
         is_read: Callable[[str], bool] = lambda _: False,
     ) -> None:
         """`clock` returns unix seconds; `command` starts the child process, with its arguments appended.
@@ -52,7 +48,7 @@ class NetIntake:
         self._command = tuple(command)
         self._is_read = is_read
         self._turn = asyncio.Lock()
-        self.fetch = fetch
+        self.inputs = inputs
         self._holders: dict[str, str] = {}
 
     def remember_holder(self, model_path: str, node: str | None) -> None:
@@ -90,7 +86,7 @@ class NetIntake:
     async def _fetch_missing(self, model_path: str, key: ConfigKey) -> None:
         missing = await asyncio.to_thread(missing_version, self._folder, model_path)
         if missing is not None:
-            await self.fetch(missing, key, self._holders.get(missing))
+            await self.inputs.net(str(key), missing, self._holders.get(missing))
 
     async def _in_turn(self, read: Callable[..., AdmittedNet], *arguments: object) -> AdmittedNet:
         await self._turn.acquire()

@@ -132,12 +132,12 @@ class Sight:
 
 def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
     """The running jobs of all nodes, as far as this node knows."""
-    usage, running = pipeline.jobs.usage(), pipeline.jobs.running
+    usage, running = pipeline.node.jobs.usage(), pipeline.node.jobs.running
     return {
         name: JobActivity(dict(it.progress), usage.get(name), word, it.gpus, it.device)
         if (it := running.get(name)) is not None
         else JobActivity(job_progress=word)
-        for name, word in pipeline.membership.job_progress(pipeline.consensus.state).items()
+        for name, word in pipeline.node.membership.job_progress(pipeline.consensus.state).items()
     }
 
 

@@ -62,8 +62,8 @@ class StatusBoard:
         self._on_outcome = on_outcome
         self._monotonic = monotonic
         self._began = monotonic()
-        self._rates = {game: GameRate() for game in pipeline.settings.games}
-        self._samplers = {game: Sampler() for game in pipeline.settings.games}
+        self._rates = {game: GameRate() for game in pipeline.node.settings.games}
+        self._samplers = {game: Sampler() for game in pipeline.node.settings.games}
         self._meter = OutputMeter()
         self._recent: deque[OutcomeLine] = deque(maxlen=OUTCOMES_MAX)
         self._concerns: Mapping[str, str] = {}
@@ -89,16 +89,16 @@ class StatusBoard:
         return self._known_nodes(self.health())
 
     def _known_nodes(self, own_health: Health) -> Seen:
-        now, pipeline, node = self._pipeline.clock(), self._pipeline, self._pipeline.identity.node
-        heard = pipeline.membership.seen(self.state, self._monotonic())
-        own = pipeline.membership.own_gpus(pipeline.local_status.resources)
+        now, pipeline, node = self._pipeline.node.clock(), self._pipeline, self._pipeline.node.name
+        heard = pipeline.node.membership.seen(self.state, self._monotonic())
+        own = pipeline.node.membership.own_gpus(pipeline.node.machine.resources)
         return replace(
             heard,
             outputs=self._meter.outputs(now),
             gpus={**heard.gpus, node: own},
-            machines={**heard.machines, node: pipeline.own_machine},
+            machines={**heard.machines, node: pipeline.node.own_machine},
             health={**heard.health, node: own_health.summary},
-            probed=pipeline.local_status.probed,
+            probed=pipeline.node.status.probed,
         )
 
     def health(self) -> Health:
@@ -113,7 +113,7 @@ class StatusBoard:
     @property
     def _dangers(self) -> tuple[Finding, ...]:
         """What endangers the cluster or its state."""
-        return (*self._warnings(), *(self._pipeline.local_status.dangers if self.uptime_s >= SETTLED_S else ()))
+        return (*self._warnings(), *(self._pipeline.node.status.dangers if self.uptime_s >= SETTLED_S else ()))
 
     def note(self, text: str) -> None:
         """Add a note that stays in the status until the node stops."""
@@ -140,7 +140,7 @@ class StatusBoard:
     @property
     def unasked_s(self) -> float:
         """How old the status may get without a request: its cost grows with the cluster. The leader's stays fresh."""
-        is_spared = is_large(self.state) and not self._pipeline.leadership.leads
+        is_spared = is_large(self.state) and not self._pipeline.node.leads
         return min(UNASKED_MAX_S, NODE_S * len(self.state.members)) if is_spared else 0.0
 
     async def freshen(self) -> None:
@@ -161,27 +161,27 @@ class StatusBoard:
         self._maker.shutdown(wait=False, cancel_futures=True)
 
     def _collect(self) -> Sight:
-        pipeline, now = self._pipeline, self._pipeline.clock()
+        pipeline, now = self._pipeline, self._pipeline.node.clock()
         self._count(now)
         services = tuple(self._services())
-        silent, known_nodes = pipeline.silent, self._known_nodes(self._health(services))
+        silent, known_nodes = pipeline.node.silent, self._known_nodes(self._health(services))
         self._ailing = ailing_nodes(silent, known_nodes.unfit)
         voters, missing_voters = self._voters()
         return Sight(
             state=self.state,
-            settings=pipeline.settings,
+            settings=pipeline.node.settings,
             now=now,
-            games=pipeline.settings.games,
-            session=pipeline.identity.session,
+            games=pipeline.node.settings.games,
+            session=pipeline.node.session,
             running=True,
             pid=os.getpid(),
             uptime_s=self.uptime_s,
             health=self._health(services),
-            clock_apart_s=pipeline.clock.machine_ahead_s if isinstance(pipeline.clock, SteadyClock) else 0.0,
+            clock_apart_s=pipeline.node.clock.machine_ahead_s if isinstance(pipeline.node.clock, SteadyClock) else 0.0,
             services=services,
-            waits=pipeline.waits,
+            waits=pipeline.node.waits,
             findings=(*pipeline.findings, *self._dangers),
-            resources=pipeline.local_status.resources,
+            resources=pipeline.node.machine.resources,
             work=work_of(pipeline),
             games_per_h={game: rate.per_h(now) for game, rate in self._rates.items()},
             games_spread={game: rate.spread_per_h(now) for game, rate in self._rates.items()},
@@ -189,13 +189,13 @@ class StatusBoard:
             events=pipeline.journal.latest(EVENTS_MAX),
             nets=pipeline.net_reports,
             silent=silent,
-            withdrawn=frozenset(pipeline.withdrawn()),
+            withdrawn=frozenset(pipeline.files.withdrawn_since()),
             known_nodes=known_nodes,
             voters=voters,
             missing_voters=missing_voters,
             addresses=self.addresses,
             notes=(*self._remarks(), *self._notes),
-            missing=pipeline.data.missing(),
+            missing=pipeline.files.counter.missing(),
         )
 
     def _count(self, now: float) -> None:

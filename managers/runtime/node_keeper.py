@@ -8,15 +8,13 @@ from collections.abc import Callable
 
 from managers.runtime.circuit_breaker import BreakerRow, CircuitBreaker
 from managers.runtime.every import every
-from managers.runtime.machine_lacks import Lack
+from managers.runtime.local_machine import LocalMachine
 from managers.runtime.node_store import ResourceSample
-from managers.runtime.resource_watch import Resources
 from managers.runtime.service import Beat
 from managers.runtime.state_manager import StateManager
 from managers.runtime.stored_lacks import LOOK_BACK_S, stored_lacks
-from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
-from managers.state.ports import BusyError
+from managers.state.ports import BusyError, StateSource
 from ringrift_core.errors import StorageError
 
 KEEP_S = 10.0  # between two rounds
@@ -34,18 +32,15 @@ class NodeKeeper:
         self,
         state_manager: StateManager,
         clock: Callable[[], float],
-        state: Callable[[], ClusterState],
-        resources: Callable[[], Resources | None],
+        source: StateSource,
+        machine: LocalMachine,
         breaker: CircuitBreaker,
-        on_lacks: Callable[[tuple[Lack, ...]], None],
     ) -> None:
-        """`on_lacks` gets what the node lacks by what it has stored."""
         self._state_manager = state_manager
         self._clock = clock
-        self._state = state
-        self._resources = resources
+        self._source = source
+        self._machine = machine
         self._breaker = breaker
-        self._on_lacks = on_lacks
         self._sampled = 0
         self._epoch = 0
         self._sampled_at = float("-inf")
@@ -73,7 +68,7 @@ class NodeKeeper:
             self._trouble = ""
 
     async def _save(self) -> None:
-        now, leadership, found = self._clock(), self._state().roles.get(LEADER), self._resources()
+        now, leadership, found = self._clock(), self._source.state.roles.get(LEADER), self._machine.resources
         if leadership is not None and leadership.seq > self._epoch:
             await self._state_manager.see_epoch(leadership.seq)
             self._epoch = leadership.seq
@@ -85,7 +80,7 @@ class NodeKeeper:
                     await self._state_manager.samples(now - LOOK_BACK_S),
                     await self._state_manager.refusals(),
                 )
-                self._on_lacks(tuple(stored_lacks(samples, refusals, found.disk_floor_bytes, now)))
+                self._machine.stored_lacks = tuple(stored_lacks(samples, refusals, found.disk_floor_bytes, now))
             self._sampled += 1
         rows = self._breaker.rows(now)
         if [(it.target, it.failures) for it in rows] != [(it.target, it.failures) for it in self._rows]:

@@ -54,15 +54,13 @@ class ResourceWatch:
         settings: Settings,
         root: Path,
         gpus: GpuProbe | None = None,
-        gpu_use: Callable[[], GpuUse] = lambda: NO_USE,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`root` is the node's folder; without a probe no GPUs are reported. `gpu_use` is called in another thread."""
+        """`root` is the node's folder; without a probe no GPUs are reported."""
         self._floor_bytes = int(settings.node.disk_floor_gb * GB)
         self._elsewhere_bytes = int(SLURM_CORE_BYTES * (settings.node.cores or 1)) if settings.uses_slurm else 0
         self._root = root
         self._gpus = gpus
-        self._gpu_use = gpu_use
         known = None if gpus is None else KnownGpus(NodeFolder(root).known_gpus, gpus.visible)
         self._gpu_lacks = GpuLacks(known, monotonic)
         self._cpu = CpuMeter()
@@ -71,8 +69,8 @@ class ResourceWatch:
         self._lacks = MachineLacks()
         self._hardware: Hardware | None = None
 
-    def measure(self) -> Resources:
-        """Return the resources now."""
+    def measure(self, gpu_use: GpuUse = NO_USE) -> Resources:
+        """Return the resources now; `gpu_use` says how the node's jobs use the GPUs."""
         disk, memory = shutil.disk_usage(self._root), usable_memory()
         memory_floor = int(MEMORY_LEAST_SHARE * memory.total_bytes)
         hindering = list[Lack]()
@@ -88,7 +86,7 @@ class ResourceWatch:
         lacks = (
             *hindering,
             *slowdowns(self._slowdown.measure(), gpus.devices),
-            *self._gpu_lacks.find(gpus, self._gpu_use()),
+            *self._gpu_lacks.find(gpus, gpu_use),
         )
         return Resources(
             disk_free_bytes=disk.free,

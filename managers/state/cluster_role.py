@@ -2,9 +2,10 @@
 
 from collections.abc import Awaitable, Callable
 
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import Result
 from managers.state.commands import Body, TakeRole, YieldRole
 from managers.state.members import RoleLease
+from managers.state.ports import StateSource
 from managers.state.proposer import Clock
 from ringrift_core.errors import StorageError
 
@@ -17,20 +18,18 @@ Write = Callable[[Body], Awaitable[Result]]  # StorageError while the state cann
 class ClusterRole:
     """A role in the replicated state, as one session of a node sees it."""
 
-    def __init__(
-        self, name: str, node: str, session: int, state: Callable[[], ClusterState], write: Write, clock: Clock
-    ) -> None:
+    def __init__(self, name: str, node: str, session: int, source: StateSource, write: Write, clock: Clock) -> None:
         self._name = name
         self._node = node
         self._session = session
-        self._state = state
+        self._source = source
         self._write = write
         self._clock = clock
 
     @property
     def lease(self) -> RoleLease | None:
         """The latest lease, which may have ended; None before the first."""
-        return self._state().roles.get(self._name)
+        return self._source.state.roles.get(self._name)
 
     @property
     def other(self) -> str | None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 from ringrift_core.errors import RingriftError, RulesError
 
 if TYPE_CHECKING:
+    from managers.state.cluster_state import ClusterState
     from managers.state.jobs import Job
 
 S_co = TypeVar("S_co", covariant=True)  # the replicated state, an immutable value
@@ -24,6 +25,14 @@ Report = dict[str, object]  # one JSON line of a job, with at least a text "even
 
 class BusyError(RingriftError):
     """Too many proposals wait already; this one was not queued, so it may be tried again."""
+
+
+class StateSource(Protocol):
+    """For parts that only read the replicated state: a node's consensus, or its LocalNode."""
+
+    @property
+    def state(self) -> "ClusterState":
+        """The replicated state now."""
 
 
 class Consensus(Protocol[S_co, R_co]):
@@ -76,8 +85,8 @@ class JobInputs(Protocol):
     async def fetch(self, job: "Job") -> None:
         """Return when all files are on this node. LaunchError when one cannot be fetched: which, and from whom."""
 
-    async def net(self, game: str, sha256: str) -> None:
-        """Return when a net is on this node; RingriftError when it cannot be fetched."""
+    async def net(self, game: str, sha256: str, holder: str | None = None) -> None:
+        """Return when a net is on this node; `holder` is asked first. RingriftError when it cannot be fetched."""
 
 
 class NoJobInputs:
@@ -86,8 +95,11 @@ class NoJobInputs:
     async def fetch(self, job: "Job") -> None:
         """Return at once."""
 
-    async def net(self, game: str, sha256: str) -> None:
+    async def net(self, game: str, sha256: str, holder: str | None = None) -> None:
         """Return at once."""
+
+
+NO_INPUTS = NoJobInputs()
 
 
 class EndCause(StrEnum):

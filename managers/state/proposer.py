@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, encode
+from managers.state.leadership import Leadership
 from managers.state.ports import BusyError, Consensus
 from managers.state.reason_text import reason_text
 from ringrift_core.errors import StorageError
@@ -29,15 +30,20 @@ class Proposer:
         consensus: Consensus[ClusterState, Result],
         client: str,
         clock: Clock,
-        epoch: Callable[[], int | None] = lambda: None,
+        leadership: Leadership | None = None,
     ) -> None:
-        """`epoch` gives the leadership epoch outside of which the commands are refused; None: any epoch."""
+        """With `leadership`, the state refuses a command once the epoch in which it was made has ended."""
         self._consensus = consensus
         self._client = client
         self._clock = clock
-        self.epoch = epoch
+        self._leadership = leadership
         self._sequence = 0
         self._turn = asyncio.Lock()
+
+    @property
+    def epoch(self) -> int | None:
+        """The epoch that commands carry now; None: they are valid in any epoch."""
+        return None if self._leadership is None else self._leadership.epoch
 
     async def propose(self, body: Body) -> Result:
         """Propose a command and return its result; retries for as long as the command cannot be written."""
@@ -89,7 +95,7 @@ class Proposer:
 
     def _next(self, body: Body) -> bytes:
         self._sequence += 1
-        command = Command(client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch(), body=body)
+        command = Command(client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch, body=body)
         return encode(command)
 
 

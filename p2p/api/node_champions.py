@@ -46,7 +46,7 @@ class NodeChampions:
             if known is not None and known.file.sha256 == player.sha256:
                 return Champion(player, known.file)
             try:
-                content = await asyncio.to_thread(self._pipeline.installer.registry.files.read_blob, player.sha256)
+                content = await asyncio.to_thread(self._pipeline.node.installer.registry.files.read_blob, player.sha256)
             except StorageError as error:
                 if known is None:
                     raise StorageError(f"the champion of {game} has not reached this node yet; try again") from error

@@ -76,7 +76,7 @@ class NodeFacade:
     @property
     def settings(self) -> Settings:
         """The settings that the node uses."""
-        return self._pipeline.settings
+        return self._pipeline.node.settings
 
     @property
     def provenance(self) -> Mapping[str, str]:
@@ -86,7 +86,7 @@ class NodeFacade:
     @property
     def registry(self) -> ModelRegistry:
         """The registry of the nets on this node."""
-        return self._pipeline.installer.registry
+        return self._pipeline.node.installer.registry
 
     @property
     def journal(self) -> EventJournal:
@@ -101,7 +101,7 @@ class NodeFacade:
     @property
     def silent(self) -> Mapping[str, str]:
         """Other nodes whose heartbeats are missing, and for how long."""
-        return self._pipeline.silent
+        return self._pipeline.node.silent
 
     @property
     def known_nodes(self) -> Seen:
@@ -111,27 +111,27 @@ class NodeFacade:
     @property
     def doubted(self) -> Mapping[str, str]:
         """Members that may neither train nor judge for now, and why."""
-        return self._pipeline.membership.reliance.doubted
+        return self._pipeline.node.membership.reliance.doubted
 
     @property
     def unfit(self) -> Mapping[str, str]:
         """Nodes that get no jobs, and why."""
-        return self._pipeline.unfit
+        return self._pipeline.node.unfit
 
     @property
     def machines(self) -> Mapping[str, NodeCapacity]:
         """Memory and GPUs that nodes have for jobs, as far as this one knows."""
-        return self._pipeline.machines
+        return self._pipeline.node.machines
 
     @property
     def waits(self) -> Sequence[Wait]:
         """What is not done now, and why; only the leader decides anything."""
-        return self._pipeline.waits
+        return self._pipeline.node.waits
 
     @property
     def folder(self) -> NodeFolder:
         """The node's data folder."""
-        return self._pipeline.folder
+        return self._pipeline.node.folder
 
     def baseline_elo(self, game: str) -> float | None:
         """The Elo that was set as the baseline of a champion; reads the disk."""
@@ -139,11 +139,11 @@ class NodeFacade:
 
     def runs_here(self, job: str) -> bool:
         """Whether a job has a process on this node, or is about to get one."""
-        return job in self._pipeline.jobs.running
+        return job in self._pipeline.node.jobs.running
 
     def clock(self) -> float:
         """Unix seconds by the node's own clock, which never goes backward."""
-        return self._pipeline.clock()
+        return self._pipeline.node.clock()
 
     def health(self) -> Health:
         """The health of the node now."""
@@ -162,7 +162,7 @@ class NodeFacade:
         return await self._written(Cancel(job=job, reason=reason))
 
     async def _written(self, body: HaltAll | ResumeAll | Cancel) -> Result:
-        work, consensus = self._pipeline.proposer("ADMIN").propose(body), self._pipeline.consensus
+        work, consensus = self._pipeline.node.proposer("ADMIN").propose(body), self._pipeline.consensus
         try:
             return await wait_while_possible(work, lambda: consensus.write_problem, ORDER_S)
         except TimeoutError as error:

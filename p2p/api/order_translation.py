@@ -42,7 +42,7 @@ class OrderTranslation:
     def __init__(self, pipeline: Pipeline, catalogue: Catalogue) -> None:
         self._pipeline = pipeline
         self._catalogue = catalogue
-        self._installer = pipeline.installer
+        self._installer = pipeline.node.installer
 
     @property
     def by_route(self) -> Mapping[str, Translation]:

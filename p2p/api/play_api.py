@@ -58,7 +58,7 @@ class PlayApi:
             raise RequestError(f"{key} has {key.players} seats, not {len(form.seats)}")
         agents = [await self._seated(seat, key) for seat in form.seats]
         champion = self._pipeline.consensus.state.learner(str(key)).champion
-        path = None if champion is None else self._pipeline.folder.net(champion)
+        path = None if champion is None else self._pipeline.node.folder.net(champion)
         has_champion = path is not None and await asyncio.to_thread(path.exists)
         answer = await self._play.ask(
             "begin",
@@ -98,17 +98,17 @@ class PlayApi:
         if sha256 is None:
             raise RequestError(f"{key} has no champion yet; play against {EXPERT} for now", 409)
         net = one_model(await self._nets(key), sha256)
-        path = self._pipeline.folder.net(net.sha256)
+        path = self._pipeline.node.folder.net(net.sha256)
         if not await asyncio.to_thread(path.exists):
             try:
-                await self._pipeline.intake.fetch(net.sha256, key, None)
+                await self._pipeline.intake.inputs.net(str(key), net.sha256)
             except RingriftError as error:
                 raise RequestError(f"the file of this net cannot be fetched: {error}", 503) from error
         row = SeatRow(name=_name(net), sha256=net.sha256, version=net.version, sims=sims, seconds=seat.seconds)
         return {"who": str(path), "row": row.model_dump()}
 
     async def _nets(self, key: ConfigKey) -> tuple[ModelRow, ...]:
-        state, registry = self._pipeline.consensus.state, self._pipeline.installer.registry
+        state, registry = self._pipeline.consensus.state, self._pipeline.node.installer.registry
         return await in_thread(lambda: model_rows(state, registry, (str(key),)))
 
     async def _players(self, request: web.Request) -> web.Response:

@@ -45,7 +45,7 @@ def _promotions(pipeline: Pipeline) -> Handlers:
         form = await body_of(request, PromoteForm)
         if form.dry_run:
             learner = pipeline.consensus.state.learner(str(form.key))
-            plan = gate_plan(learner, pipeline.settings, form.gauntlet_games)
+            plan = gate_plan(learner, pipeline.node.settings, form.gauntlet_games)
             return json_answer(PlanAnswer(dry_run=True, plan=plan))
         promotion = Request.model_validate(form.model_dump(exclude={"dry_run"}))
         return await submitted(pipeline, promotion, request)

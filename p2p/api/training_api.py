@@ -20,7 +20,7 @@ def training_handlers(pipeline: Pipeline) -> Handlers:
         if running is not None:
             raise RequestError(f"training job {running.id} is in progress; try again when it has finished", 409)
         order = pipeline.training.dispatch_training_job(state, game, form.size)
-        result = await pipeline.proposer("TRAINING").propose_once(order)
+        result = await pipeline.node.proposer("TRAINING").propose_once(order)
         if result.job is None:
             raise RequestError(result.reason or "it was refused", 409)
         return json_answer(QueuedAnswer(job=result.job), 202)

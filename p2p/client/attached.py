@@ -6,6 +6,7 @@ It is global, because the documented accessors take no arguments. p2p/node/runni
 import threading
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable
@@ -19,8 +20,13 @@ if TYPE_CHECKING:
 class Attached:
     """A running node, and the thread of its event loop."""
 
-    node: "Pipeline"
+    pipeline: "Pipeline"
     thread: int
+
+    @property
+    def folder(self) -> Path:
+        """The node's data folder."""
+        return self.pipeline.node.folder.root
 
     def ask(self, method: str, path: str, body: Mapping[str, object] | None = None) -> bytes:
         """Send a request through the node's Unix socket and return the response, a JSON object.
@@ -35,7 +41,7 @@ class Attached:
         from p2p.net.node_client import NotRunning, fetch  # noqa: PLC0415
 
         try:
-            return fetch(self.node.folder.root, method, path, body)
+            return fetch(self.folder, method, path, body)
         except NotRunning as error:
             raise NodeUnreachable(str(error)) from None
         except RequestError as refusal:
@@ -54,7 +60,7 @@ def attach(node: "Pipeline") -> None:
 
 def detach(node: "Pipeline") -> None:
     """Remove a node that has stopped."""
-    _nodes[:] = [it for it in _nodes if it.node is not node]
+    _nodes[:] = [it for it in _nodes if it.pipeline is not node]
 
 
 def attached() -> Attached | None:

@@ -128,7 +128,7 @@ Router = EventRouter | RemoteRouter
 def get_router() -> Router:
     """The router of the node in this process; without one, that of the node at `p2p_url()`."""
     here = attached()
-    return _remote(node_http()) if here is None else here.node.router
+    return _remote(node_http()) if here is None else here.pipeline.router
 
 
 get_event_router = get_event_bus = get_data_event_bus = get_event_coordinator = get_router

@@ -73,15 +73,12 @@ class GossipService:
         key: NodeKey,
         state: Callable[[], ClusterState],
         calls: NodeCalls,
-        describe: Callable[[], Description],
         profile: Profile = LAN,
     ) -> None:
-        """`describe` returns what the others should know of this node; it is called often and must be quick."""
         self._own = own
         self._key = key
         self._state = state
         self._calls = calls
-        self._describe = describe
         self._profile = profile
         self._keys = MemberKeys(state, own.node)
         self._core: Gossip | None = None  # None: it has not begun
@@ -115,18 +112,21 @@ class GossipService:
 
     # ---- the service ----
 
-    async def run(self, beat: Beat) -> None:
-        """Take part until cancelled; the others then hear that this node has left."""
+    async def run(self, describe: Callable[[], Description], beat: Beat) -> None:
+        """Take part until cancelled; the others then hear that this node has left.
+
+        `describe` returns what the others should know of this node; it is called often and must be quick.
+        """
         if self._core is None:
-            self._core = self._begin()
+            self._core = self._begin(describe())
         try:
             self._step(Tick())
-            await every(LOOK_S, self._look, timeout_s=10 * LOOK_S, beat=beat)
+            await every(LOOK_S, lambda: self._look(describe()), timeout_s=10 * LOOK_S, beat=beat)
         finally:
             await self._end()
 
-    def _begin(self) -> Gossip:
-        own = sign_record(self._own.node, Identity(self._own.session, self._incarnation), self._describe(), self._sign)
+    def _begin(self, description: Description) -> Gossip:
+        own = sign_record(self._own.node, Identity(self._own.session, self._incarnation), description, self._sign)
         return Gossip(own, Keys(self._sign, self._verify), boot_time(), self._rng, self._profile)
 
     async def _end(self) -> None:
@@ -146,9 +146,9 @@ class GossipService:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    async def _look(self) -> None:
+    async def _look(self, description: Description) -> None:
         """Tell the others what is new here, leave those that were removed, and connect to a member that is missing."""
-        self._step(Described(self._describe()))
+        self._step(Described(description))
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:
             self._carry_out(HangUp(peer))
         missing = self._missing()

@@ -7,14 +7,13 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from functools import partial
-from itertools import islice
 
-from managers.cluster.machine_records import UNREACHED_MAX
 from managers.events.event_journal import EventJournal
+from managers.jobs.job_manager import NodeIdentity
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
 from managers.log.log_files import DiskFiles
-from managers.runtime.circuit_breaker import Circuit, CircuitBreaker
+from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.machine import StateMachine
 from managers.state.members import Member
@@ -24,6 +23,7 @@ from p2p.consensus.raft_consensus import RaftConsensus, Voter
 from p2p.exchange.rate_limiter import RateLimiter
 from p2p.exchange.shard_keeper import MBIT_BYTES
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact
+from p2p.membership.gossip_service import GossipService
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.peer_finder import PeerFinder
 from p2p.membership.reach import is_at
@@ -61,7 +61,7 @@ class ClusterLink:
         self.cluster_id = cluster_id
         self._learned: dict[str, tuple[str, ...]] = {}  # addresses that other nodes have sent, by node
         self.learn(contacts)
-        self.gossiped: Callable[[str], tuple[str, ...]] = lambda _node: ()  # addresses that a member tells by gossip
+        self._gossip: GossipService | None = None
         self._listeners: list[Callable[[], None]] = []
         self.journal = EventJournal()
         self.finder = PeerFinder(node.peers, ProofCalls(basics.tls), lambda: self.consensus.state)
@@ -72,14 +72,14 @@ class ClusterLink:
             epoch=lambda: self.consensus.state.epoch,
             wall=wall,
         )
-        self._breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)
+        self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)
         trust = None if node.tls_cert is None else NodeTrust(node.tls_cert)
         pace = RateLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         prove = partial(is_at, ProofCalls(basics.tls, PROVE_S))
         proofs = AddressProofs(prove, self._members, time.monotonic, CHANCE)
         self.relays = Relays(caller, self.addresses_of, self._members, trust, pace, proofs.is_there)
         self.calls = NodeCalls(
-            caller, self.addresses_of, self._breaker, tls=basics.tls, dialler=self.relays, is_there=proofs.is_there
+            caller, self.addresses_of, self.breaker, tls=basics.tls, dialler=self.relays, is_there=proofs.is_there
         )
         self.consensus: ConsensusSwitch[ClusterState, Result] = ConsensusSwitch(begin(self))
         self.consensus.on_applied(self._joined)
@@ -89,6 +89,12 @@ class ClusterLink:
         """Run calls and consensus until the block ends; raises what the first consensus raises when it starts."""
         async with self.relays, self.calls, self.consensus:
             yield
+
+    def gossip(self, session: int) -> GossipService:
+        """Create the gossip of this node, whose session depends on the state; calls use the addresses that it hears."""
+        own = NodeIdentity(self._node.node_id, session)
+        self._gossip = GossipService(own, self._basics.key, lambda: self.consensus.state, self.calls)
+        return self._gossip
 
     def on_moved(self, listener: Callable[[], None]) -> None:
         """Call `listener` when this node's status as a voter changes, such as after an election."""
@@ -115,16 +121,12 @@ class ClusterLink:
         while len(self._learned) > CONTACTS_MAX:
             self._learned.pop(next(iter(self._learned)))
 
-    def unreached(self) -> dict[str, str]:
-        """Nodes that could not be called several times in a row, and why."""
-        open_ones = (it for it in self._breaker.status() if it.circuit is Circuit.OPEN)
-        return {it.target: it.reason for it in islice(open_ones, UNREACHED_MAX)}
-
     def addresses_of(self, node: str) -> tuple[str, ...]:
         """The addresses of a node: where it was found, what it says by gossip, its record, what others have sent."""
         found, member = self.finder.places.get(node), self.consensus.state.members.get(node)
         recorded = () if member is None else member.addresses
-        known = (*([] if found is None else [found]), *self.gossiped(node))
+        gossiped = () if self._gossip is None else self._gossip.addresses_of(node)
+        known = (*([] if found is None else [found]), *gossiped)
         return tuple(dict.fromkeys((*known, *recorded, *self._learned.get(node, ()))))
 
     def _joined(self, _before: ClusterState, _after: ClusterState, result: Result) -> None:

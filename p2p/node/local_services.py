@@ -8,7 +8,6 @@ from managers.pipeline import Pipeline
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import every
 from managers.runtime.health import Health
-from managers.runtime.machine_lacks import Lack
 from managers.runtime.node_keeper import KEEP_S, NodeKeeper
 from managers.runtime.service import Beat, Service
 from managers.runtime.state_manager import StateManager
@@ -30,25 +29,21 @@ async def local_services(
     `addresses_of` gives the addresses of another node, the best first. `tls`: for calls to other nodes over https;
     None: plain HTTP.
     """
-    local_status, consensus = pipeline.local_status, pipeline.consensus
+    local_status, machine, consensus = pipeline.node.status, pipeline.node.machine, pipeline.consensus
     breaker = CircuitBreaker()
-
-    def note(lacks: tuple[Lack, ...]) -> None:
-        local_status.stored_lacks = lacks
-
-    keeper = NodeKeeper(kept, pipeline.clock, lambda: consensus.state, lambda: local_status.resources, breaker, note)
+    keeper = NodeKeeper(kept, pipeline.node.clock, consensus, machine, breaker)
     await keeper.restore()
     checks = HealthCheckOrchestrator(
-        pipeline.identity.node,
-        lambda: OwnCondition(health(), local_status.resources),
+        pipeline.node.name,
+        lambda: OwnCondition(health(), machine.resources),
         lambda: consensus.state.members,
         HttpNodeProbe(lambda node: next(iter(addresses_of(node)), None), tls),
         breaker,
-        pipeline.clock,
+        pipeline.node.clock,
     )
 
     async def ask_silent() -> None:
-        silent = pipeline.silent if pipeline.leadership.leads else {}
+        silent = pipeline.node.silent if pipeline.node.leads else {}
         local_status.probed = await checks.ask_silent(silent)
 
     async def probe(beat: Beat) -> None:

@@ -19,7 +19,6 @@ from managers.runtime.node_store import Json
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body
-from managers.state.proposer import Proposer
 from p2p.exchange.exchange import Exchange
 from p2p.membership.heartbeat import Heartbeat
 from p2p.membership.member_orders import LeaderTools, MachineOrder, MemberAnswer, MemberOrders
@@ -65,16 +64,16 @@ class MemberLife:
         self._pipeline = pipeline
         self._exchange = exchange
         self._heartbeat = heartbeat
-        settings = pipeline.settings
+        settings = pipeline.node.settings
         if settings.node.spot:  # it may be gone before SHARD_SYNC looks
-            pipeline.report_listeners.append(exchange.new_shards.on_report)
-        self.node = pipeline.identity.node
+            pipeline.node.report_listeners.append(exchange.new_shards.on_report)
+        self.node = pipeline.node.name
         self.orders = MemberOrders(
             LeaderTools(
                 state=lambda: pipeline.consensus.state,
                 write=self.write,
                 voting=voting,
-                silent=lambda: pipeline.silent,
+                silent=lambda: pipeline.node.silent,
                 only_at=exchange.handover.only_at,
                 calls=link.calls,
                 withdraw=exchange.withdrawn.add,
@@ -82,8 +81,7 @@ class MemberLife:
         )
         self._watch = MembershipWatch(self.node, link.calls, forget_after_s(settings, spot=settings.node.spot), wall)
         self._policy = MemberPolicy(settings)
-        client = f"{self.node}/{pipeline.identity.session}/MEMBER_POLICY"
-        self._forgetting = Proposer(pipeline.consensus, client, pipeline.clock, lambda: pipeline.leadership.epoch)
+        self._forgetting = pipeline.node.leader_proposer("MEMBER_POLICY")
         self._join_again = join_again
         self._out = asyncio.Event()
         self._why_out = ""
@@ -103,7 +101,7 @@ class MemberLife:
 
     async def ordered(self, order: MachineOrder) -> MemberAnswer:
         """Pause this node or end its pause; returns when the machine is free, or after FREE_S."""
-        pause, node = self._pipeline.pause, self.node
+        pause, node = self._pipeline.node.machine.pause, self.node
         if order.paused:
             await pause.begin(self._kept, order.for_s)
         else:
@@ -120,7 +118,7 @@ class MemberLife:
     async def hand_over(self, at_once: asyncio.Event) -> None:
         """Give everything to other nodes, because this machine is taken away; ends early when `at_once` is set."""
         logger.warning("this machine is being reclaimed: its jobs and files are moving to other nodes")
-        self._pipeline.pause.take_away()
+        self._pipeline.node.machine.pause.take_away()
         self._pause_changed()
         ends = {asyncio.ensure_future(self._give_away()), asyncio.ensure_future(at_once.wait())}
         await asyncio.wait(ends, timeout=HANDOVER_S, return_when=asyncio.FIRST_COMPLETED)
@@ -144,7 +142,7 @@ class MemberLife:
     def _busy(self) -> tuple[str, ...]:
         """The jobs that have a process on this machine."""
         pipeline = self._pipeline
-        jobs = pipeline.jobs.running.items()
+        jobs = pipeline.node.jobs.running.items()
         running = (name for name, it in jobs if not it.ended and (it.child is not None or not it.stopping))
         return (*running, *pipeline.own_selfplay.playing)
 
@@ -168,16 +166,16 @@ class MemberLife:
     async def _run(self, beat: Beat) -> None:
         facts = await self._kept.load_state()
         stored_at = time.monotonic()
-        silence = SilenceCount(self._pipeline.settings, stored_at, _seconds(facts.get(SILENCES)))
+        silence = SilenceCount(self._pipeline.node.settings, stored_at, _seconds(facts.get(SILENCES)))
         former = last_addresses(facts)
-        await self._kept.save_state({ADDRESSES_FACT: [*self._pipeline.own_record.addresses]})
+        await self._kept.save_state({ADDRESSES_FACT: [*self._pipeline.node.own_record.addresses]})
 
         async def look() -> None:
             nonlocal stored_at
             state, at = self._pipeline.consensus.state, time.monotonic()
             await self._watch_own(await self._watch.check(state, self._pipeline.consensus.write_problem))
             await self._watch_twin(state, former)
-            silence.update(self._pipeline.membership.silent_s(state, at), state.epoch, at)
+            silence.update(self._pipeline.node.membership.silent_s(state, at), state.epoch, at)
             await self._forget(silence.silent_s)
             if at - stored_at >= STORE_S:
                 stored_at = at
@@ -191,7 +189,7 @@ class MemberLife:
             self._join_again()
         elif how is MembershipStatus.REMOVED and not self._out.is_set():
             await self._kept.save_state({REMOVED_FACT: True})
-            self._end(removed_text(self.node, self._pipeline.folder.root))
+            self._end(removed_text(self.node, self._pipeline.node.folder.root))
 
     async def _watch_twin(self, state: ClusterState, former: Iterable[str]) -> None:
         """End this node if it is the later one of two with the same key; if it is the earlier one, join again then.
@@ -202,10 +200,10 @@ class MemberLife:
             await self._refuse_twin(former)
         except RingriftError as error:
             self._end(str(error))
-        member, membership = state.members.get(self.node), self._pipeline.membership
+        member, membership = state.members.get(self.node), self._pipeline.node.membership
         if TWIN in self._heartbeat.refusals:
             self._end(f"{self._heartbeat.trouble}; {INSTEAD}")
-        elif member is not None and membership.is_replaced(member, self._pipeline.identity.session):
+        elif member is not None and membership.is_replaced(member, self._pipeline.node.session):
             self._join_again()
 
     def _end(self, why: str) -> None:
@@ -216,17 +214,17 @@ class MemberLife:
 
     async def _forget(self, silent_s: Mapping[str, float]) -> None:
         pipeline = self._pipeline
-        if not pipeline.leadership.leads:
+        if not pipeline.node.leads:
             return
         with suppress(StorageError):  # the next count decides again
-            for body in self._policy.decide(pipeline.consensus.state, pipeline.clock(), silent_s).bodies:
+            for body in self._policy.decide(pipeline.consensus.state, pipeline.node.clock(), silent_s).bodies:
                 answer = await self._forgetting.propose_once(body)
                 logger.info("removed a node that had been silent for a long time: %s %s", body, answer.reason)
 
     async def write(self, body: Body) -> Result:
         """Write a user's request to the replicated state; StorageError if that is impossible now."""
         consensus = self._pipeline.consensus
-        work = self._pipeline.proposer("MEMBERS").propose(body)
+        work = self._pipeline.node.proposer("MEMBERS").propose(body)
         try:
             return await wait_while_possible(work, lambda: consensus.write_problem, WRITE_S)
         except TimeoutError as error:

@@ -8,6 +8,7 @@ services and the handlers.
 import secrets
 import time
 from collections.abc import Mapping
+from functools import partial
 
 from managers.cluster.leader_summary import LeaderSummary
 from managers.cluster.silence import PAIR
@@ -77,8 +78,10 @@ CONTACTS_S = 10.0  # between two updates of the contacts that are stored for the
 class Mesh:
     """The services and handlers of one node."""
 
-    def __init__(self, basics: NodeBasics, link: ClusterLink, exchange: Exchange, pipeline: Pipeline) -> None:
-        node, key, calls, consensus = pipeline.identity.node, basics.key, link.calls, link.consensus
+    def __init__(
+        self, basics: NodeBasics, link: ClusterLink, gossip: GossipService, exchange: Exchange, pipeline: Pipeline
+    ) -> None:
+        node, key, calls, consensus = pipeline.node.name, basics.key, link.calls, link.consensus
         self._kept = basics.kept
         self._key = key
         self._consensus = consensus
@@ -99,9 +102,8 @@ class Mesh:
                 monotonic=time.monotonic,
             )
         )
-        pipeline.membership.unreached = link.unreached
-        describe = OwnDescription(pipeline, lambda: exchange.root, time.monotonic)
-        self._gossip = GossipService(pipeline.identity, key, lambda: consensus.state, calls, describe)
+        self._describe = OwnDescription(pipeline, lambda: exchange.root, time.monotonic)
+        self._gossip = gossip
         report, lease_s = OwnReport(pipeline, self._gossip, lambda: exchange.root), basics.settings.jobs.lease_seconds
         self._heartbeat = Heartbeat(
             node, calls, consensus, report, Clocks(wall, time.monotonic), lease_s,
@@ -110,9 +112,6 @@ class Mesh:
         report.wakes(self._heartbeat.wake)
         self._spread = self._event_spread()
         self._gossips = basics.settings.node.swim_enabled
-        if self._gossips:
-            pipeline.membership.gossip = self._gossip
-            link.gossiped = self._gossip.addresses_of
         self._trials = ReachTrials(ProofCalls(basics.tls), self._addresses_of_key, time.monotonic)
         self._finder, self._relays = link.finder, link.relays
         self.whereabouts = Whereabouts(
@@ -126,7 +125,7 @@ class Mesh:
 
         # the group of voters
         self._feed = WatchFeed(consensus, StateMachine().dump)
-        local = pipeline.local_status
+        local = pipeline.node.status
         chooser = Chooser(self._leads, self._voters_wait, lambda: local.silent_s, lambda: local.better_leader)
         self.group = VoterView(node, consensus, calls, chooser, self.voter_contacts, time.monotonic)
         removal = Removal(node, calls, self.group.own_report, link.learn, time.monotonic)
@@ -140,7 +139,7 @@ class Mesh:
 
     def _event_spread(self) -> EventSpread:
         """Create what exchanges the events of programs with other nodes."""
-        consensus, node = self._consensus, self._pipeline.identity.node
+        consensus, node = self._consensus, self._pipeline.node.name
         keys = MemberKeys(lambda: consensus.state, node)
         seal = EventSeal(node, self._key, keys, lambda: consensus.state.cluster_id)
         peers, members = self._gossip.peers, lambda: consensus.state.members
@@ -149,9 +148,9 @@ class Mesh:
     def _new_checks(self, lease_s: float) -> tuple[VoterChecks, StateCheck]:
         """Create what finds out how the voters are, and whether the state here is theirs."""
         pipeline, calls, consensus = self._pipeline, self._calls, self._consensus
-        node, others = pipeline.identity.node, pipeline.membership
+        node, others = pipeline.node.name, pipeline.node.membership
         checks = VoterChecks(node, calls, consensus, others, self._heartbeat, self._leads, lease_s)
-        checks.publish_outdated = pipeline.events.publish_replaced
+        checks.publish_outdated = pipeline.node.events.publish_replaced
         return checks, StateCheck(node, consensus, calls, StateMachine().dump, time.monotonic)
 
     @property
@@ -163,7 +162,7 @@ class Mesh:
             Service(name="HEARTBEAT", run=self._heartbeat.run),
             Service(name="ADDRESSES", run=self._check_addresses, progress_s=2 * LOOK_TIMEOUT_S),
             Service(name="RELAYS", run=lambda _: self._relays.run(self.whereabouts.needs_relays)),
-            *([Service(name="GOSSIP", run=self._gossip.run)] if self._gossips else []),
+            *([Service(name="GOSSIP", run=partial(self._gossip.run, self._describe))] if self._gossips else []),
             Service(name="EVENT_SPREAD", run=self._spread.run),
             self.life.service,
             *self._exchange.services,
@@ -173,13 +172,13 @@ class Mesh:
     def handlers(self) -> Handlers:
         """The handlers for requests about joining, heartbeats, consensus and files, by route."""
         pipeline, consensus = self._pipeline, self._consensus
-        voter = VoterContext(consensus, self._feed, self._is_voter, pipeline.clock, wall, self._copies)
+        voter = VoterContext(consensus, self._feed, self._is_voter, pipeline.node.clock, wall, self._copies)
         leader = LeaderContext(
             state=lambda: consensus.state,
             leads=self._leads,
-            is_twin=pipeline.membership.sightings.twins.hear,
-            hear=pipeline.membership.hear_report,
-            summary=pipeline.membership.summary,
+            is_twin=pipeline.node.membership.sightings.twins.hear,
+            hear=pipeline.node.membership.hear_report,
+            summary=pipeline.node.membership.summary,
             wall=wall,
             monotonic=time.monotonic,
         )
@@ -198,13 +197,15 @@ class Mesh:
             **relay_handlers(self._relays.relay),
             **gossip_handlers(self._gossip, self._spread),
             **member_handlers(self.life.orders, self.life),
-            **token_handlers(Inviter(lambda: consensus.state, self.life.write, self.voter_contacts, pipeline.clock)),
+            **token_handlers(
+                Inviter(lambda: consensus.state, self.life.write, self.voter_contacts, pipeline.node.clock)
+            ),
         }
 
     def admin_token(self, tokens: ClusterTokens) -> AdminToken:
         """Create what keeps the admin token of the cluster."""
-        consensus, write = self._consensus, self._pipeline.proposer("ADMIN_TOKEN").propose_once
-        node = self._pipeline.identity.node
+        consensus, write = self._consensus, self._pipeline.node.proposer("ADMIN_TOKEN").propose_once
+        node = self._pipeline.node.name
         return AdminToken(node, tokens, lambda: consensus.state, write, self._is_voter, self._leads)
 
     def forwarder(self, credentials: Credentials, tokens: ClusterTokens) -> Forwarder:
@@ -212,7 +213,7 @@ class Mesh:
         leadership = LeadershipSource(
             self._leads, self._leader, lambda: self._consensus.write_problem, self._why_no_node_can_write, self._doubt
         )
-        return Forwarder(self._pipeline.identity.node, leadership, self._calls.tls, credentials, tokens)
+        return Forwarder(self._pipeline.node.name, leadership, self._calls.tls, credentials, tokens)
 
     @property
     def translations(self) -> Mapping[str, Translation]:
@@ -249,10 +250,10 @@ class Mesh:
         return {**moved, **self._finder.places}
 
     def _hear_leader(self, leader: str, summary: LeaderSummary | None, at: float) -> None:
-        self._pipeline.membership.hear_leader(self._consensus.state, leader, summary, at)
+        self._pipeline.node.membership.hear_leader(self._consensus.state, leader, summary, at)
 
     def _leads(self) -> bool:
-        return self._pipeline.leadership.leads
+        return self._pipeline.node.leads
 
     def voter_contacts(self) -> tuple[Contact, ...]:
         """The voters, and where other nodes reach them."""
@@ -273,7 +274,7 @@ class Mesh:
 
     def _voters_wait(self) -> str:
         """What the choice of voters waits for, and which members cannot vote because no other node can dial them."""
-        waits, members = self._pipeline.local_status.voters_wait, nodes_in(self._consensus.state.members).values()
+        waits, members = self._pipeline.node.status.voters_wait, nodes_in(self._consensus.state.members).values()
         unreachable = ", ".join(it.node for it in members if not it.addresses)
         if not (waits and unreachable and len(members) > 1):
             return waits
@@ -283,17 +284,17 @@ class Mesh:
         """Addresses that may be tried for a key: the configured peers, and those in the member record with that key."""
         members = self._consensus.state.members.values()
         recorded = (address for it in members if it.public_key == public_key for address in it.addresses)
-        return (*self._pipeline.settings.node.peers, *recorded)
+        return (*self._pipeline.node.settings.node.peers, *recorded)
 
     async def _vote(self, beat: Beat) -> None:
-        node = self._pipeline.settings.node
+        node = self._pipeline.node.settings.node
         peers = strangers(node.peers, own_addresses(node))
 
         async def look() -> None:
             self.group.update()
             self._checks.judge()
             dangers = state_dangers(self._consensus.state, node.node_id, self._copies, peers)
-            self._pipeline.local_status.dangers = tuple(dangers)
+            self._pipeline.node.status.dangers = tuple(dangers)
             await self._voting.reconcile()
 
         await every(VOTING_S, look, timeout_s=VOTING_TIMEOUT_S, beat=beat)
@@ -306,7 +307,7 @@ class Mesh:
         """Store which nodes to contact at the next start: the voters, or the leader if there are none."""
 
         async def look() -> None:
-            found = tuple(it for it in self.voter_contacts() if it.node != self._pipeline.identity.node)
+            found = tuple(it for it in self.voter_contacts() if it.node != self._pipeline.node.name)
             if found and found != self._kept_contacts:
                 await keep_contacts(self._kept, found)
                 self._kept_contacts = found
@@ -330,7 +331,7 @@ class Mesh:
     def _is_voter(self) -> bool:
         """Whether this node votes now, so that it may admit nodes and serve the state to followers."""
         follows = isinstance(self._consensus.engine, FollowingConsensus)
-        return not follows and votes(self._consensus.state, self._pipeline.identity.node)
+        return not follows and votes(self._consensus.state, self._pipeline.node.name)
 
     async def _admit(self, body: Body) -> Result:
-        return await self._pipeline.proposer("ADMISSION").propose_once(body)
+        return await self._pipeline.node.proposer("ADMISSION").propose_once(body)

@@ -17,10 +17,13 @@ from config.schema import Settings
 from config.sections import NodeSettings
 from managers.cluster.own_record import OwnRecord, join_of
 from managers.cluster.versions import PRESENT
+from managers.deciders.trust import is_vouched
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher, job_command
+from managers.local_node import LocalNode, NodeRun
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import EVERYTHING, NodeRun, Pipeline
+from managers.pipeline import EVERYTHING, Pipeline
+from managers.promotion.net_intake import NetIntake
 from managers.runtime.gpu_probe import own_probe
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import ResourceWatch
@@ -31,7 +34,7 @@ from managers.state.members import session_after
 from managers.state.ports import Launcher
 from managers.state.proposer import Proposer
 from p2p.consensus.following import NoVoterError
-from p2p.exchange.exchange import Exchange, context_of
+from p2p.exchange.exchange import Exchange
 from p2p.membership.addresses import own_addresses, published, raft_address, strangers
 from p2p.membership.adoption import FACT, adopt
 from p2p.membership.bootstrap import Entry, EntryKind
@@ -70,11 +73,13 @@ class Node:
         settings, folder = basics.settings, basics.folder
         self.basics = basics
         self.link = link
-        # the exchange asks the pipeline who is alive, and the pipeline's jobs ask the exchange for files
-        self.exchange = Exchange(context_of(settings, folder, run.clock, lambda: self.pipeline), link.calls)
-        self.pipeline = Pipeline(settings, folder, run, link.consensus, launcher, self.exchange.files, duty)
-        self.pipeline.report_listeners.append(self.exchange.runs.on_report)
-        self.mesh = Mesh(basics, link, self.exchange, self.pipeline)
+        gossip = link.gossip(run.own.session)
+        self.local = node = LocalNode(settings, folder, run, link.consensus, launcher, gossip, link.breaker)
+        downloads = NetIntake(folder, run.clock, is_read=lambda sha256: is_vouched(node.state, sha256))
+        self.exchange = Exchange(node, link.calls, downloads.admit)
+        node.report_listeners.append(self.exchange.runs.on_report)
+        self.pipeline = Pipeline(node, self.exchange, duty)
+        self.mesh = Mesh(basics, link, gossip, self.exchange, self.pipeline)
         link.on_moved(self.pipeline.wake_controllers)  # so that the winner of an election claims leadership at once
 
 
@@ -171,7 +176,7 @@ async def working(basics: NodeBasics, link: ClusterLink, duty: frozenset[str]) -
             await adopt(consensus, basics.kept, founder, folder, link.cluster_id or secrets.token_hex(ID_BYTES))
         await basics.kept.save_state({NAME_FACT: name})
         node = Node(basics, link, NodeRun(own, clock, router), launcher, duty)
-        node.pipeline.pause.load(await basics.kept.load_state())
+        node.local.machine.pause.load(await basics.kept.load_state())
         async with node.pipeline:
             yield node
 

@@ -26,8 +26,8 @@ class OwnDescription:
         """The description as of now."""
         pipeline = self._pipeline
         health, cause = self._health()
-        member = pipeline.consensus.state.members.get(pipeline.identity.node)
-        own = pipeline.own_record
+        member = pipeline.consensus.state.members.get(pipeline.node.name)
+        own = pipeline.node.own_record
         return Description(
             addresses=own.addresses[:ADDRESSES_MAX],
             reach=Reach.DIALABLE if own.addresses else Reach.OUTBOUND,
@@ -36,7 +36,7 @@ class OwnDescription:
             health=health,
             cause=cause,
             manifest=self._manifest(),
-            champions=champions_digest(pipeline.installer.installed),
+            champions=champions_digest(pipeline.node.installer.installed),
             tag="draining" if member is not None and member.draining else "",
         )
 
@@ -45,9 +45,9 @@ class OwnDescription:
         found = health_of(pipeline.supervisor.status().values(), "", halted=False)
         if found.status == "failing":
             return Health.FAILING, "services"
-        if pipeline.pause.reason:
+        if pipeline.node.machine.pause.reason:
             return Health.DEGRADED, "paused"
-        if pipeline.identity.node in pipeline.unfit:
+        if pipeline.node.name in pipeline.node.unfit:
             return Health.DEGRADED, "no room for jobs"
         return (Health.DEGRADED, "services") if found.degraded else (Health.OK, "")
 

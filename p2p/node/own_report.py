@@ -28,29 +28,29 @@ class OwnReport:
     def __call__(self, measured: HeartbeatTimes) -> NodeReport:
         """The report as of now."""
         pipeline = self._pipeline
-        running = list(pipeline.jobs.running.values())[:JOBS_LISTED_MAX]
-        progress = pipeline.membership.own_progress()
+        running = list(pipeline.node.jobs.running.values())[:JOBS_LISTED_MAX]
+        progress = pipeline.node.membership.own_progress()
         return NodeReport(
-            session=pipeline.identity.session,
+            session=pipeline.node.session,
             versions=PRESENT,
-            resources=short(pipeline.local_status.resources, pipeline.pause.reason),
+            resources=short(pipeline.node.machine.resources, pipeline.node.machine.pause.reason),
             jobs=tuple(
                 RunningJob(job=it.job.id, fence=it.job.fence, ahead=ahead_of(it.progress), word=progress[it.job.id])
                 for it in running
             ),
             manifest=self._root(),
-            champions=dict(pipeline.installer.installed),
+            champions=dict(pipeline.node.installer.installed),
             round_trip_s=measured.round_trip_s,
             clock_ahead_s=measured.clock_ahead_s,
-            gpus=pipeline.membership.own_gpus(pipeline.local_status.resources),
-            machine=pipeline.own_machine,
-            accused=dict(islice(pipeline.accused.items(), ACCUSED_MAX)),
+            gpus=pipeline.node.membership.own_gpus(pipeline.node.machine.resources),
+            machine=pipeline.node.own_machine,
+            accused=dict(islice(pipeline.files.accused.items(), ACCUSED_MAX)),
         )
 
     def is_calm(self) -> bool:
         """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
         members, observed = nodes_in(self._pipeline.consensus.state.members), self._gossip.observations()
-        return not self._pipeline.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
+        return not self._pipeline.node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
 
     def wakes(self, wake: Callable[[], None]) -> None:
         """Call `wake` when a gauntlet begins its next games: the leader gives parts of the rest to other nodes."""
@@ -59,4 +59,4 @@ class OwnReport:
             if report.get("event") == "playing":
                 wake()
 
-        self._pipeline.report_listeners.append(on_report)
+        self._pipeline.node.report_listeners.append(on_report)

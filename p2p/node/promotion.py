@@ -19,6 +19,7 @@ from config.schema import Settings
 from managers.events.outcomes import outcomes_of
 from managers.jobs.job_outcome import outcome_of
 from managers.jobs.job_spec import spec_of
+from managers.local_node import LocalNode
 from managers.pipeline import EVALUATION, REQUESTS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import version_path
@@ -62,9 +63,9 @@ async def promote(
         request = await asyncio.to_thread(_registered, settings, request)
     with suppress(NotRunning):
         return await promotion_client(http, settings.node.data_dir).promote(request, show_message)
-    async with _own_node(settings, REQUESTS) as node:
-        node.report_listeners.append(lambda _job, report: _show_report(show_message, report))
-        return await node.promotion.promote(request)
+    async with _own_node(settings, REQUESTS) as pipeline:
+        pipeline.node.report_listeners.append(lambda _job, report: _show_report(show_message, report))
+        return await pipeline.promotion.promote(request)
 
 
 def dry_run(settings: Settings, request: Request, show_message: ShowMessage) -> PromotionResult:
@@ -235,7 +236,7 @@ async def _evaluate(settings: Settings, interval_s: float, show_message: ShowMes
         )
         while True:
             await asyncio.sleep(interval_s)
-            show_message(_status_line(node))
+            show_message(_status_line(node.node))
 
 
 def _applied(show_message: ShowMessage, _before: ClusterState, after: ClusterState, result: Result) -> None:
@@ -244,7 +245,7 @@ def _applied(show_message: ShowMessage, _before: ClusterState, after: ClusterSta
             show_message(f"{outcome.game}: {outcome.text}")
 
 
-def _status_line(node: Pipeline) -> str:
+def _status_line(node: LocalNode) -> str:
     jobs = [job.id for job in node.consensus.state.jobs.active.values() if job.kind in {"gauntlet", "canary"}]
     waits = [f"{wait.game}: {wait.what}: {wait.why}" for wait in node.waits]
     return "; ".join([f"jobs: {', '.join(jobs) or 'none'}", *waits])

@@ -23,23 +23,14 @@ def keys_of(environment: Mapping[str, str]) -> dict[str, Token]:
 
 def renting_of(pipeline: Pipeline, mesh: Mesh, calls: Calls) -> Renting:
     """What rents machines, if this node has a key and works on everything."""
-    tools = ClusterTools(
-        node=pipeline.identity.node,
-        settings=pipeline.settings,
-        state=lambda: pipeline.consensus.state,
-        silent=lambda: pipeline.silent,
-        write=mesh.life.write,
-        contacts=mesh.voter_contacts,
-        orders=mesh.life.orders,
-        clock=pipeline.clock,
-    )
+    tools = ClusterTools(pipeline.node, mesh.life.write, mesh.voter_contacts, mesh.life.orders)
     keys = keys_of(process_environment()) if pipeline.duty == EVERYTHING else {}
-    return Renting(tools, pipeline.identity.session, keys, pipeline.folder.rental, calls)
+    return Renting(tools, keys, pipeline.node.folder.rental, calls)
 
 
 def services_of_a_rented_machine(pipeline: Pipeline, mesh: Mesh) -> tuple[Service, ...]:
     """What ends this machine when it has lost its cluster; nothing on own machines."""
-    gossip, consensus = pipeline.membership.gossip, pipeline.consensus
+    gossip, consensus = pipeline.node.membership.gossip, pipeline.consensus
     return lost_cluster_services(
         process_environment(), gossip.observations, lambda: consensus.write_problem, mesh.life.hand_over
     )

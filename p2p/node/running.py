@@ -193,7 +193,7 @@ async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING)
     access = await asyncio.to_thread(access_of, settings.node, process_environment())
     async with whole_node(settings, duty=duty, tls=access.trust) as node:
         server = NodeServer(node, access, NoScreen(), sources_of(settings))
-        async with server.serving(node.pipeline.settings.node.model_copy(update=NO_PORTS)):
+        async with server.serving(node.pipeline.node.settings.node.model_copy(update=NO_PORTS)):
             yield node.pipeline
 
 
@@ -227,32 +227,32 @@ class NodeServer:
                 *node.mesh.remarks,
                 *(it for one in self._backups for it in one.remarks),
             ),
-            warnings=lambda: (*watch.findings(pipeline.identity.node), *self._peers.findings),
+            warnings=lambda: (*watch.findings(pipeline.node.name), *self._peers.findings),
             monotonic=time.monotonic,
         )
         consensus = pipeline.consensus
-        self._tokens = ClusterTokens(access.credentials, pipeline.identity.node, lambda: consensus.state, wall)
+        self._tokens = ClusterTokens(access.credentials, pipeline.node.name, lambda: consensus.state, wall)
         self._forwarder = node.mesh.forwarder(access.credentials, self._tokens)
         self._facade = NodeFacade(pipeline, self.board, lambda: self._supervisor, provenance)
         self._streams = EventStreams(pipeline.journal)
-        self.play = play_process(pipeline.settings, pipeline.folder)
-        self.moves = MoveWorkers(1, log=pipeline.folder.logs / "moves.log", on_demand=True)
+        self.play = play_process(pipeline.node.settings, pipeline.node.folder)
+        self.moves = MoveWorkers(1, log=pipeline.node.folder.logs / "moves.log", on_demand=True)
         self._renting = renting_of(pipeline, node.mesh, node.link.calls)
         self._games = Games(self.play, node.exchange, lambda: pipeline.consensus.state)
 
     async def run(self, limits: NodeWish, stop: Stop) -> bool:
         """Serve the running pipeline until the node should stop; True if the node should only restart."""
-        async with self.serving(self._pipeline.settings.node, must_listen=limits.must_listen):
+        async with self.serving(self._pipeline.node.settings.node, must_listen=limits.must_listen):
             mesh = self._node.mesh
             goes_on = await _until(self._pipeline, limits, stop, mesh.whereabouts.moved, mesh.life.removed())
-            if stop.taken_away(spot=self._pipeline.settings.node.spot):
+            if stop.taken_away(spot=self._pipeline.node.settings.node.spot):
                 await mesh.life.hand_over(stop.at_once)
             return goes_on
 
     @asynccontextmanager
     async def serving(self, ports: NodeSettings, *, must_listen: bool = False) -> AsyncIterator[None]:
         """Serve HTTP and keep the status up to date until the block ends; accessors of `p2p.client` use this node."""
-        pipeline, gate, node = self._pipeline, self.gate(), self._pipeline.identity.node
+        pipeline, gate, node = self._pipeline, self.gate(), self._pipeline.node.name
         metrics = RequestMetrics(gate.refusals.counts, lambda: self._node.link.relays.relay.bytes)
         watch = HttpWatch(metrics, gate.refusals, self._node.basics.kept)
         board = Service(name="STATUS_BOARD", run=self._keep_status, progress_s=10 * REFRESH_S)
@@ -273,15 +273,15 @@ class NodeServer:
                     self._screen.show_message(
                         f"halted by {halt.by}: {halt.reason}; resume with `ringrift loop --resume`"
                     )
-                rng, events = np.random.default_rng(pipeline.identity.session), ServiceEvents(pipeline.router, node)
+                rng, events = np.random.default_rng(pipeline.node.session), ServiceEvents(pipeline.router, node)
                 services = [board, *local, watch.service, self.play.service, *self._node.mesh.services]
                 services.append(self.moves.service)
                 services.append(self._node.mesh.admin_token(self._tokens).service)
                 services += [*self._renting.services, *services_of_a_rented_machine(pipeline, self._node.mesh)]
                 services += [it.service for it in self._backups]
-                if pipeline.settings.node.peers:
+                if pipeline.node.settings.node.peers:
                     services.append(Service(name="PEERS", run=self._watch_peers, progress_s=10 * REFRESH_TIMEOUT_S))
-                if (hook := pipeline.settings.notify.url) is not None:
+                if (hook := pipeline.node.settings.notify.url) is not None:
                     services.append(Webhook(hook.get_secret_value(), lambda: self.board.status, self._link).service)
                 async with Supervisor(services, rng, on_change=events) as self._supervisor:
                     attach(pipeline)
@@ -293,7 +293,7 @@ class NodeServer:
 
     def _link(self) -> str:
         """The URL at which people reach this node; "" if it has no port."""
-        member = self.board.state.members.get(self._pipeline.identity.node)
+        member = self.board.state.members.get(self._pipeline.node.name)
         published = () if member is None else member.addresses
         address = next(iter((*published, *self.board.addresses)), None)
         scheme = "http" if self._access.tls is None else "https"
@@ -308,7 +308,7 @@ class NodeServer:
 
     def gate(self) -> Gate:
         """Create the gate that checks requests: signed calls are accepted from members whose keys are in the state."""
-        consensus, node = self._pipeline.consensus, self._pipeline.identity.node
+        consensus, node = self._pipeline.consensus, self._pipeline.node.name
         keys, cluster = MemberKeys(lambda: consensus.state, node), consensus.state.cluster_id
         return self._access.gate(
             wall,
@@ -321,7 +321,7 @@ class NodeServer:
     def handlers(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
         """The handlers of all routes, by route."""
         pipeline, facade = self._pipeline, self._facade
-        elsewhere = Elsewhere(pipeline.identity.node, self._node.link.calls)
+        elsewhere = Elsewhere(pipeline.node.name, self._node.link.calls)
         machines = NodeTable(facade, time.monotonic)
         handlers: Handlers = {
             **status_handlers(facade, metrics),
@@ -375,21 +375,21 @@ class NodeServer:
 
 def external_syncs(pipeline: Pipeline) -> tuple[ExternalSync, ...]:
     """Create what backs this node up, if the settings name a folder."""
-    exchange, root = pipeline.settings.exchange, pipeline.folder.root
+    exchange, root = pipeline.node.settings.exchange, pipeline.node.folder.root
     targets = (exchange.backup_folder,) if exchange.backup_folder is not None else ()
-    role, clock = pipeline.role(EXTERNAL_SYNC_LEADER), pipeline.clock
+    role, clock = pipeline.node.role(EXTERNAL_SYNC_LEADER), pipeline.node.clock
     return tuple(ExternalSync(root, it.absolute(), exchange.backup_hours, role, clock) for it in targets)
 
 
 def other_members(pipeline: Pipeline) -> dict[str, str]:
     """The names of the other members, by the first address of each."""
     members = pipeline.consensus.state.members.values()
-    return {it.addresses[0]: it.node for it in members if it.addresses and it.node != pipeline.identity.node}
+    return {it.addresses[0]: it.node for it in members if it.addresses and it.node != pipeline.node.name}
 
 
 def peer_watch(pipeline: Pipeline) -> PeerWatch:
     """Create the check that the configured peers are in this node's cluster."""
-    node, consensus = pipeline.settings.node, pipeline.consensus
+    node, consensus = pipeline.node.settings.node, pipeline.consensus
     return PeerWatch(node.node_id, strangers(node.peers, own_addresses(node)), lambda: consensus.state.cluster_id or "")
 
 
@@ -401,7 +401,7 @@ async def _until(
     It stops on a signal, when time is up, after the last champion, when a critical service has failed, when its
     folder is gone, or when `removed` raises, because the node was removed from its cluster.
     """
-    ends = [stop.requested.wait(), pipeline.supervisor.ended(), removed, folder_lost(pipeline.folder)]
+    ends = [stop.requested.wait(), pipeline.supervisor.ended(), removed, folder_lost(pipeline.node.folder)]
     if limits.champions is not None:
         ends.append(_promoted_enough(pipeline, limits.champions))
     tasks = [asyncio.ensure_future(end) for end in ends]
@@ -420,7 +420,7 @@ async def _until(
 
 async def _promoted_enough(pipeline: Pipeline, champions: int) -> None:
     """Wait until every configuration has had so many champions and the last ones are installed here."""
-    consensus, games = pipeline.consensus, pipeline.settings.games
+    consensus, games = pipeline.consensus, pipeline.node.settings.games
     while not all(promotions_of(consensus.state.learner(game)) >= champions for game in games):
         await consensus.changed(consensus.version, REFRESH_TIMEOUT_S)
     for _ in range(INSTALL_CHECKS_MAX):
@@ -430,8 +430,8 @@ async def _promoted_enough(pipeline: Pipeline, champions: int) -> None:
 
 
 def _installed(pipeline: Pipeline) -> bool:
-    for game in pipeline.settings.games:
-        present = pipeline.installer.registry.production(ConfigKey.parse(game))
+    for game in pipeline.node.settings.games:
+        present = pipeline.node.installer.registry.production(ConfigKey.parse(game))
         if present is None or present.sha256 != pipeline.consensus.state.learner(game).champion:
             return False
     return True
@@ -445,7 +445,7 @@ def killing(pipeline: Pipeline) -> Callable[[], None]:
         await child.stop(0.0)
 
     def kill_all() -> None:
-        children = (running.child for running in pipeline.jobs.running.values())
+        children = (running.child for running in pipeline.node.jobs.running.values())
         tasks.update(asyncio.ensure_future(kill(child)) for child in children if child is not None)
 
     return kill_all

@@ -4,13 +4,13 @@ Rented machines join as guests, each with its own token: they compute, and never
 everything on them, so the cluster token never goes there.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
-from config.schema import Settings
 from managers.deciders.dispatcher import FILLERS
 from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Drain
@@ -37,14 +37,10 @@ NO_SOURCE = "rented machines could not download RingRift from this node: {why}; 
 class ClusterTools:
     """The parts of a node that renting uses."""
 
-    node: str
-    settings: Settings
-    state: Callable[[], ClusterState]
-    silent: Callable[[], Mapping[str, str]]  # nodes that are not heard
+    node: LocalNode
     write: Callable[[Body], Awaitable[Result]]  # StorageError while the cluster has no majority
     contacts: Callable[[], Iterable[Contact]]  # where new nodes reach the cluster
     orders: MemberOrders
-    clock: Callable[[], float]  # unix seconds
 
 
 class OwnCluster:
@@ -55,16 +51,18 @@ class OwnCluster:
         self._tools = tools
         self._apis = apis
         self._package = package
-        self._training = TrainingCoordinator(tools.settings)
+        self._training = TrainingCoordinator(tools.node.settings)
 
     def may_rent(self) -> bool:
         """Whether this node has the role, and will have it while an order is carried out."""
-        role = self._tools.state().roles.get(RENTER)
-        return role is not None and role.node == self._tools.node and role.until - self._tools.clock() > ORDER_S
+        role = self._tools.node.state.roles.get(RENTER)
+        return (
+            role is not None and role.node == self._tools.node.name and role.until - self._tools.node.clock() > ORDER_S
+        )
 
     def view(self) -> ClusterView:
         """The nodes of rented machines, and whether there is work for more."""
-        state, silent = self._tools.state(), self._tools.silent()
+        state, silent = self._tools.node.state, self._tools.node.silent
         guests = (it for it in state.members.values() if is_guest(it.node) and not is_invitation(it))
         reigns = (it.reigns[-1] for it in state.learners.values() if it.reigns)
         return ClusterView(
@@ -78,7 +76,7 @@ class OwnCluster:
         """The name of a new node, and the token with which it can join."""
         if why := self._obstacle():
             raise RingriftError(why)
-        record, token = invite(self._tools.state(), self._contacts(), self._tools.clock() + for_s, rented=True)
+        record, token = invite(self._tools.node.state, self._contacts(), self._tools.node.clock() + for_s, rented=True)
         await self._do(record)
         return record.node, token
 
@@ -98,9 +96,9 @@ class OwnCluster:
     @property
     def source(self) -> str:
         """The URL from which rented machines download RingRift; "" if there is none."""
-        if (chosen := self._tools.settings.rental.source) is not None:
+        if (chosen := self._tools.node.settings.rental.source) is not None:
             return chosen
-        own = self._tools.state().members.get(self._tools.node)
+        own = self._tools.node.state.members.get(self._tools.node.name)
         addresses = [it for it in (() if own is None else own.addresses) if is_reached(it, self._apis)]
         if not addresses or self._package is None:
             return ""
@@ -111,7 +109,7 @@ class OwnCluster:
 
     def _obstacle(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
-        if self._tools.settings.node.tls_cert is not None:
+        if self._tools.node.settings.node.tls_cert is not None:
             return NO_TLS
         if not self._contacts():
             known = ", ".join(it.address for it in self._tools.contacts())
@@ -134,7 +132,7 @@ class OwnCluster:
         waiting = sum(state.now - max(it.queued_at, it.not_before) > WAITED_S for it in queued)
         if waiting:
             return f"{waiting} jobs are waiting for a free machine"
-        for game in self._tools.settings.games:
+        for game in self._tools.node.settings.games:
             least, since = self._training.games_wanted(state.learner(game))
             if since < least:
                 return f"the next {game} training run is waiting for {least - since} more games"

@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 from config.schema import Settings
 from config.sections import ExchangeSettings, NodeSettings
@@ -14,7 +16,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import CountData
 from p2p.api.new_shards_api import new_shards_handlers
 from p2p.api.run_copies_api import run_copies_handlers
-from p2p.exchange.exchange import Exchange, ExchangeContext
+from p2p.exchange.exchange import Exchange
 from p2p.net.json_answer import Handlers
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import make_folder
@@ -38,7 +40,7 @@ class Node:
 
     def serve(self, exchange: Exchange) -> None:
         self.exchange = exchange
-        self.counter.announced, self.counter.guests = exchange.shards.announced, exchange.files.guests
+        self.counter.announced, self.counter.guests = exchange.counter.announced, exchange.counter.guests
 
     @property
     def handlers(self) -> Handlers:
@@ -92,23 +94,10 @@ class World:
         async with AsyncExitStack() as stack:
             for name in names:
                 calls = await stack.enter_async_context(self.mesh.calls(name))
-                self[name].serve(Exchange(self.around(self[name]), calls, fresh()))
+                self[name].serve(Exchange(Local(self, self[name]), calls, intake_of(self[name].folder), fresh()))
                 stack.push_async_callback(self[name].exchange.reader.close)
                 await stack.enter_async_context(self.mesh.serving(name, self[name].handlers))
             yield
-
-    def around(self, node: Node) -> ExchangeContext:
-        return ExchangeContext(
-            node=node.settings.node.node_id,
-            settings=node.settings,
-            folder=node.folder,
-            clock=NOON.timestamp,
-            state=lambda: self.mesh.state,
-            silent=lambda: self.silent,
-            champions=lambda: node.champions,
-            reading=lambda: self.reading,
-            admit=intake_of(node.folder),
-        )
 
     async def look(self, *names: str) -> int:
         """One look of each; how many shards came."""
@@ -119,6 +108,34 @@ class World:
         bodies = self[name].counter.decide(self.mesh.state).bodies
         told = [body.count.games for body in bodies if isinstance(body, CountData)]
         return told[0] if told else None
+
+
+class Local:
+    """What the exchange of a node reads of its LocalNode."""
+
+    def __init__(self, world: World, node: Node) -> None:
+        self.world, self.node = world, node
+        self.name, self.settings, self.folder = node.settings.node.node_id, node.settings, node.folder
+        self.clock = NOON.timestamp
+        self.membership = SimpleNamespace(files_of=lambda _node: "")
+        self.events = SimpleNamespace(publish_copied=lambda _game, _games: None)
+
+    @property
+    def state(self) -> Any:
+        return self.world.mesh.state
+
+    @property
+    def silent(self) -> set[str]:
+        return self.world.silent
+
+    @property
+    def installer(self) -> Any:
+        return SimpleNamespace(installed=self.node.champions)
+
+    @property
+    def jobs(self) -> Any:
+        training = SimpleNamespace(job=SimpleNamespace(kind="training"))
+        return SimpleNamespace(running={"training": training} if self.world.reading else {})
 
 
 def run(tmp_path: Path, test: Test, names: tuple[str, ...] = NAMES, **exchange: float) -> None:

@@ -108,14 +108,14 @@ def reported(job: Job, report: Report) -> None:
 async def live(settings: Settings) -> None:
     """One life, until standard input ends."""
     async with running_node(settings) as pipeline:
-        pipeline.report_listeners.append(reported)
+        pipeline.node.report_listeners.append(reported)
         pipeline.consensus.on_applied(applied)
-        say({"up": pipeline.identity.session, "seq": pipeline.consensus.state.seq})
+        say({"up": pipeline.node.session, "seq": pipeline.consensus.state.seq})
         orders = asyncio.StreamReader()
         await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(orders), sys.stdin)
         while order := (await orders.readline()).strip().decode():
             if (body := body_of(order, pipeline)) is not None:
-                answer = await pipeline.proposer("killer").propose(body)
+                answer = await pipeline.node.proposer("killer").propose(body)
                 say({"answer": order, "accepted": answer.accepted, "reason": answer.reason})
     say({"down": True})
 

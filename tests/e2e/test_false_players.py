@@ -99,7 +99,7 @@ def test_the_games_of_a_withdrawn_guest_are_deleted_on_all_nodes_and_come_back_i
 
 
 def accused_by(world: World, *names: str) -> dict[str, str]:
-    return {guest: why for name in names for guest, why in world[name].exchange.files.accused().items()}
+    return {guest: why for name in names for guest, why in world[name].exchange.accused.items()}
 
 
 async def nobody(*_arguments: object) -> str:

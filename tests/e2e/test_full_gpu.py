@@ -33,7 +33,7 @@ def test_the_share_of_the_time_in_which_the_card_computes(tmp_path, monkeypatch,
 
     async def run() -> None:
         async with playing_node(tmp_path, GAME, {"node.cores": CORES, **asked}) as pipeline:
-            await until(lambda: sum(bool(it.device) for it in pipeline.jobs.running.values()) == CORES)
+            await until(lambda: sum(bool(it.device) for it in pipeline.node.jobs.running.values()) == CORES)
             shares = [await look(), await look()]  # jobs begin at different times
             while full and shares[-1] < 0.9 and len(shares) < LOOKS:
                 shares.append(await look())

@@ -64,7 +64,7 @@ def two_gpus(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def computing(pipeline: Pipeline, kind: str) -> list[ActiveJob]:
     """The jobs of a kind whose nets have computed."""
-    return [it for it in pipeline.jobs.running.values() if it.job.kind == kind and it.device]
+    return [it for it in pipeline.node.jobs.running.values() if it.job.kind == kind and it.device]
 
 
 def test_selfplay_computes_on_both_gpus_and_training_on_one(tmp_path: Path):
@@ -82,12 +82,12 @@ def test_selfplay_computes_on_both_gpus_and_training_on_one(tmp_path: Path):
                 max_age_hours=0,
                 precision="fp32",
             )
-            assert (await pipeline.jobs.run_training(Enqueue(task=task, priority=99))).accepted
+            assert (await pipeline.node.jobs.run_training(Enqueue(task=task, priority=99))).accepted
             (training,) = await until(lambda: computing(pipeline, "training"))
             assert training.device in {A, B}
-            for it in pipeline.jobs.running.values():
+            for it in pipeline.node.jobs.running.values():
                 assert it.device in {"", it.gpu_name or "cpu"}
-            assert pipeline.jobs.device_trouble == ""
+            assert pipeline.node.jobs.device_trouble == ""
 
     asyncio.run(run())
 

@@ -19,10 +19,11 @@ from config.schema import Settings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import JOB_COMMAND, LauncherSettings, LocalLauncher
+from managers.local_node import NodeRun
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
 from managers.log.log_files import DiskFile, DiskFiles
-from managers.pipeline import NodeRun, Pipeline
+from managers.pipeline import Pipeline
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.commands import AddNet, HaltAll, Promote, ResumeAll
@@ -34,6 +35,7 @@ from ringrift_core.registry.model_files import digest_of
 from ringrift_core.selfplay.shard import write_shard
 from ringrift_core.storage import TEMPORARY
 from tests.e2e.loop_process import GAME, tiny
+from tests.lone_node import lone_pipeline
 from tests.played_games import played_games, shard_head
 from tests.unit.registry.nets import saved_net
 from tests.waiting import until
@@ -118,11 +120,11 @@ async def node(settings: Settings, world: World, session: int = 1) -> AsyncItera
         async with (
             EventRouter(settings.node.node_id, str(session), clock) as router,
             launcher,
-            Pipeline(
+            lone_pipeline(
                 settings, folder, NodeRun(OwnRecord(session=session), clock, router), consensus, launcher
             ) as pipeline,
         ):
-            pipeline.report_listeners.append(on_report)
+            pipeline.node.report_listeners.append(on_report)
             yield pipeline
 
 
@@ -135,13 +137,13 @@ def jobs(pipeline: Pipeline, *statuses: JobStatus, kind: str = "selfplay") -> li
 
 def pid_of(pipeline: Pipeline, job: str) -> int:
     """The process of a job; 0 while there is none."""
-    running = pipeline.jobs.running.get(job)
+    running = pipeline.node.jobs.running.get(job)
     return 0 if running is None or running.child is None else running.child.pid
 
 
 def waits(pipeline: Pipeline, what: str) -> str:
     """What is waited for."""
-    return "; ".join(wait.why for wait in pipeline.waits if wait.what == what)
+    return "; ".join(wait.why for wait in pipeline.node.waits if wait.what == what)
 
 
 def test_a_hanging_child_is_replaced_while_the_others_go_on(tmp_path: Path):
@@ -181,7 +183,7 @@ def test_a_child_over_its_memory_is_ended_by_name_of_the_setting_and_rests(tmp_p
             assert job.attempts == 2
             await until(lambda: "jobs.memory_gb_max.selfplay" in waits(pipeline, "selfplay"))
             assert "next attempt in" in waits(pipeline, "selfplay")
-            answer = await pipeline.proposer("person").propose(HaltAll(by="person", reason="looks"))
+            answer = await pipeline.node.proposer("person").propose(HaltAll(by="person", reason="looks"))
             assert answer.accepted
             assert jobs(pipeline) == [job]
 
@@ -222,7 +224,7 @@ def test_on_a_full_disk_no_job_begins_and_the_loop_answers_until_there_is_room(t
             why = "disk: 0.0 GB free, but node.disk_floor_gb requires 2: free some space"
             await until(lambda: why in waits(pipeline, "jobs"))
             for body in (HaltAll(by="person", reason="looks"), ResumeAll(by="person")):
-                assert (await pipeline.proposer("person").propose(body)).accepted
+                assert (await pipeline.node.proposer("person").propose(body)).accepted
             disk.free = 10**12
             await until(lambda: jobs(pipeline, JobStatus.RUNNING))
             assert not waits(pipeline, "jobs")
@@ -255,7 +257,9 @@ def test_a_log_that_cannot_be_written_makes_commands_wait(tmp_path: Path, caplog
     async def run() -> None:
         async with node(tiny(tmp_path, {"node.disable_local_tasks": True}), world) as pipeline:
             world.disk_full = True
-            halting = asyncio.create_task(pipeline.proposer("person").propose(HaltAll(by="person", reason="looks")))
+            halting = asyncio.create_task(
+                pipeline.node.proposer("person").propose(HaltAll(by="person", reason="looks"))
+            )
             await until(lambda: any("cannot be written" in record.message for record in caplog.records))
             assert not halting.done()
             assert pipeline.consensus.state.halt is None
@@ -276,7 +280,7 @@ def test_a_wall_clock_that_jumps_changes_nothing(tmp_path: Path):
         async with node(settings, world, session) as pipeline:
             for body, jump_s in ((HaltAll(by="person", reason="looks"), 1e8), (ResumeAll(by="person"), -3e8)):
                 now[0] += jump_s
-                assert (await pipeline.proposer("person").propose(body)).accepted
+                assert (await pipeline.node.proposer("person").propose(body)).accepted
             return pipeline.consensus.state.now
 
     first = asyncio.run(halt_and_resume(1))
@@ -325,12 +329,12 @@ def test_a_flipped_byte_in_a_canonical_file_is_reported_and_left_alone(tmp_path:
             added = AddNet(game=GAME, sha256=net.sha256, size_bytes=version.size_bytes, version=1, parent=None)
             crown = Promote(game=GAME, candidate=net.sha256, expected=None, how="manual", reason="first")
             for body in (added, crown):
-                assert (await pipeline.proposer("person").propose(body)).accepted
+                assert (await pipeline.node.proposer("person").propose(body)).accepted
             await until(lambda: digest_of(canonical) == net.sha256)
             damaged = bytearray(canonical.read_bytes())
             damaged[len(damaged) // 2] ^= 1
             canonical.write_bytes(damaged)
-            (finding,) = await until(lambda: pipeline.local_status.findings)
+            (finding,) = await until(lambda: pipeline.node.status.findings)
             assert finding.what == "damaged"
             assert f"the champion is {net.sha256[:16]}; it will be reinstalled in" in finding.text
             assert canonical.read_bytes() == damaged

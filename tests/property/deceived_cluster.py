@@ -14,6 +14,7 @@ from typing import Any
 from config.schema import Settings
 from config.sections import NodeSettings
 from managers.cluster.membership import Membership
+from managers.cluster.silence import NoGossip
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decision import Decision
 from managers.deciders.dispatcher import Dispatcher
@@ -139,7 +140,9 @@ class Leader:
         self.work_max, self.worked = work_max, 0  # calls in one decision: allowed, and the most so far
         self._sequence = 0
         jobs: Any = SimpleNamespace(pause="", running={}, usage=dict, device_trouble="")
-        self.membership = Membership(NodeIdentity("v", SESSION), self.settings, jobs, lambda: True)
+        self.membership = Membership(
+            NodeIdentity("v", SESSION), self.settings, jobs, SimpleNamespace(leads=True), NoGossip()
+        )
         consensus: Any = self.log
         feed: Any = None
         gossip: Any = Unheard()

@@ -57,7 +57,7 @@ async def playing_node(folder: Path, game: str, asked: Mapping[str, Plain]) -> A
     idle = load(environment={}, overrides={**here, "node.disable_local_tasks": True}).settings
     async with node(idle, World()) as pipeline:
         for body in (added, crown):
-            assert (await pipeline.proposer("person").propose(body)).accepted
+            assert (await pipeline.node.proposer("person").propose(body)).accepted
     cache.mkdir()  # the tuner measures this card anew
     (cache / "kernels").symlink_to(cache_dir() / "kernels")
     environment = {**process_environment(), FOLDER: str(folder / "cards"), "RINGRIFT_CACHE_DIR": str(cache)}
@@ -79,9 +79,11 @@ async def watch(folder: Path, game: str, minutes: float, asked: Mapping[str, Pla
             bad += [f"{it.id}: {it.reason}" for it in pipeline.consensus.state.jobs.active.values() if it.reason]
             line = {
                 "minute": minute,
-                "jobs": len(pipeline.jobs.running),
-                "largest_gb": round(max((it.rss_bytes for it in pipeline.jobs.usage().values()), default=0) / 1e9, 2),
-                "judged": sum(int(str(it.progress.get("judged", 0))) for it in pipeline.jobs.running.values()),
+                "jobs": len(pipeline.node.jobs.running),
+                "largest_gb": round(
+                    max((it.rss_bytes for it in pipeline.node.jobs.usage().values()), default=0) / 1e9, 2
+                ),
+                "judged": sum(int(str(it.progress.get("judged", 0))) for it in pipeline.node.jobs.running.values()),
                 "busy": round(share, 3),
                 "failed": bad,
             }

@@ -15,8 +15,9 @@ from config.sections import NodeSettings, PromotionSettings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
+from managers.local_node import NodeRun
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import EVALUATION, EVERYTHING, REQUESTS, NodeRun, Pipeline
+from managers.pipeline import EVALUATION, EVERYTHING, REQUESTS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_result import PromotionResult, gate_plan
 from managers.promotion.promotion_ticket import Progress, Request, Ticket, number_of
@@ -43,6 +44,7 @@ from ringrift_core.jobs import gauntlet as gauntlet_job
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.names import expert_net
 from ringrift_core.registry.model_files import digest_of
+from tests.lone_node import lone_pipeline
 from tests.unit.managers.verdicts import BEGAN, GAME, KEY, NETS, World, played, told
 from tests.unit.registry.nets import SavedNet, family, saved_net
 
@@ -326,7 +328,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
         async with LocalConsensus(StateMachine(), None) as consensus:
             folder = NodeFolder(root)
             launcher = LocalLauncher(folder.jobs, folder.logs)
-            pipeline = Pipeline(
+            pipeline = lone_pipeline(
                 settings(root),
                 folder,
                 NodeRun(OwnRecord(session=1), lambda: BEGAN, EventRouter("n", "1", lambda: BEGAN)),
@@ -356,7 +358,7 @@ def test_with_a_loop_the_request_goes_through_its_socket(tmp_path, nets, monkeyp
     said: list[str] = []
 
     async def ask(pipeline: Pipeline) -> tuple[PromotionResult, ClusterState]:
-        pipeline.installer.installed = {GAME: nets[0].sha256}
+        pipeline.node.installer.installed = {GAME: nets[0].sha256}
         request = wish(nets[0].path, force=True, reason="I know it")
         result = await promotion.promote(settings(tmp_path), request, said.append)
         return result, pipeline.consensus.state
@@ -499,7 +501,7 @@ def test_a_node_that_only_judges_starts_no_selfplay_that_a_loop_has_left(tmp_pat
         consensus = LocalConsensus(StateMachine(), None)
         launcher = LocalLauncher(tmp_path, tmp_path)
         folder = NodeFolder(tmp_path)
-        pipeline = Pipeline(
+        pipeline = lone_pipeline(
             settings(tmp_path),
             folder,
             NodeRun(OwnRecord(session=1), lambda: BEGAN, EventRouter("n", "1", lambda: BEGAN)),

@@ -7,12 +7,14 @@ from managers.cluster.own_record import OwnRecord
 from managers.cluster.sightings import NodeReport, short
 from managers.cluster.versions import PRESENT
 from managers.events.event_router import EventRouter
+from managers.local_node import NodeRun
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import NodeRun, Pipeline
+from managers.pipeline import Pipeline
 from managers.runtime.finding import Finding
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import Resources
 from managers.state.machine import StateMachine
+from tests.lone_node import lone_pipeline
 from tests.unit.managers.deciding import GAME, Cluster, settings_of
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.virtual_time import run_virtual
@@ -27,7 +29,7 @@ class Leading:
 
 
 def pipeline_of(cluster: Cluster, folder: Path) -> Pipeline:
-    return Pipeline(
+    return lone_pipeline(
         settings_of(node={"node_id": "a"}, jobs={"lease_seconds": 30}),
         NodeFolder(folder),
         NodeRun(OwnRecord(session=1), lambda: cluster.now, EventRouter("a", "1", lambda: cluster.now)),
@@ -43,22 +45,22 @@ def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_an
     pipeline = pipeline_of(cluster, tmp_path)
     cluster.node("a")
     cluster.node("b")
-    pipeline.leadership = Leading()  # type: ignore[assignment]
-    pipeline.membership.update(cluster.state, 1000.0)
-    assert pipeline.membership.unfit(cluster.state, 1030.0) == {"b": "it has not sent a heartbeat yet"}
-    pipeline.membership.hear_report("b", NodeReport(session=1, versions=PRESENT), 1000.0)
-    assert pipeline.membership.unfit(cluster.state, 1030.0) == {}
-    assert pipeline.membership.unfit(cluster.state, 1031.0) == {"b": "silent for 31 s"}
-    assert pipeline.unfit == {}
-    pipeline.local_status.resources = FULL
-    assert pipeline.unfit == {"a": FULL.unfit}
+    pipeline.node.membership._leadership = Leading()
+    pipeline.node.membership.update(cluster.state, 1000.0)
+    assert pipeline.node.membership.unfit(cluster.state, 1030.0) == {"b": "it has not sent a heartbeat yet"}
+    pipeline.node.membership.hear_report("b", NodeReport(session=1, versions=PRESENT), 1000.0)
+    assert pipeline.node.membership.unfit(cluster.state, 1030.0) == {}
+    assert pipeline.node.membership.unfit(cluster.state, 1031.0) == {"b": "silent for 31 s"}
+    assert pipeline.node.unfit == {}
+    pipeline.node.machine.resources = FULL
+    assert pipeline.node.unfit == {"a": FULL.unfit}
 
 
 def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_on_its_way(tmp_path: Path):
     pipeline = pipeline_of(Cluster(), tmp_path)
     files = (Finding("awaited", "it comes", GAME), Finding("damaged", "it is strange", GAME))
-    pipeline.local_status.findings = files
-    reliance = pipeline.membership.reliance
+    pipeline.node.status.findings = files
+    reliance = pipeline.node.membership.reliance
     reliance.doubts.note("guest.12345678", "its games: invented", reliance._clock())
     damaged, doubted = pipeline.findings
     assert (damaged.game, damaged.what, damaged.text) == (GAME, "damaged", "it is strange")
@@ -102,13 +104,13 @@ def test_a_state_that_takes_the_place_of_another_is_told_and_wakes_who_decides(t
 
 def test_the_leader_knows_the_machines_of_all_and_another_node_its_own(tmp_path: Path):
     pipeline = pipeline_of(Cluster(), tmp_path)
-    assert pipeline.machines == {}, "nobody has looked yet"
-    pipeline.local_status.resources = FULL
+    assert pipeline.node.machines == {}, "nobody has looked yet"
+    pipeline.node.machine.resources = FULL
     told = short(FULL)
-    pipeline.membership.hear_report("b", NodeReport(session=1, versions=PRESENT, resources=told), 1.0)
-    assert list(pipeline.machines) == ["a"]
-    pipeline.leadership = Leading()  # type: ignore[assignment]
-    assert {node: it.memory_free_bytes for node, it in pipeline.machines.items()} == {
+    pipeline.node.membership.hear_report("b", NodeReport(session=1, versions=PRESENT, resources=told), 1.0)
+    assert list(pipeline.node.machines) == ["a"]
+    pipeline.node.membership._leadership = Leading()
+    assert {node: it.memory_free_bytes for node, it in pipeline.node.machines.items()} == {
         "a": FULL.memory_free_bytes, "b": FULL.memory_free_bytes,
     }  # fmt: skip
 
@@ -118,5 +120,5 @@ def test_a_member_that_was_never_heard_is_not_made_a_voter(tmp_path: Path):
     pipeline = pipeline_of(cluster, tmp_path)
     for name in "abcd":
         cluster.node(name)
-    pipeline.membership.hear_report("b", NodeReport(session=1, versions=PRESENT), 1.0)
-    assert pipeline.membership.absent_s(cluster.state, 2.0) == {"c": 0.0, "d": 0.0}
+    pipeline.node.membership.hear_report("b", NodeReport(session=1, versions=PRESENT), 1.0)
+    assert pipeline.node.membership.absent_s(cluster.state, 2.0) == {"c": 0.0, "d": 0.0}

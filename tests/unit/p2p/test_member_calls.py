@@ -45,7 +45,7 @@ async def node(folder: Path, *bodies: Body) -> AsyncIterator[Client]:
     settings = Settings(node=NodeSettings(data_dir=folder, node_id="here"))
     async with resting_node(settings) as found:
         for body in (*BEGINNING, *bodies):
-            assert (await found.pipeline.proposer("test").propose(body)).accepted
+            assert (await found.pipeline.node.proposer("test").propose(body)).accepted
         shell = NodeServer(found, access_of(settings.node, {}), FakeScreen(), {})
         try:
             gate = shell.gate()

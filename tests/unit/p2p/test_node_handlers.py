@@ -10,8 +10,9 @@ from managers.cluster.own_record import OwnRecord
 from managers.events.event_journal import LAST
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
+from managers.local_node import NodeRun
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import REQUESTS, NodeRun, Pipeline
+from managers.pipeline import REQUESTS
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Drain, Enqueue, Join
 from managers.state.machine import StateMachine
@@ -21,6 +22,7 @@ from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
 from p2p.node.running import NodeServer, sources_of
 from tests.commanded import selfplay
+from tests.lone_node import lone_pipeline
 from tests.node_parts import resting_node
 from tests.unit.p2p.node.test_node import FakeScreen
 
@@ -53,7 +55,7 @@ def test_a_transition_that_tells_nothing_is_no_gap_for_whoever_asks_behind_it(tm
             seq = 0
             for number in range(50):  # until the services have told that they began
                 drain = Drain(node="n", draining=number % 2 == 0)
-                seq = (await pipeline.proposer("test").propose(drain)).seq
+                seq = (await pipeline.node.proposer("test").propose(drain)).seq
             assert not pipeline.journal.after((seq, LAST), 10).gap
             assert pipeline.journal.after((seq + 1, LAST), 10).gap
 
@@ -72,7 +74,7 @@ def test_a_node_alone_tells_which_jobs_its_restart_has_ended(tmp_path: Path):
             async with (
                 EventRouter("n", "2", time.monotonic) as router,
                 LocalLauncher(folder.jobs, folder.logs) as launcher,
-                Pipeline(
+                lone_pipeline(
                     settings,
                     folder,
                     NodeRun(OwnRecord(session=2), time.monotonic, router),

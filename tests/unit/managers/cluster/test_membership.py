@@ -1,6 +1,7 @@
 """What nodes know of each other where they do not lead, and what the leader tells them."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 from managers.cluster.leader_summary import LeaderSummary
 from managers.cluster.sightings import NodeReport, RunningJob
@@ -11,7 +12,7 @@ from managers.state.members import LEADER
 from p2p.membership.heartbeat import ANSWER_BYTES_MAX, HeartbeatAnswer
 from tests.unit.managers.cluster.test_silence import Heard
 from tests.unit.managers.deciding import Cluster, selfplay
-from tests.unit.managers.test_pipeline import pipeline_of
+from tests.unit.managers.test_pipeline import Leading, pipeline_of
 
 
 def led_by(node: str) -> Cluster:
@@ -26,7 +27,7 @@ def test_a_node_that_does_not_lead_shows_what_the_leader_says_of_those_that_it_d
     cluster = led_by("b")
     pipeline = pipeline_of(cluster, tmp_path)
     membership, summary = (
-        pipeline.membership,
+        pipeline.node.membership,
         LeaderSummary(
             silent_s={"c": 40.0, "a": 99.0}, unfit={"c": "disk"}, jobs={"job": JobProgress(progress="3 games")}
         ),
@@ -45,7 +46,7 @@ def test_a_node_that_does_not_lead_shows_what_the_leader_says_of_those_that_it_d
 
 def test_gossip_counts_more_than_what_the_leader_says(tmp_path: Path):
     cluster = led_by("b")
-    membership = pipeline_of(cluster, tmp_path).membership
+    membership = pipeline_of(cluster, tmp_path).node.membership
     membership.gossip = Heard("b")
     for at in range(60):
         membership.update(cluster.state, float(at))
@@ -57,8 +58,8 @@ def test_gossip_counts_more_than_what_the_leader_says(tmp_path: Path):
 def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_have(tmp_path: Path):
     cluster = led_by("a")
     pipeline = pipeline_of(cluster, tmp_path)
-    membership = pipeline.membership
-    membership._leads = lambda: True
+    membership = pipeline.node.membership
+    membership._leadership = Leading()
     membership.update(cluster.state, 1000.0)
     progress = JobProgress(progress="12 games", silent_s=2.0)
     name = cluster.queued(selfplay())
@@ -71,7 +72,7 @@ def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_h
     assert told.unfit["b"].startswith("plays by other rules")
     assert told.jobs == {name: progress}
     assert membership.expired(cluster.state, 1060.0).bodies == (Expire(node="b", session=1),)
-    membership._leads = lambda: False
+    membership._leadership = SimpleNamespace(leads=False)
     assert not membership.expired(cluster.state, 1060.0).bodies
 
 

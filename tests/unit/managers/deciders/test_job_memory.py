@@ -48,7 +48,9 @@ def test_the_node_of_a_failure_for_memory_is_known_from_whoever_told_of_it(tmp_p
 
     run(main)
     assert exhausted_nodes(cluster.state) == {name: "a"}
-    assert f"{pipeline_of(cluster, tmp_path).proposer('jobs/x/1')._client}" == "a/1/jobs/x/1", "as that node was called"
+    assert f"{pipeline_of(cluster, tmp_path).node.proposer('jobs/x/1')._client}" == "a/1/jobs/x/1", (
+        "as that node was called"
+    )
 
 
 @pytest.mark.parametrize(

@@ -32,18 +32,18 @@ class Trainer(Node):
 
     def __init__(self, root: Path, cluster: Cluster) -> None:
         super().__init__(root, cluster)
-        self.arch, self.fit = "micro", True
+        self.arch = "micro"
         write = Proposer(self.consensus, "a/1/DISTILLATION", lambda: cluster.now).propose_once
-        role = ClusterRole(DISTILLATION_LEADER, "a", 1, lambda: cluster.state, write, lambda: cluster.now)
+        role = ClusterRole(DISTILLATION_LEADER, "a", 1, cluster, write, lambda: cluster.now)
         coordinator = TrainingCoordinator(self.manager.host.settings)
         self.made = Distillation(
             "nano",
             self.manager,
-            self.launcher,
+            self.inputs,
             coordinator,
             role,
-            lambda: cluster.state,
-            lambda: self.fit,
+            cluster,
+            self.machine,
             lambda: cluster.now,
         )
         self.made._registry = SimpleNamespace(production=lambda _: SimpleNamespace(arch=self.arch))
@@ -113,7 +113,7 @@ def test_there_is_none_without_a_larger_champion_or_room_for_jobs(tmp_path: Path
         await node.look(succeed)
         node.arch = "of another version"
         await node.look(succeed)
-        node.arch, node.fit = "micro", False
+        node.arch, node.machine.unfit = "micro", "disk: it is full"
         await node.look(succeed)
         assert node.launcher.children == []
 

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -125,8 +126,9 @@ class Node:
             lambda name: Proposer(self.consensus, f"a/1/{name}", lambda: cluster.now),
             lambda _, report: self.reports.append(report),
             GpuGrants(lambda _devices: 1),
-            inputs or NoJobInputs(),
         )
+        self.inputs = inputs or NoJobInputs()
+        self.machine = SimpleNamespace(unfit="")
 
     @property
     def child(self) -> FakeChild:
@@ -139,7 +141,7 @@ class Node:
 
     async def started(self, group: asyncio.TaskGroup, children: int = 1) -> FakeChild:
         """What it should have is running."""
-        self.manager.reconcile(self.consensus.state, group)
+        self.manager.reconcile(self.consensus.state, group, self.inputs)
         await until(lambda: len(self.launcher.children) == children)
         return self.child
 
@@ -196,7 +198,7 @@ def test_a_job_that_could_not_be_given_back_goes_on_after_the_halt_and_is_comple
         await until(lambda: node.job(name).status == "running")
         node.consensus.refuses = lambda body: body.kind == "release"
         cluster.do(HaltAll(by="people", reason="a look"))
-        node.manager.reconcile(cluster.state, group)
+        node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: not node.manager.running)
         node.consensus.refuses = lambda _: False
         cluster.do(ResumeAll(by="people"))
@@ -216,7 +218,7 @@ def test_in_a_pause_jobs_are_given_back_at_once_and_new_ones_do_not_begin(tmp_pa
         child = await node.started(group)
         other = assigned(cluster, cluster.queued(selfplay()))
         node.manager.pause = "paused for its owner"
-        node.manager.reconcile(cluster.state, group)
+        node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: not node.manager.running)
         assert [(node.job(it).status, node.job(it).reason) for it in (name, other)] == [
             ("queued", node.manager.pause)
@@ -233,12 +235,12 @@ def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, c
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
         cluster.do(Cancel(job=name, reason="selfplay has switched to another net"))
-        node.manager.reconcile(cluster.state, group)
+        node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: child.stops == 1)
         assert node.manager.stop_s == 15
         node.manager.pause = "paused for its owner"
         for _ in range(3):
-            node.manager.reconcile(cluster.state, group)
+            node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: child.stops == 2)
         assert node.manager.stop_s == PAUSED_STOP_S
         child.end(EndCause.STOPPED)
@@ -340,7 +342,7 @@ def test_a_canary_that_the_machine_hindered_says_nothing_of_the_champion(
 
     async def main(group: asyncio.TaskGroup) -> None:
         if cause is None:
-            node.manager.reconcile(cluster.state, group)
+            node.manager.reconcile(cluster.state, group, node.inputs)
         else:
             child = await node.started(group)
             if gpu_fails:
@@ -474,11 +476,11 @@ class Inputs:
 
 def test_a_job_starts_when_what_it_needs_is_here(tmp_path: Path, cluster: Cluster):
     node = Node(tmp_path, cluster)
-    node.manager.inputs = inputs = Inputs()
+    node.inputs = inputs = Inputs()
     assigned(cluster, cluster.do(Enqueue(task=selfplay(), priority=50)).job or "")
 
     async def main(group: asyncio.TaskGroup) -> None:
-        node.manager.reconcile(cluster.state, group)
+        node.manager.reconcile(cluster.state, group, node.inputs)
         for _ in range(20):
             await asyncio.sleep(0)
         assert node.launcher.children == []
@@ -494,11 +496,11 @@ def test_a_net_that_nobody_has_hinders_the_job_and_says_nothing_of_a_champion(tm
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
     name = assigned(cluster, cluster.do(Enqueue(task=task, priority=90)).job or "")
     node = Node(tmp_path, cluster)
-    node.manager.inputs = inputs = Inputs("net aaaa was not found on n2")
+    node.inputs = inputs = Inputs("net aaaa was not found on n2")
     inputs.come.set()
 
     async def main(group: asyncio.TaskGroup) -> None:
-        node.manager.reconcile(cluster.state, group)
+        node.manager.reconcile(cluster.state, group, node.inputs)
         await asyncio.wait({node.manager.running[name].task})
         job = node.job(name)
         assert (job.status, job.attempts, job.reason) == ("queued", 0, "net aaaa was not found on n2")
@@ -509,15 +511,15 @@ def test_a_net_that_nobody_has_hinders_the_job_and_says_nothing_of_a_champion(tm
 
 def test_a_job_that_is_taken_away_while_its_inputs_come_stops_at_once(tmp_path: Path, cluster: Cluster):
     node = Node(tmp_path, cluster)
-    node.manager.inputs = inputs = Inputs()
+    node.inputs = inputs = Inputs()
     name = assigned(cluster, cluster.do(Enqueue(task=selfplay(), priority=50)).job or "")
 
     async def main(group: asyncio.TaskGroup) -> None:
-        node.manager.reconcile(cluster.state, group)
+        node.manager.reconcile(cluster.state, group, node.inputs)
         await asyncio.sleep(0)
         await asyncio.sleep(0)
         cluster.do(HaltAll(by="a person", reason="enough"))
-        node.manager.reconcile(cluster.state, group)
+        node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: not node.manager.running)
         assert inputs.ended == name
         assert node.launcher.children == []

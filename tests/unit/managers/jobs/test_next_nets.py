@@ -55,7 +55,7 @@ class Learning(Node):
     async def looks(self, group: asyncio.TaskGroup, seconds: float) -> None:
         """It looks at the state every second."""
         for _ in range(int(seconds)):
-            self.manager.reconcile(self.consensus.state, group)
+            self.manager.reconcile(self.consensus.state, group, self.inputs)
             await asyncio.sleep(1.0)
 
 

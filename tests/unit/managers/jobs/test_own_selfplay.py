@@ -23,8 +23,7 @@ class Alone(Node):
     def __init__(self, root: Path, cluster: Cluster) -> None:
         super().__init__(root, cluster)
         self.now = 0.0
-        self.fit = True
-        self.own = OwnSelfplay(self.launcher, self.manager, lambda: self.fit, lambda: self.now)
+        self.own = OwnSelfplay(self.manager, self.machine, lambda: self.now)
 
     async def look(self, group: asyncio.TaskGroup, trouble: str = TROUBLE, after_s: float = 0.0) -> None:
         self.now += after_s
@@ -189,7 +188,7 @@ def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: Clus
         cluster.do(HaltAll(by="people", reason="a look"))
     if why == "draining":
         cluster.do(Drain(node="a"))
-    node.fit = why != "unfit"
+    node.machine.unfit = "disk: it is full" if why == "unfit" else ""
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.look(group)

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from managers.jobs import job_manager
-from managers.jobs.gpu_grants import GpuGrants
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Cancel
 from managers.state.ports import EndCause, LaunchError, Order
@@ -27,7 +26,7 @@ def test_each_process_has_its_own_seed_folder_and_gpu_and_their_games_add_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     node, name = with_team(tmp_path, A)
-    node.manager.gpus = GpuGrants(lambda _devices: 1, devices=lambda: (Gpu(0), Gpu(1)))
+    node.manager.gpus.devices = lambda: (Gpu(0), Gpu(1))
     monkeypatch.setattr(job_manager, "FOLDERS_KEPT", 0)
 
     async def main(group: asyncio.TaskGroup) -> None:

@@ -49,7 +49,7 @@ class Desk:
         cluster.do(Complete(job=job.id, fence=cluster.fence, outcome=self.outcome))
         self.withdrawn: dict[str, float] = {}
         self.evidence = Evidence(
-            self.folder, self.launcher, lambda: cluster.state, self.doubts, lambda: cluster.now, lambda: self.withdrawn
+            self.folder, self.launcher, cluster, self.doubts, lambda: cluster.now, lambda: self.withdrawn
         )
         self.controller = PromotionController(settings_of(), self.evidence.result, self.evidence.objection)
 

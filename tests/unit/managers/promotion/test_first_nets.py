@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from types import SimpleNamespace
 
 import pytest
 
@@ -47,7 +48,7 @@ def cluster(tmp_path):
 def looked(cluster: Cluster, folder: NodeFolder, *games: str, leads: bool = True, **sections: dict) -> list:
     desk = Desk()
     intake = NetIntake(folder, lambda: BEGAN)
-    nets = FirstNets(settings_of(*games, **sections), intake, desk, lambda: cluster.state, lambda: leads)
+    nets = FirstNets(settings_of(*games, **sections), intake, desk, cluster, SimpleNamespace(leads=leads))
 
     async def twice() -> None:
         await nets.look()

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -411,7 +412,7 @@ def test_a_forced_request_does_not_wait_for_a_net_that_is_being_read():
 def test_a_request_that_an_earlier_leader_was_reading_is_left_to_the_present_one():
     async def ask(desk: Desk) -> None:
         goes_on, asking = await held_up(desk, A)
-        desk.proposer.epoch = lambda: 2
+        desk.proposer._leadership = SimpleNamespace(epoch=2)
         goes_on.set()
         await asking
 
@@ -439,7 +440,7 @@ def test_a_net_that_cannot_be_read_is_the_error_of_its_request_until_another_nod
 
         desk.intake.admit = admit  # type: ignore[method-assign]
         ticket = await desk.promotion.submit(request(A))
-        desk.proposer.epoch = lambda: 2
+        desk.proposer._leadership = SimpleNamespace(epoch=2)
         return ticket, desk.promotion.ticket(ticket.number)
 
     _, (ticket, later) = asked(ask, blocks=None)

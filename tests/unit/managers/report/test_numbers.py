@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 from config.schema import Settings
 from managers.cluster.leader_summary import JOBS_MAX
@@ -47,8 +48,8 @@ def test_the_leader_passes_on_a_training_however_many_jobs_play(tmp_path: Path):
     training = TrainingTask(game=GAME, seed=1, steps=9, rows_made=0, games_made=0)
     names = [cluster.queued(it) for it in (*[selfplay()] * JOBS_MAX, training)]
     jobs = (RunningJob(job=it, fence=cluster.leased(it, "large"), word=JobProgress(gauge=HALF)) for it in names)
-    membership = pipeline_of(cluster, tmp_path).membership
-    membership._leads = lambda: True
+    membership = pipeline_of(cluster, tmp_path).node.membership
+    membership._leadership = SimpleNamespace(leads=True)
     membership.hear_report("large", NodeReport(session=1, versions=PRESENT, jobs=tuple(jobs)), 1.0)
     told = membership.summary(cluster.state, 2.0).jobs
     assert (len(told), told[names[-1]].gauge) == (JOBS_MAX, HALF)

@@ -30,8 +30,9 @@ class World:
         self.lacks: list[tuple[Lack, ...]] = []
 
     def keeper(self, kept: StateManager) -> NodeKeeper:
-        note = self.lacks.append
-        return NodeKeeper(kept, lambda: self.now, lambda: self.state, lambda: self.resources, self.breaker, note)
+        return NodeKeeper(kept, lambda: self.now, self, self, self.breaker)
+
+    stored_lacks = property(fset=lambda self, lacks: self.lacks.append(lacks))
 
     def office(self, seq: int) -> None:
         role = RoleLease(name="LEADER", node="a", session=1, seq=seq, until=2e9)

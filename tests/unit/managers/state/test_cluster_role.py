@@ -26,7 +26,7 @@ class Nodes(Commanded):
             self.written.append(body)
             return self.ask(body, client=f"{node}/{session}/X")
 
-        return ClusterRole(DISTILLATION_LEADER, node, session, lambda: self.state, write, lambda: self.at)
+        return ClusterRole(DISTILLATION_LEADER, node, session, self, write, lambda: self.at)
 
 
 def test_the_first_one_keeps_it_with_few_writes_until_it_gives_it_back():

@@ -15,8 +15,9 @@ from config.schema import Settings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
+from managers.local_node import NodeRun
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import EVALUATION, NodeRun, Pipeline
+from managers.pipeline import EVALUATION, Pipeline
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Request
 from managers.runtime.node_folder import NodeFolder
@@ -27,6 +28,7 @@ from p2p.client.promotion_client import PromotionClient
 from p2p.net.errors import RequestError, errors_as_answers
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.admission import admit
+from tests.lone_node import lone_pipeline
 from tests.unit.managers.verdicts import BEGAN, KEY, WEAK, Consensus, World, umpire
 from tests.unit.registry.nets import NOW, SavedNet, saved_net
 
@@ -57,7 +59,7 @@ async def node(name: str, root: Path, shared: Consensus, world: World) -> AsyncI
     folder, seat = NodeFolder(root / name), Seat(shared)
     settings = Settings.model_validate({"node": {"node_id": name, "data_dir": folder.root}})
     run = NodeRun(OwnRecord(session=1), lambda: BEGAN, EventRouter(name, "1", lambda: BEGAN))
-    pipeline = Pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
+    pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
     pipeline.promotions._read = world.read
     app = Application(middlewares=[errors_as_answers])
     app.add_routes(mounted(promotion_handlers(pipeline)))

@@ -21,9 +21,9 @@ def nets(tmp_path_factory: pytest.TempPathFactory) -> list[SavedNet]:
 
 def test_the_champions_file_is_where_it_should_be(tmp_path: Path, nets: list[SavedNet]):
     async def ask(client: Client, pipeline: Pipeline) -> Any:
-        pipeline.installer.installed = {GAME: nets[1].sha256}
+        pipeline.node.installer.installed = {GAME: nets[1].sha256}
         found = await post(client, PATH, {"model_path": CANONICAL})
-        pipeline.installer.installed = {}
+        pipeline.node.installer.installed = {}
         return found, await post(client, PATH, {"model_path": CANONICAL})
 
     (status, body), (_, missing) = asked(tmp_path, nets, ask)

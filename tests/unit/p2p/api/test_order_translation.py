@@ -4,6 +4,7 @@ import json
 import time
 from collections.abc import Mapping
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -40,7 +41,7 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def follower(pipeline: Pipeline) -> tuple[Catalogue, Mapping[str, Translation]]:
     """What a node has for others to fetch, and its translations."""
-    catalogue = Catalogue(pipeline.folder, time.monotonic)
+    catalogue = Catalogue(pipeline.node.folder, time.monotonic)
     return catalogue, OrderTranslation(pipeline, catalogue).by_route
 
 
@@ -102,10 +103,10 @@ def test_the_leader_fetches_a_net_first_from_the_node_that_hands_the_order_on(tm
     async def ask(client: Client, pipeline: Pipeline) -> Any:
         fetched: list[tuple[str, ConfigKey, str | None]] = []
 
-        async def fetch(sha256: str, key: ConfigKey, holder: str | None) -> None:
-            fetched.append((sha256, key, holder))
+        async def fetch(game: str, sha256: str, holder: str | None) -> None:
+            fetched.append((sha256, ConfigKey.parse(game), holder))
 
-        pipeline.intake.fetch = fetch
+        pipeline.intake.inputs = SimpleNamespace(net=fetch)
         body = {"model_path": version_path(ABSENT), **HEX8, "force": True, "reason": "I know it"}
         answer = await client.post("/admin/promote", json=body, headers={FORWARDED_BY: "b"})
         ticket = await answer.json()

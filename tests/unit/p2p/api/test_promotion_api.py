@@ -13,8 +13,9 @@ from config.schema import Settings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
+from managers.local_node import NodeRun
 from managers.log.local_consensus import LocalConsensus
-from managers.pipeline import REQUESTS, NodeRun, Pipeline
+from managers.pipeline import REQUESTS, Pipeline
 from managers.promotion import manual_promotion
 from managers.promotion.promotion_ticket import number_of
 from managers.runtime.node_folder import NodeFolder
@@ -28,6 +29,7 @@ from p2p.net.errors import errors_as_answers
 from ringrift_core.players.names import expert_net
 from ringrift_core.registry.admission import admit
 from ringrift_core.registry.model_files import digest_of
+from tests.lone_node import lone_pipeline
 from tests.unit.managers.verdicts import BEGAN, GAME, KEY, added
 from tests.unit.registry.nets import NOW, SavedNet, family
 
@@ -52,7 +54,7 @@ def asked(
         async with LocalConsensus(StateMachine(), None) as consensus:
             launcher = LocalLauncher(folder.jobs, folder.logs)
             router = EventRouter("n", "1", lambda: BEGAN)
-            pipeline = Pipeline(
+            pipeline = lone_pipeline(
                 Settings(),
                 folder,
                 NodeRun(OwnRecord(session=1), lambda: BEGAN, router),
@@ -60,7 +62,7 @@ def asked(
                 launcher,
                 duty=REQUESTS,
             )
-            installer = pipeline.installer
+            installer = pipeline.node.installer
             consensus.on_applied(lambda _before, after, _result: void(installer.install(after, BEGAN)))
             proposer = Proposer(consensus, "test", lambda: BEGAN)
             for version, net in enumerate(nets[:-1], 1):
@@ -117,7 +119,7 @@ def test_the_documented_curl_line_is_taken(tmp_path, nets, monkeypatch):
     monkeypatch.setattr(manual_promotion, "ACCEPT_S", 0.0)
 
     async def ask(client: Client, pipeline: Pipeline) -> Any:
-        (pipeline.folder.models / "my_model.pth").write_bytes(nets[1].path.read_bytes())
+        (pipeline.node.folder.models / "my_model.pth").write_bytes(nets[1].path.read_bytes())
         body = {"model_path": "models/my_model.pth", **HEX8, "gauntlet_games": 50}
         return await post(client, "/admin/promote", body)
 
@@ -231,7 +233,7 @@ def test_a_baseline_is_kept_with_the_version_in_production(tmp_path, nets):
     async def ask(client: Client, pipeline: Pipeline) -> Any:
         path, body = f"/admin/rollback/{GAME}/baseline", {"metrics": {"elo": 1500}}
         answer = await post(client, path, body)
-        return answer, pipeline.installer.registry.metrics(KEY, 1), await post(client, path, {"metrics": 5})
+        return answer, pipeline.node.installer.registry.metrics(KEY, 1), await post(client, path, {"metrics": 5})
 
     (status, answer), kept, (wrong, _) = asked(tmp_path, nets, ask)
     assert (status, answer) == (200, {"model_id": GAME, "metrics": {"elo": 1500}})

@@ -28,10 +28,12 @@ def test_a_training_is_queued_before_it_is_due_and_only_once(tmp_path: Path):
                 none = await client.post("/admin/train", json=HEX8)
                 assert (none.status, "rows" in await none.text()) == (400, True)
                 assert (await client.post("/admin/train", json={"board_type": "hex9", "num_players": 2})).status == 400
-                await pipeline.proposer("TEST").propose(Join(node="here", session=1, cores=1))
-                count = DataCount(games=100, rows=500_000, newest_at=pipeline.clock())
-                await pipeline.proposer("TEST").propose(CountData(node="here", game="hex8_2p", count=count))
-                assert pipeline.training.obstacle(pipeline.consensus.state, "hex8_2p", pipeline.clock()) is not None
+                await pipeline.node.proposer("TEST").propose(Join(node="here", session=1, cores=1))
+                count = DataCount(games=100, rows=500_000, newest_at=pipeline.node.clock())
+                await pipeline.node.proposer("TEST").propose(CountData(node="here", game="hex8_2p", count=count))
+                assert (
+                    pipeline.training.obstacle(pipeline.consensus.state, "hex8_2p", pipeline.node.clock()) is not None
+                )
                 unknown = await client.post("/admin/train", json={**HEX8, "size": "tiny"})
                 assert (unknown.status, "micro" in await unknown.text()) == (400, True)
                 queued = await client.post("/admin/train", json={**HEX8, "size": "micro"})

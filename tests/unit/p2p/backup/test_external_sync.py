@@ -36,7 +36,7 @@ def role_of(cluster: Commanded) -> ClusterRole:
     async def write(body):
         return cluster.ask(body, client="a/1/X")
 
-    return ClusterRole(EXTERNAL_SYNC_LEADER, "a", 1, lambda: cluster.state, write, lambda: cluster.at)
+    return ClusterRole(EXTERNAL_SYNC_LEADER, "a", 1, cluster, write, lambda: cluster.at)
 
 
 def one_look(sync: ExternalSync) -> None:

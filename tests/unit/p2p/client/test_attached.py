@@ -23,7 +23,7 @@ from tests.loop_states import NODE
 
 def inside(test: Callable[[FakeDoor], Awaitable[None]], folder: Path) -> None:
     """Run a coroutine function beside a node that listens on its socket."""
-    node: Any = SimpleNamespace(router=object(), folder=SimpleNamespace(root=folder))
+    node: Any = SimpleNamespace(router=object(), node=SimpleNamespace(folder=SimpleNamespace(root=folder)))
     door = FakeDoor()
 
     async def main() -> None:

@@ -36,7 +36,7 @@ class Node:
         """Listen and gossip until the block ends."""
         async with self.mesh.calls(self.name) as calls:
             identity, state = NodeIdentity(self.name, 1), lambda: self.mesh.state
-            self.gossip = GossipService(identity, key_of(self.name), state, calls, lambda: self.about, QUICK)
+            self.gossip = GossipService(identity, key_of(self.name), state, calls, QUICK)
             self.router = EventRouter(self.name, "1", lambda: 1.0)
             spread = EventSpread(
                 self.router, calls, self.gossip.peers, lambda: self.mesh.state.members,
@@ -53,7 +53,7 @@ class Node:
 
     def begin(self) -> None:
         """Start the service."""
-        self.task = asyncio.create_task(self.gossip.run(lambda: None))
+        self.task = asyncio.create_task(self.gossip.run(lambda: self.about, lambda: None))
 
     async def end(self) -> None:
         """Leave in good order."""

@@ -22,6 +22,7 @@ from p2p.rental.reachability import is_reached
 from p2p.rental.renting import Renting
 from p2p.rental.without_node import give_plan
 from tests.commanded import Commanded
+from tests.lone_node import StandIn
 
 KEYS = {"vast": Token("account-key-0123456789", "test")}
 RENTAL = RentalSettings(vast_url="http://127.0.0.1:1", runpod_url="http://127.0.0.1:1", lag_seconds=300.0)
@@ -41,18 +42,9 @@ class Nodes:
         async def write(body):
             return self.cluster.ask(body, client=f"{name}/{session}/X")
 
-        tools = ClusterTools(
-            node=name,
-            settings=Settings(rental=RENTAL),
-            state=lambda: self.cluster.state,
-            silent=dict,
-            write=write,
-            contacts=tuple,
-            orders=None,
-            clock=lambda: self.cluster.at,
-        )
+        tools = ClusterTools(StandIn(self.cluster, name, session, settings=Settings(rental=RENTAL)), write, tuple, None)
         path = self.folder / f"{name}.json"
-        self.running[name] = renting = Renting(tools, session, KEYS, path, self)
+        self.running[name] = renting = Renting(tools, KEYS, path, self)
         await renting.__aenter__()
         return renting
 
@@ -186,7 +178,7 @@ def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: d
     cluster = Commanded()
     cluster.do(Join(node="a", session=1, cores=1, addresses=(own,)))
     contacts = [Contact(node="v", address=voter)]
-    tools = ClusterTools("a", Settings(**settings), lambda: cluster.state, dict, None, lambda: contacts, None, float)
+    tools = ClusterTools(StandIn(cluster, settings=Settings(**settings)), None, lambda: contacts, None)
     view = OwnCluster(tools, [RentalSettings().vast_url], Package(b"", "0" * 64)).view()
     assert view.obstacle.partition(":")[0] == obstacle.partition(":")[0]
 

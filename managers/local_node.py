@@ -1,0 +1,156 @@
+"""LocalNode: this node in one session: who it is, the replicated state, its machine and jobs, and the other members.
+
+It is built first, and starts nothing. The exchange of files, the pipeline and the services of p2p are built on it.
+"""
+
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from itertools import islice
+
+from config.schema import Settings
+from managers.cluster.machine_records import UNREACHED_MAX, MachineReport
+from managers.cluster.membership import Membership
+from managers.cluster.own_record import OwnRecord
+from managers.cluster.sightings import machine_of, short
+from managers.cluster.silence import GossipReports
+from managers.deciders.decision import Wait
+from managers.deciders.room import NodeCapacity
+from managers.events.event_router import EventRouter
+from managers.events.node_events import NodeEvents
+from managers.jobs.gpu_grants import GpuGrants
+from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
+from managers.promotion.model_installer import ModelInstaller
+from managers.runtime.circuit_breaker import Circuit, CircuitBreaker
+from managers.runtime.finding import Finding
+from managers.runtime.local_machine import LocalMachine
+from managers.runtime.node_folder import NodeFolder
+from managers.runtime.node_pause import NodePause
+from managers.state.cluster_role import ClusterRole
+from managers.state.cluster_state import ClusterState, Result
+from managers.state.jobs import Job
+from managers.state.leadership import Leadership
+from managers.state.ports import Launcher, LedConsensus, Report
+from managers.state.proposer import Clock, Proposer
+
+
+@dataclass(slots=True)
+class LocalStatus:
+    """What the services of this node have found out and the replicated state does not hold."""
+
+    waits: dict[str, tuple[Wait, ...]] = field(default_factory=dict)  # by controller
+    findings: tuple[Finding, ...] = ()
+    write_problem: str = ""  # why the state cannot be written; "" when it can
+    silent_s: Mapping[str, float] = field(default_factory=dict)  # by silent member; set while leading
+    voters_wait: str = ""  # set while leading: what a change of voters waits for
+    dangers: tuple[Finding, ...] = ()  # what endangers the state of the cluster
+    better_leader: str | None = None  # set while leading: the voter that should lead in this node's place
+    probed: Mapping[str, str] = field(default_factory=dict)  # set while leading: what silent nodes do when asked
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRun:
+    """One session of a node: its member record, its clock and its events."""
+
+    own: OwnRecord
+    clock: Clock
+    router: EventRouter
+
+
+class LocalNode:
+    """What all parts of a node share."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        folder: NodeFolder,
+        run: NodeRun,
+        consensus: LedConsensus[ClusterState, Result],
+        launcher: Launcher,
+        gossip: GossipReports,
+        breaker: CircuitBreaker,
+    ) -> None:
+        """`breaker` is that of this node's calls to the others."""
+        self.name, self.session = settings.node.node_id, run.own.session
+        self.settings, self.folder, self.consensus, self.launcher = settings, folder, consensus, launcher
+        self.own_record, self.clock, self.router = run.own, run.clock, run.router
+        self._breaker = breaker
+        self._proposers: dict[str, Proposer] = {}
+        self.report_listeners: list[OnReport] = []  # called with every report of every job; they must not raise
+        self.status = LocalStatus()
+
+        identity = NodeIdentity(self.name, self.session)
+        self.events = NodeEvents(run.router, self.name, time.monotonic)
+        self.leadership = Leadership(consensus, self.name, self.session)
+        self.machine = LocalMachine(NodePause(run.clock))
+        gpus = GpuGrants.of(settings, self.machine.gpus)
+        self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_report, gpus)
+        self.membership = Membership(identity, settings, self.jobs, self.leadership, gossip)
+        self.installer = ModelInstaller(settings, folder)
+
+    # ---- the replicated state ----
+
+    @property
+    def state(self) -> ClusterState:
+        """The replicated state now."""
+        return self.consensus.state
+
+    @property
+    def leads(self) -> bool:
+        """Whether this node is the leader and may decide."""
+        return self.leadership.leads
+
+    def proposer(self, name: str) -> Proposer:
+        """The proposer with this client name; made once and then shared, except those for attempts of jobs."""
+        proposer = self._proposers.get(name) or Proposer(self.consensus, self._client(name), self.clock)
+        return proposer if name.startswith("jobs/") else self._proposers.setdefault(name, proposer)
+
+    def leader_proposer(self, name: str) -> Proposer:
+        """A proposer for a leader's decisions: the state refuses its commands once their epoch has ended."""
+        if name not in self._proposers:
+            self._proposers[name] = Proposer(self.consensus, self._client(name), self.clock, self.leadership)
+        return self._proposers[name]
+
+    def role(self, name: str) -> ClusterRole:
+        """An exclusive role of the cluster, for work of this node."""
+        return ClusterRole(name, self.name, self.session, self.consensus, self.proposer(name).propose_once, self.clock)
+
+    def _client(self, name: str) -> str:
+        return f"{self.name}/{self.session}/{name}"
+
+    # ---- machines and jobs, as far as this node knows ----
+
+    @property
+    def silent(self) -> Mapping[str, str]:
+        """Other nodes that have been silent for a full lease period, each with a message saying for how long."""
+        return self.membership.silent(self.state, time.monotonic())
+
+    @property
+    def unfit(self) -> Mapping[str, str]:
+        """Nodes that get no jobs now, and why."""
+        found, own = self.membership.unfit(self.state, time.monotonic()), self.machine.unfit
+        return found | {self.name: own} if own else found
+
+    @property
+    def machines(self) -> Mapping[str, NodeCapacity]:
+        """Free memory, GPUs and running jobs of this node and, while it leads, of the others."""
+        resources, gpus = short(self.machine.resources), self.membership.own_gpus(self.machine.resources)
+        own = {} if resources is None else {self.name: machine_of(resources, gpus, self.jobs.running)}
+        return {**self.membership.machines, **own}
+
+    @property
+    def own_machine(self) -> MachineReport:
+        """What this machine is and lacks, and which nodes it could not call several times in a row."""
+        failing = (it for it in self._breaker.status() if it.circuit is Circuit.OPEN)
+        unreached = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}
+        return self.membership.own_machine(self.machine.resources, self.machine.stored_lacks, unreached)
+
+    @property
+    def waits(self) -> tuple[Wait, ...]:
+        """What every controller waits for, and why."""
+        return tuple(wait for waits in self.status.waits.values() for wait in waits)
+
+    def _on_report(self, job: Job, report: Report) -> None:
+        self.events.publish_progress(job, report)
+        for listener in self.report_listeners:
+            listener(job, report)

@@ -1,0 +1,53 @@
+"""The managers of a node that has no other nodes to exchange files or to gossip with."""
+
+from typing import Any
+
+from config.schema import Settings
+from managers.cluster.silence import NoGossip
+from managers.jobs.data_counter import DataCounter
+from managers.local_node import LocalNode, NodeRun
+from managers.pipeline import EVERYTHING, Pipeline
+from managers.runtime.circuit_breaker import CircuitBreaker
+from managers.runtime.node_folder import NodeFolder
+from managers.state.cluster_state import ClusterState, Result
+from managers.state.ports import NO_INPUTS, Launcher, LedConsensus
+
+
+class NoSharedFiles:
+    """The SharedFiles of a node that has all files, and knows of no other node's."""
+
+    def __init__(self, node: LocalNode) -> None:
+        self.inputs, self.counter = NO_INPUTS, DataCounter(node.settings, node.folder)
+        self.accused, self.champions, self.all_awaited, self.lost = {}, {}, {}, frozenset[str]()
+
+    def withdrawn_since(self) -> dict[str, float]:
+        return {}
+
+
+class StandIn:
+    """Stands for a LocalNode over the state of a test's cluster; `more` are the other attributes that a part reads."""
+
+    def __init__(self, cluster: Any, name: str = "a", session: int = 1, **more: Any) -> None:
+        self._cluster, self.name, self.session = cluster, name, session
+        self.silent: dict[str, str] = {}
+        vars(self).update(more)
+
+    @property
+    def state(self) -> ClusterState:
+        return self._cluster.state
+
+    def clock(self) -> float:
+        return self._cluster.at
+
+
+def lone_pipeline(
+    settings: Settings,
+    folder: NodeFolder,
+    run: NodeRun,
+    consensus: LedConsensus[ClusterState, Result],
+    launcher: Launcher,
+    duty: frozenset[str] = EVERYTHING,
+) -> Pipeline:
+    """A pipeline that `async with` runs."""
+    node = LocalNode(settings, folder, run, consensus, launcher, NoGossip(), CircuitBreaker())
+    return Pipeline(node, NoSharedFiles(node), duty)
