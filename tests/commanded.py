@@ -1,12 +1,16 @@
-"""A replicated state that tests send commands to, and short ways to say what the commands hold.
+"""The one builder of cluster states: a replicated state that tests send commands to, and what the commands hold.
 
-Everything goes through the machine of bytes, as a consensus would hand it over.
+Everything goes through the machine of bytes, as a consensus would hand it over. No state is made by hand.
+
+    a job:  queued -> leased or running -> done or failed
+    a net:  trained, or candidate -> decided -> promoted; judged and crowned take these steps at once
 """
 
+from managers.deciders.decision import Decision
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.jobs import Job
-from managers.state.learners import Learner
+from managers.state.learners import DataCount, Learner
 from managers.state.machine import StateMachine
 from managers.state.tasks import (
     AgentRating,
@@ -16,29 +20,48 @@ from managers.state.tasks import (
     GateForm,
     GauntletOutcome,
     GauntletRow,
+    GauntletTask,
+    JobOutcome,
     SelfplayOutcome,
     SelfplayTask,
+    Task,
     TrainingOutcome,
     TrainingTask,
 )
 from ringrift_core.game.config_key import ConfigKey
 
-GAME = "hex8_2p"
-OTHER_GAME = "square8_3p"
-START = 1000.0  # seconds: the clock of a new cluster
+GAME, OTHER_GAME, GAME_OF_THREE = "hex8_2p", "square8_2p", "square8_3p"
+KEY = ConfigKey.parse(GAME)
+NETS = tuple(letter * 64 for letter in "abcdef")
+A, B, C = NETS[:3]
+HEURISTIC = f"{0xABC:064x}"  # the digest of the frozen player
+NODE = "here"  # the node of `alone()`
+START = 1_000_000.0  # seconds: the clock of a new cluster
+GATE = GateForm()
+ROWS = 1000  # that a training knows of unless a test says so
+TRAINING_TICKS, GAUNTLET_TICKS = 60, 120  # how long these jobs take unless a test says so
 
 
 class Commanded:
-    """A state, the clock of those who ask, and their running numbers."""
+    """A state, the clock of those who ask, and their running numbers.
 
-    def __init__(self) -> None:
+    `node` does the work unless a call names another node. The clock advances by `tick_s` with each command.
+    """
+
+    def __init__(self, node: str = "n1", tick_s: float = 0.0) -> None:
         self.machine = StateMachine()
         self.state: ClusterState = self.machine.initial()
-        self.at = START
+        self.node = node
+        self.now = START
+        self.tick_s = tick_s
         self.sequences: dict[str, int] = {}
+        self.results: list[Result] = []  # of the commands that were accepted
 
-    def ask(self, body: asked.Body, client: str = "a", epoch: int | None = None) -> Result:
-        """One command with the client's next number."""
+    def ask(
+        self, body: asked.Body, client: str = "a", epoch: int | None = None, after_s: float | None = None
+    ) -> Result:
+        """One command with the client's next number, whatever its answer."""
+        self.later(self.tick_s if after_s is None else after_s)
         self.sequences[client] = self.sequences.get(client, 0) + 1
         command = self.command(body, client, self.sequences[client])
         return self.send(command.model_copy(update={"epoch": epoch}))
@@ -46,15 +69,17 @@ class Commanded:
     def send(self, command: asked.Command) -> Result:
         """One command as it is."""
         self.state, result = self.machine.apply(self.state, asked.encode(command))
+        if result.accepted:
+            self.results.append(result)
         return result
 
     def command(self, body: asked.Body, client: str, sequence: int) -> asked.Command:
         """A command of now."""
-        return asked.Command(client=client, sequence=sequence, at=self.at, body=body)
+        return asked.Command(client=client, sequence=sequence, at=self.now, body=body)
 
-    def do(self, body: asked.Body, epoch: int | None = None) -> Result:
+    def do(self, body: asked.Body, epoch: int | None = None, after_s: float | None = None) -> Result:
         """A command that must be accepted."""
-        result = self.ask(body, epoch=epoch)
+        result = self.ask(body, epoch=epoch, after_s=after_s)
         assert result.accepted, result.reason
         assert result.seq == self.state.seq
         return result
@@ -69,6 +94,16 @@ class Commanded:
         assert self.state.model_copy(update={"answered": before.answered}) == before
         return result.reason
 
+    def follow(self, decision: Decision) -> list[Job]:
+        """Carry out what was decided; the jobs that it queued."""
+        names = [self.do(body).job for body in decision.bodies]
+        return [self.state.jobs.active[name] for name in names if name]
+
+    def later(self, seconds: float) -> float:
+        """Let time pass; the time then."""
+        self.now += seconds
+        return self.now
+
     def learner(self, game: str = GAME) -> Learner:
         """What is learned of a configuration."""
         return self.state.learner(game)
@@ -79,48 +114,130 @@ class Commanded:
         assert job is not None
         return job
 
-    def join(self, node: str = "n1", session: int = 1) -> None:
-        """A node begins a life."""
-        address = f"{node}:8771"
-        self.do(asked.Join(node=node, session=session, cores=4, raft_address=address))
+    def gauntlet(self, game: str = GAME) -> Job:
+        """The first gauntlet that is queued or running."""
+        return self.state.jobs.of_game(game, "gauntlet")[0]
 
-    def queued(self, task: SelfplayTask | TrainingTask | CanaryTask, priority: int = 10, attempts_max: int = 3) -> str:
+    def join(self, node: str | None = None, cores: int = 4, session: int = 1, **more: object) -> None:
+        """A node begins a session; `more` are other fields of the command."""
+        node = node or self.node
+        fields = {"node": node, "session": session, "cores": cores, "raft_address": f"{node}:8771", **more}
+        self.do(asked.Join.model_validate(fields))
+
+    def counted(self, games: int, rows: int | None = None, game: str = GAME, newest_at: float | None = None) -> Result:
+        """The node has made so many games and rows."""
+        rows = 30 * games if rows is None else rows
+        newest_at = self.now + self.tick_s if newest_at is None else newest_at
+        count = DataCount(games=games, rows=rows, evaluations=10 * rows, newest_at=newest_at)
+        return self.do(asked.CountData(game=game, node=self.node, count=count))
+
+    def queued(self, task: Task, priority: int = 50, cores: int = 1, attempts_max: int = 3) -> str:
         """A new job."""
-        name = self.do(asked.Enqueue(task=task, priority=priority, attempts_max=attempts_max)).job
+        name = self.do(asked.Enqueue(task=task, priority=priority, cores=cores, attempts_max=attempts_max)).job
         assert name is not None
         return name
 
-    def leased(self, job: str, node: str = "n1") -> int:
-        """A job assigned to a node, which joins if it is not there; the fence."""
+    def leased(self, job: str, node: str | None = None) -> int:
+        """A job assigned to a node, which joins if it is not a member; the fence."""
+        node = node or self.node
         if node not in self.state.members:
             self.join(node)
         return self.do(asked.Assign(job=job, node=node, session=self.state.members[node].session)).seq
 
-    def trained(self, net: str, gate: GateForm | None = None, game: str = GAME, rows_made: int = 10) -> Result:
-        """A training from the queue to its candidate; with a gate its gauntlet waits then."""
-        job = self.queued(training(game, gate=gate, rows_made=rows_made))
-        return self.do(asked.Complete(job=job, fence=self.leased(job), outcome=training_outcome(net)))
+    def running(self, job: str, node: str | None = None) -> int:
+        """A job that a node has leased and started; the fence."""
+        fence = self.leased(job, node)
+        self.do(asked.Start(job=job, fence=fence))
+        return fence
 
-    def gauntlet(self, net: str, game: str = GAME) -> str:
-        """A trained candidate whose gauntlet waits; the job."""
-        job = self.trained(net, GateForm(), game).job
+    def done(self, job: str, outcome: JobOutcome, took_s: float | None = None) -> Result:
+        """Run a queued job to its end."""
+        return self.do(asked.Complete(job=job, fence=self.running(job), outcome=outcome), after_s=took_s)
+
+    def failed(self, job: str, reason: str = "it broke") -> None:
+        """A queued job runs and fails for good."""
+        self.do(asked.Fail(job=job, fence=self.running(job), reason=reason, retry_after_s=None))
+
+    def running_selfplay(self) -> str:
+        """A new selfplay job that is running."""
+        job = self.queued(selfplay())
+        self.running(job)
+        return job
+
+    def queued_training(self, game: str = GAME, *, gate: GateForm | None = GATE, rows_made: int | None = None) -> str:
+        """A new training of the current net; by default over the rows that were counted, if there are any."""
+        learner = self.learner(game)
+        task = training(game, learner.current, gate, rows_made or ROWS)
+        if rows_made is None and learner.total.games:
+            task = task.model_copy(update={"rows_made": learner.total.rows, "games_made": learner.total.games})
+        return self.queued(task, priority=70)
+
+    def trained(
+        self,
+        net: str,
+        game: str = GAME,
+        *,
+        gate: GateForm | None = None,
+        rows_made: int | None = None,
+        samples: int = 25_600,
+        took_s: float | None = None,
+    ) -> Result:
+        """A training from the queue to its net; with a gate, the net's gauntlet is queued."""
+        job = self.queued_training(game, gate=gate, rows_made=rows_made)
+        outcome = training_outcome(net, len(self.learner(game).nets) + 1, samples)
+        return self.done(job, outcome, TRAINING_TICKS * self.tick_s if took_s is None else took_s)
+
+    def candidate(self, net: str, game: str = GAME, *, took_s: float | None = None) -> str:
+        """A trained net whose gauntlet is queued; that job."""
+        job = self.trained(net, game, gate=GATE, took_s=took_s).job
         assert job is not None
         return job
 
-    def judged(self, net: str, verdict: str = "passed", result: str = "e" * 16, game: str = GAME) -> None:
-        """A trained candidate with a verdict."""
-        job = self.gauntlet(net, game)
-        self.do(asked.Complete(job=job, fence=self.leased(job), outcome=gauntlet_outcome(verdict, result, game=game)))
+    def decided(
+        self,
+        job: str,
+        verdict: str = "passed",
+        result: str = "e" * 16,
+        *,
+        elo: float | None = None,
+        took_s: float | None = None,
+    ) -> None:
+        """Run a queued gauntlet to its verdict; with `elo` it rates its candidate."""
+        task = self.job(job).task
+        assert isinstance(task, GauntletTask)
+        ratings = () if elo is None else (AgentRating(sha256=task.candidate, sims=64, elo=elo, margin=30.0),)
+        outcome = gauntlet_outcome(verdict, result, ratings, task.game)
+        self.done(job, outcome, GAUNTLET_TICKS * self.tick_s if took_s is None else took_s)
 
-    def crowned(self, net: str, game: str = GAME) -> Result:
-        """A trained candidate that its gate made champion."""
-        self.judged(net, game=game)
-        return self.do(promotion(net, expected=self.learner(game).champion, game=game))
+    def promoted(self, net: str, game: str = GAME) -> Result:
+        """The gate makes a net champion that has passed."""
+        learner = self.learner(game)
+        return self.do(promotion(net, expected=learner.champion, evidence=learner.nets[net].gauntlet, game=game))
 
-    def sealed(self, net: str, game: str = GAME) -> None:
-        """A net that a person brought and made champion."""
-        self.do(asked.AddNet(game=game, sha256=net, size_bytes=1, version=1, parent=None))
-        self.do(promotion(net, expected=self.learner(game).champion, how="manual", game=game))
+    def judged(
+        self, net: str, verdict: str = "passed", result: str = "e" * 16, game: str = GAME, *, elo: float | None = None
+    ) -> None:
+        """A trained net with a verdict."""
+        self.decided(self.candidate(net, game), verdict, result, elo=elo)
+
+    def crowned(self, net: str, game: str = GAME, *, elo: float | None = None) -> Result:
+        """A trained net that the gate made champion."""
+        self.judged(net, game=game, elo=elo)
+        return self.promoted(net, game)
+
+    def sealed(self, *nets: str, game: str = GAME) -> None:
+        """A person makes these nets champions, one after the other, and brings those that are not known."""
+        for net in nets:
+            if net not in self.learner(game).nets:
+                self.do(added(net, len(self.learner(game).nets) + 1, game))
+            self.do(promotion(net, expected=self.learner(game).champion, how="manual", game=game))
+
+
+def alone() -> Commanded:
+    """A cluster of one node with two cores, in which a second passes with each command."""
+    cluster = Commanded(NODE, tick_s=1.0)
+    cluster.join(cores=2, raft_address="")
+    return cluster
 
 
 def digest(number: int) -> str:
@@ -128,9 +245,9 @@ def digest(number: int) -> str:
     return f"{number:064x}"
 
 
-def selfplay(game: str = GAME) -> SelfplayTask:
-    """Games of the rule of thumb."""
-    return SelfplayTask(game=game, model="heuristic", sims=16)
+def selfplay(game: str = GAME, model: str = "heuristic") -> SelfplayTask:
+    """Games of a net or of the heuristic."""
+    return SelfplayTask(game=game, model=model, sims=16)
 
 
 def selfplay_outcome() -> SelfplayOutcome:
@@ -138,26 +255,37 @@ def selfplay_outcome() -> SelfplayOutcome:
     return SelfplayOutcome(games=4, rows=200)
 
 
-def training(game: str = GAME, gate: GateForm | None = None, rows_made: int = 10) -> TrainingTask:
-    """A training over the rows there are."""
-    return TrainingTask(game=game, seed=1, steps=100, rows_made=rows_made, games_made=rows_made // 2, gate=gate)
+def training(
+    game: str = GAME, parent: str | None = None, gate: GateForm | None = None, rows_made: int = ROWS
+) -> TrainingTask:
+    """A training over so many rows."""
+    return TrainingTask(
+        game=game, parent=parent, seed=1, steps=100, rows_made=rows_made, games_made=rows_made // 10, gate=gate
+    )
 
 
-def training_outcome(net: str) -> TrainingOutcome:
-    """A candidate."""
+def training_outcome(net: str, version: int = 1, samples: int = 25_600) -> TrainingOutcome:
+    """A trained net."""
     return TrainingOutcome(
-        candidate=net, size_bytes=10, version=1, steps=100, samples_total=25_600, rows=1000, evaluations=7
+        candidate=net,
+        size_bytes=1000,
+        version=version,
+        steps=100,
+        samples_total=samples,
+        rows=1000,
+        evaluations=10,
+        losses={"total": 2.5, "policy": 1.5},
     )
 
 
 def gauntlet_outcome(
-    verdict: str = "passed", result: str = "e" * 16, rated: str | None = None, game: str = GAME
+    verdict: str = "passed", result: str = "e" * 16, ratings: tuple[AgentRating, ...] = (), game: str = GAME
 ) -> GauntletOutcome:
     """A verdict over one row against the frozen player."""
     players = ConfigKey.parse(game).players
     row = GauntletRow(
         opponent="heuristic",
-        sha256=digest(0xABC),
+        sha256=HEURISTIC,
         games=20 * players,
         wins=6 + 12 * players,
         share=0.75,
@@ -172,7 +300,7 @@ def gauntlet_outcome(
             "verdict": verdict,
             "reason": "as it went",
             "rows": (row,),
-            "ratings": () if rated is None else (rating(rated),),
+            "ratings": ratings,
         }
     )
 
@@ -182,15 +310,22 @@ def canary(model: str, game: str = GAME) -> CanaryTask:
     return CanaryTask(game=game, model=model, opponents=("heuristic",), number=1, games=8, seed=3)
 
 
-def canary_outcome(rated: str | None = None) -> CanaryOutcome:
-    """Blocks of two games against one opponent."""
-    blocks = CanaryBlocks(opponent=digest(0xABC), wins=(2, 1, 0), match="c" * 16)
-    return CanaryOutcome(blocks=(blocks,), ratings=() if rated is None else (rating(rated),))
+def canary_outcome(
+    wins: tuple[int, ...] = (2, 1, 0), opponent: str = HEURISTIC, ratings: tuple[AgentRating, ...] = ()
+) -> CanaryOutcome:
+    """In how many blocks against one opponent the champion won 0, 1, .. games."""
+    blocks = CanaryBlocks(opponent=opponent, wins=wins, match="c" * 16)
+    return CanaryOutcome(blocks=(blocks,), ratings=ratings)
 
 
 def rating(net: str) -> AgentRating:
     """What the fit says of a net."""
     return AgentRating(sha256=net, sims=64, elo=1300.5, margin=20.25)
+
+
+def added(net: str, version: int = 1, game: str = GAME) -> asked.AddNet:
+    """A net that a person brings."""
+    return asked.AddNet(game=game, sha256=net, size_bytes=1, version=version, parent=None)
 
 
 def promotion(

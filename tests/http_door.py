@@ -45,7 +45,7 @@ from p2p.net.json_answer import Handlers
 from p2p.net.node_calls import CallRefused, Unreachable
 from ringrift_core.errors import RulesError
 from ringrift_core.registry import ModelRegistry
-from tests.loop_states import GAME, NODE, Loop
+from tests.commanded import GAME, NODE, Commanded, alone
 
 Client = TestClient[web.Request, web.Application]
 SETTINGS = Settings(node=NodeSettings(node_id=NODE), games=(GAME,))
@@ -55,9 +55,9 @@ class FakeDoor:
     """A NodeFacade that remembers its orders."""
 
     def __init__(
-        self, loop: Loop | None = None, models: Path = Path("/nonexistent"), folder: Path = Path("/nonexistent")
+        self, loop: Commanded | None = None, models: Path = Path("/nonexistent"), folder: Path = Path("/nonexistent")
     ) -> None:
-        self.loop = loop or Loop()
+        self.loop = loop or alone()
         self.settings = SETTINGS
         self.provenance: Mapping[str, str] = {"games": "command line"}
         self.registry = ModelRegistry(models)
@@ -100,7 +100,7 @@ class FakeDoor:
         return job in self.running
 
     async def cancel(self, job: str, reason: str) -> Result:
-        return self.loop.try_to(Cancel(job=job, reason=reason))
+        return self.loop.ask(Cancel(job=job, reason=reason))
 
     async def ask(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int

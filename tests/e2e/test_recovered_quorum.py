@@ -13,7 +13,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, Body, Command, Found, Promote, encode
 from p2p.node.data_folder import opened_state
 from ringrift_core.registry import ModelRegistry
-from tests.loop_states import GAME
+from tests.commanded import GAME
 from tests.mesh_cluster import Answer, Cluster, agreed
 from tests.unit.registry.nets import NOW, saved_net
 

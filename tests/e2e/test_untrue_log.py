@@ -17,7 +17,7 @@ from managers.state.bounds import COUNT_MAX
 from managers.state.commands import Assign, Body, Command, Complete, CountData, Enqueue, Join, encode
 from managers.state.learners import DataCount
 from managers.state.tasks import GateForm
-from tests.commanded import GAME, OTHER_GAME, digest, gauntlet_outcome, training, training_outcome
+from tests.commanded import GAME, GAME_OF_THREE, digest, gauntlet_outcome, training, training_outcome
 
 BIN = Path(sys.executable).parent
 SETTINGS = (
@@ -33,16 +33,16 @@ def claims() -> Iterator[Body]:
     yield Join(node="x", session=1, cores=1)
     yield CountData(game=GAME, node="w", count=most)
     yield CountData(game=GAME, node="x", count=DataCount(games=1, rows=1))
-    task = training(OTHER_GAME, GateForm(), COUNT_MAX)  # nobody could play on with its net
+    task = training(GAME_OF_THREE, gate=GateForm(), rows_made=COUNT_MAX)  # nobody could play on with its net
     yield Enqueue(task=task, priority=50)
-    yield Assign(job=f"training-{OTHER_GAME}-5", node="w", session=1)
+    yield Assign(job=f"training-{GAME_OF_THREE}-5", node="w", session=1)
     losses = {f"loss {number}": 1.5 for number in range(30_000)}
     made = training_outcome(digest(1)).model_copy(update={"losses": losses})
-    yield Complete(job=f"training-{OTHER_GAME}-5", fence=6, outcome=made)
-    yield Assign(job=f"gauntlet-{OTHER_GAME}-7", node="w", session=1)
-    found = gauntlet_outcome("failed", game=OTHER_GAME)
+    yield Complete(job=f"training-{GAME_OF_THREE}-5", fence=6, outcome=made)
+    yield Assign(job=f"gauntlet-{GAME_OF_THREE}-7", node="w", session=1)
+    found = gauntlet_outcome("failed", game=GAME_OF_THREE)
     rows = (found.rows[0].model_copy(update={"games": 10**400}),)
-    yield Complete(job=f"gauntlet-{OTHER_GAME}-7", fence=8, outcome=found.model_copy(update={"rows": rows}))
+    yield Complete(job=f"gauntlet-{GAME_OF_THREE}-7", fence=8, outcome=found.model_copy(update={"rows": rows}))
 
 
 def test_a_node_works_with_a_log_that_holds_what_no_machine_has(tmp_path: Path):

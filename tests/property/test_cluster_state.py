@@ -206,12 +206,12 @@ class Commands(RuleBasedStateMachine):
         return self.dice.one(found) if found else None
 
     def outcome(self, job: Job, net: str, verdict: str, result: str) -> Any:
-        rated = self.dice.one((None, net))
+        ratings = self.dice.one(((), (commanded.rating(net),)))
         made: dict[str, SelfplayOutcome | TrainingOutcome | GauntletOutcome | CanaryOutcome] = {
             "selfplay": commanded.selfplay_outcome(),
             "training": commanded.training_outcome(net),
-            "gauntlet": commanded.gauntlet_outcome(verdict, result, rated, job.game),
-            "canary": commanded.canary_outcome(rated),
+            "gauntlet": commanded.gauntlet_outcome(verdict, result, ratings, job.game),
+            "canary": commanded.canary_outcome(ratings=ratings),
         }
         return made[job.kind]
 

@@ -22,8 +22,8 @@ from managers.state.jobs import FINISHED_MAX, Job, Jobs, JobStatus
 from managers.state.learners import NETS_MAX, DataCount, Learner, NetRecord, NetStatus, Reign
 from managers.state.machine import StateMachine
 from managers.state.members import Member
-from tests.commanded import digest
-from tests.unit.managers.deciding import GAME, selfplay, settings_of
+from tests.commanded import GAME, digest, selfplay
+from tests.game_settings import settings_of
 
 NOW = 1.79e9
 CORES = 16

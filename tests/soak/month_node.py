@@ -24,8 +24,8 @@ from managers.state.commands import Command, CountData, encode
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
 from p2p.net.node_client import request
+from tests.commanded import GAME
 from tests.sim.month_state import month_state
-from tests.unit.managers.deciding import GAME
 
 SETTINGS = {"games": f"[{GAME}]", "node.disable_local_tasks": "true", "jobs.lease_seconds": "3600"}
 SNAPSHOTS = "snapshot-*"

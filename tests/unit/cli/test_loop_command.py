@@ -13,7 +13,7 @@ from p2p.cli.loop import games_of, ordered
 from p2p.cli.main import app
 from p2p.node.data_folder import named_as_before, opened_state
 from ringrift_core.errors import RingriftError
-from tests.loop_states import NODE
+from tests.commanded import NODE
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from managers.state.commands import HaltAll
 from managers.state.ports import Usage
 from p2p.cli.loop_screen import WAITING_MAX, JsonScreen, LiveScreen, PlainScreen, ScreenWriter
 from p2p.cli.loop_view import view_of
-from tests.loop_states import GAME, Loop
+from tests.commanded import GAME, Commanded, alone, digest
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
@@ -30,22 +30,22 @@ def shown(status: Status) -> str:
     return console.file.getvalue()
 
 
-def learning() -> Loop:
-    loop = Loop()
-    loop.count(1000, 12_800)
-    loop.crown(1, elo=1410.0)
-    loop.judge(loop.train(2), 2, "failed")
-    loop.judge(loop.train(3), 3, "failed", elo=1412.0)
+def learning() -> Commanded:
+    loop = alone()
+    loop.counted(1000, 12_800)
+    loop.crowned(digest(1), elo=1410.0)
+    loop.judged(digest(2), "failed", elo=1400)
+    loop.judged(digest(3), "failed", elo=1412.0)
     return loop
 
 
-def status(loop: Loop, **more: object) -> Status:
+def status(loop: Commanded, **more: object) -> Status:
     return status_of(Sight(loop.state, SETTINGS, loop.now + 360, (GAME,), running=True, pid=77, **more))  # type: ignore[arg-type]
 
 
 def test_outcomes_stand_first():
     loop = learning()
-    job = loop.selfplay()
+    job = loop.running_selfplay()
     text = shown(
         status(
             loop,
@@ -60,15 +60,15 @@ def test_outcomes_stand_first():
     assert lines[1].startswith(f"Training {GAME}: champion v1, Elo 1410, ")
     assert lines[2].split() == ["game", "champion", "Elo", "won", "against", "games", "per", "h", "newest", "reuse"]
     assert lines[3].split()[:4] == [GAME, "v1", "(0000000000)", "1410"]
-    assert "random 96 % (88-99)" in lines[3]
+    assert "heuristic 75 % (60-90)" in lines[3]
     assert any(line.startswith("expected  hex8_2p: next training starts:") for line in lines)
     assert any(line == "waiting   hex8_2p: training: 12 of 1500 new games" for line in lines)
     assert any("31 games" in line and line.split()[-2:] == ["12", "300"] for line in lines)
 
 
 def test_the_elo_of_the_champion_has_its_bounds():
-    loop = Loop()
-    loop.crown(1, elo=1410.0)
+    loop = alone()
+    loop.crowned(digest(1), elo=1410.0)
     assert "1410 ± 30" in shown(status(loop))
 
 
@@ -88,7 +88,7 @@ def test_a_state_without_a_loop_says_so():
 
 
 def test_nothing_that_is_shown_steers_the_terminal():
-    loop = Loop()
+    loop = alone()
     loop.do(HaltAll(by="admin\x1b[2J", reason="\x1b]0;owned\x07[bold]"))
     text = shown(status(loop, waits=(Wait(GAME, "training", "\x1b[31m[red]x[/nope]"),), notes=("\x9b31m",)))
     assert not {"\x1b", "\x07", "\x9b"} & set(text)

@@ -25,11 +25,11 @@ from p2p.membership.addresses import own_addresses, strangers
 from p2p.membership.voter_report import VoterRow, VotersAnswer
 from p2p.net.node_errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
-from tests.loop_states import GAME, Loop
+from tests.commanded import GAME, alone
 from tests.recorded_node import RecordedNode
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
-STATUS = encode_status(status_of(Sight(Loop().state, SETTINGS, 1.0, (GAME,))))
+STATUS = encode_status(status_of(Sight(alone().state, SETTINGS, 1.0, (GAME,))))
 JOB = {"spec": {"steps": 5}, "id": "training-2", "why": "waits for 20 games", "status": "queued"}
 GIB = 1 << 30
 

@@ -44,8 +44,9 @@ from ringrift_core.jobs import gauntlet as gauntlet_job
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.names import expert_net
 from ringrift_core.registry.model_files import digest_of
+from tests.commanded import GAME, KEY, NETS, START
 from tests.lone_node import lone_pipeline
-from tests.unit.managers.verdicts import BEGAN, GAME, KEY, NETS, World, played, told
+from tests.unit.managers.verdicts import Gated, played, told
 from tests.unit.registry.nets import SavedNet, family, saved_net
 
 A, B, *_ = NETS
@@ -313,9 +314,9 @@ def test_a_dry_run_plays_the_gauntlet_that_would_be_queued_and_changes_nothing(t
 
 
 def job_of(spec: GauntletSpec, nets: list[SavedNet]) -> Any:
-    world = World()
-    world.champions(nets[0].sha256)
-    return gate_plan(world.learner, Settings(), spec.games).job(nets[1].sha256, 1)
+    world = Gated()
+    world.sealed(nets[0].sha256)
+    return gate_plan(world.learner(), Settings(), spec.games).job(nets[1].sha256, 1)
 
 
 # ---- with a loop ----
@@ -331,7 +332,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
             pipeline = lone_pipeline(
                 settings(root),
                 folder,
-                NodeRun(OwnRecord(session=1), lambda: BEGAN, EventRouter("n", "1", lambda: BEGAN)),
+                NodeRun(OwnRecord(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
                 consensus,
                 launcher,
             )
@@ -494,7 +495,7 @@ def test_a_new_leader_of_an_earlier_version_gets_the_request_again(monkeypatch, 
 
 @pytest.mark.parametrize(("duty", "kept"), [(EVERYTHING, 1), (EVALUATION, 0), (REQUESTS, 0)])
 def test_a_node_that_only_judges_starts_no_selfplay_that_a_loop_has_left(tmp_path, duty, kept):
-    world = World()
+    world = Gated()
     world.do(Enqueue(task=SelfplayTask(game=GAME, model="heuristic", sims=1), priority=50))
 
     async def main() -> int:
@@ -504,7 +505,7 @@ def test_a_node_that_only_judges_starts_no_selfplay_that_a_loop_has_left(tmp_pat
         pipeline = lone_pipeline(
             settings(tmp_path),
             folder,
-            NodeRun(OwnRecord(session=1), lambda: BEGAN, EventRouter("n", "1", lambda: BEGAN)),
+            NodeRun(OwnRecord(session=1), lambda: START, EventRouter("n", "1", lambda: START)),
             consensus,
             launcher,
             duty=duty,

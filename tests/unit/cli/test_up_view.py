@@ -16,7 +16,7 @@ from p2p.cli.up_screen import JsonClusterScreen, PlainClusterScreen
 from p2p.cli.up_view import view_of
 from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, games_of, missing_champions
 from p2p.local_cluster.plan import plan_of
-from tests.loop_states import GAME, Loop, digest
+from tests.commanded import GAME, alone, digest
 
 PLANS = plan_of(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)
 CHAMPION = digest(1)
@@ -24,9 +24,9 @@ CHAMPION = digest(1)
 
 def said(name: str, *, has: bool = True, **more: object) -> Status:
     """What a node says of a cluster with a champion."""
-    loop = Loop()
-    loop.count(1000, 12_800)
-    loop.crown(1, elo=1410.0)
+    loop = alone()
+    loop.counted(1000, 12_800)
+    loop.crowned(digest(1), elo=1410.0)
     settings = Settings(node=NodeSettings(node_id=name))
     status = status_of(Sight(loop.state, settings, loop.now + 60, (GAME,), running=True, pid=7))
     where = Distribution(nodes=(name,) if has else (), missing=() if has else (name,))

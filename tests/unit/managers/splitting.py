@@ -3,22 +3,21 @@
 from managers.cluster.versions import PROTOCOL
 from managers.deciders.gauntlet_parts import AheadChunk
 from managers.state.commands import Enqueue, Join
-from managers.state.jobs import Job
-from managers.state.tasks import GateForm, GauntletTask, PartOutcome, PartTask
-from tests.unit.managers.deciding import A, Cluster
+from managers.state.tasks import GauntletTask, PartOutcome, PartTask
+from tests.commanded import A, Commanded
 
 PLAYED = PartOutcome(sha256="d" * 64, games=64)
 
 
-class Splitting(Cluster):
+class Splitting(Commanded):
     """Node a judges, the others help."""
 
     def __init__(self, *others: str, cores: int = 1) -> None:
-        super().__init__()
+        super().__init__("a")
         for name in ("a", *others):
             self.member(name, cores)
-        self.candidate(A, gate=GateForm())
-        self.fence = self.leased(self.gauntlet().id, "a")
+        self.candidate(A)
+        self.fence = self.running(self.gauntlet().id, "a")
 
     @property
     def task(self) -> GauntletTask:
@@ -35,11 +34,6 @@ class Splitting(Cluster):
     def part(self, first: int = 25, row: int = 0) -> str:
         """A part that waits."""
         return self.do(Enqueue(task=self.part_task(first, row), priority=80, attempts_max=1)).job or ""
-
-    def job(self, name: str) -> Job:
-        job = self.state.jobs.get(name)
-        assert job is not None
-        return job
 
 
 def ahead(*firsts: int, row: int = 0) -> tuple[AheadChunk, ...]:

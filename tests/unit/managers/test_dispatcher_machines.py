@@ -15,19 +15,20 @@ from managers.state.commands import Assign, Cancel, Command, Complete, Fail, enc
 from managers.state.jobs import Job
 from managers.state.machine import StateMachine
 from managers.state.tasks import SelfplayOutcome
-from tests.unit.managers.deciding import GAME, OTHER, A, Cluster, selfplay, settings_of, training
+from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay, training
+from tests.game_settings import settings_of
 
 NET, RULES = selfplay(model=A), selfplay()
 PLENTY = 64 * GB
 
 
 def decision(
-    cluster: Cluster,
+    cluster: Commanded,
     machines: Mapping[str, NodeCapacity] | None = None,
     slots: int = 1,
     unfit: Mapping[str, str] | None = None,
 ) -> Decision:
-    settings = settings_of(GAME, OTHER, jobs={"gpu_slots_per_device": slots})
+    settings = settings_of(GAME, OTHER_GAME, jobs={"gpu_slots_per_device": slots})
     return Dispatcher(settings, SelfplayScheduler(settings)).decide(
         cluster.state, cluster.now, unfit or {}, machines or {}
     )
@@ -38,7 +39,7 @@ def told(found: Decision) -> list[str]:
     return [f"+{it.job} {it.node}" if isinstance(it, Assign) else f"-{it.job}" for it in found.bodies]  # type: ignore[union-attr]
 
 
-def places(cluster: Cluster, found: Decision) -> Counter[str]:
+def places(cluster: Commanded, found: Decision) -> Counter[str]:
     """How many jobs each node gets, by whether a net computes in them: "a net", "a rules"."""
     cluster.follow(found)
     jobs = cluster.state.jobs.active
@@ -70,9 +71,9 @@ def heard(*jobs: str, free: int = PLENTY, gpus: int = 1, on_gpu: tuple[str, ...]
 def test_selfplay_fills_gpu_slots_first_and_the_heuristic_leaves_their_cores_free(
     nets: int, rules: int, slots: int, expected: dict[str, int]
 ):
-    cluster = Cluster()
-    cluster.node("c", 4)
-    cluster.node("g", 4, gpus=2)
+    cluster = Commanded("a")
+    cluster.join("c", 4)
+    cluster.join("g", 4, gpus=2)
     for task in (*[RULES] * rules, *[NET] * nets):
         cluster.queued(task)
     found = places(cluster, decision(cluster, slots=slots))
@@ -81,21 +82,21 @@ def test_selfplay_fills_gpu_slots_first_and_the_heuristic_leaves_their_cores_fre
 
 
 def test_a_training_goes_to_a_gpu_that_selfplay_has_and_not_to_one_that_another_training_has():
-    cluster = Cluster()
-    cluster.node("c", 4)
-    cluster.node("g", 4, gpus=1)
-    cluster.leased(cluster.queued(NET), "g")
-    first, second = cluster.queued(training(), 80), cluster.queued(training(OTHER), 70)
+    cluster = Commanded("a")
+    cluster.join("c", 4)
+    cluster.join("g", 4, gpus=1)
+    cluster.running(cluster.queued(NET), "g")
+    first, second = cluster.queued(training(), 80), cluster.queued(training(OTHER_GAME), 70)
     assert told(decision(cluster)) == [f"+{first} g", f"+{second} c"]
 
 
 def test_of_selfplay_that_makes_room_the_one_on_a_gpu_is_the_last():
-    cluster = Cluster()
-    cluster.node("g", 2, gpus=1)
+    cluster = Commanded("a")
+    cluster.join("g", 2, gpus=1)
     first, second = cluster.queued(NET), cluster.queued(NET)
-    cluster.leased(first, "g")
+    cluster.running(first, "g")
     cluster.later(10)
-    cluster.leased(second, "g")
+    cluster.running(second, "g")
     wanted = cluster.queued(training())
     assert told(decision(cluster)) == [f"-{second}", f"+{wanted} g"], "the oldest one is taken to have the GPU"
     node = {"g": heard(first, second, on_gpu=(second,))}
@@ -103,38 +104,38 @@ def test_of_selfplay_that_makes_room_the_one_on_a_gpu_is_the_last():
 
 
 def test_selfplay_goes_where_the_node_says_that_a_gpu_is_free():
-    cluster = Cluster()
-    cluster.node("g", 4, gpus=1)
-    cluster.node("h", 4, gpus=1)
+    cluster = Commanded("a")
+    cluster.join("g", 4, gpus=1)
+    cluster.join("h", 4, gpus=1)
     on_cores, on_gpu = cluster.queued(NET), cluster.queued(NET)
-    cluster.leased(on_cores, "h")
-    cluster.leased(on_gpu, "g")
+    cluster.running(on_cores, "h")
+    cluster.running(on_gpu, "g")
     name = cluster.queued(NET)
     machines = {"g": heard(on_gpu, on_gpu=(on_gpu,)), "h": heard(on_cores)}
     assert told(decision(cluster, machines)) == [f"+{name} h"]
 
 
 def test_a_gpu_that_has_broken_since_the_node_joined_attracts_nobody():
-    cluster = Cluster()
-    cluster.node("c", 4)
-    cluster.node("g", 4, gpus=1)
+    cluster = Commanded("a")
+    cluster.join("c", 4)
+    cluster.join("g", 4, gpus=1)
     wanted = cluster.queued(training())
     assert told(decision(cluster)) == [f"+{wanted} g"]
     assert told(decision(cluster, {"g": heard(gpus=0)})) == [f"+{wanted} c"]
 
 
 def test_trainings_go_to_one_gpu_each_and_to_cores_when_none_is_left():
-    cluster = Cluster()
+    cluster = Commanded("a")
     for name, gpus in (("a", 0), ("g", 1), ("h", 1)):
-        cluster.node(name, 8, gpus=gpus)
-    names = [cluster.queued(training(game)) for game in (GAME, OTHER, "hex8_3p")]
+        cluster.join(name, 8, gpus=gpus)
+    names = [cluster.queued(training(game)) for game in (GAME, OTHER_GAME, "hex8_3p")]
     assert sorted(line.split()[1] for line in told(decision(cluster))) == ["a", "g", "h"], names
 
 
 def test_what_was_measured_outweighs_what_a_gpu_promises():
-    cluster = Cluster()
-    cluster.node("c", 4)
-    cluster.node("g", 4, gpus=1)
+    cluster = Commanded("a")
+    cluster.join("c", 4)
+    cluster.join("g", 4, gpus=1)
 
     def speeds() -> dict[str, float]:
         name = cluster.queued(NET)
@@ -143,7 +144,7 @@ def test_what_was_measured_outweighs_what_a_gpu_promises():
 
     def played(node: str, games: int) -> None:
         name = cluster.queued(NET)
-        fence = cluster.leased(name, node)
+        fence = cluster.running(name, node)
         cluster.later(100)
         cluster.do(Complete(job=name, fence=fence, outcome=SelfplayOutcome(games=games, rows=games)))
 
@@ -168,39 +169,39 @@ def test_what_was_measured_outweighs_what_a_gpu_promises():
     ],
 )
 def test_a_node_gets_as_many_jobs_as_its_memory_holds(memory_bytes: int, machine: NodeCapacity | None, count: int):
-    cluster = Cluster()
-    cluster.node("a", 4, memory_bytes=memory_bytes)
+    cluster = Commanded("a")
+    cluster.join("a", 4, memory_bytes=memory_bytes)
     for _ in range(4):
         cluster.queued(NET)
     assert len(decision(cluster, None if machine is None else {"a": machine}).bodies) == count
 
 
 def test_jobs_that_run_count_once():
-    cluster = Cluster()
-    cluster.node("a", 4, memory_bytes=PLENTY)
+    cluster = Commanded("a")
+    cluster.join("a", 4, memory_bytes=PLENTY)
     old, new = cluster.queued(NET), cluster.queued(NET)
-    cluster.leased(old)
-    cluster.leased(new)
+    cluster.running(old)
+    cluster.running(new)
     cluster.queued(NET)
     assert told(decision(cluster, {"a": heard(old, new, free=NET_BYTES)}))
     assert not told(decision(cluster, {"a": heard(old, free=2 * NET_BYTES - 1)})), "the new one will take its part"
 
 
 def test_selfplay_gives_its_memory_to_a_training():
-    cluster = Cluster()
-    cluster.node("a", 4, memory_bytes=NET_BYTES + GAMES_BYTES)
+    cluster = Commanded("a")
+    cluster.join("a", 4, memory_bytes=NET_BYTES + GAMES_BYTES)
     players = [cluster.queued(RULES) for _ in range(3)]
     for name in players:
-        cluster.leased(name)
+        cluster.running(name)
         cluster.later(1)
     wanted = cluster.queued(training())
     assert told(decision(cluster)) == [f"-{players[2]}", f"-{players[1]}", f"+{wanted} a"]
 
 
 def test_a_job_that_no_node_has_the_memory_for_says_so_and_keeps_nobody_out():
-    cluster = Cluster()
-    cluster.node("a", 4, memory_bytes=GAMES_BYTES)
-    cluster.node("b", 4, memory_bytes=2 * GAMES_BYTES)
+    cluster = Commanded("a")
+    cluster.join("a", 4, memory_bytes=GAMES_BYTES)
+    cluster.join("b", 4, memory_bytes=2 * GAMES_BYTES)
     big = cluster.queued(training())
     cluster.later(AGEING_S + 1)
     small = cluster.queued(RULES)
@@ -215,9 +216,9 @@ def test_a_job_that_no_node_has_the_memory_for_says_so_and_keeps_nobody_out():
 
 
 def test_cores_that_idle_for_want_of_memory_are_told_of():
-    cluster = Cluster()
-    cluster.node("a", 4, memory_bytes=NET_BYTES + GB // 10)
-    cluster.leased(cluster.queued(NET))
+    cluster = Commanded("a")
+    cluster.join("a", 4, memory_bytes=NET_BYTES + GB // 10)
+    cluster.running(cluster.queued(NET))
     name = cluster.queued(NET)
     (wait,) = decision(cluster).waits
     assert wait.why == (
@@ -226,10 +227,10 @@ def test_cores_that_idle_for_want_of_memory_are_told_of():
     )
 
 
-def failed(cluster: Cluster, name: str, node: str, reason: str = "not enough memory; choose fewer slots") -> None:
+def failed(cluster: Commanded, name: str, node: str, reason: str = "not enough memory; choose fewer slots") -> None:
     """An attempt of a job as its node tells of it, under the name of a client that only this attempt has."""
-    body = Fail(job=name, fence=cluster.leased(name, node), reason=reason, retry_after_s=5)
-    command = Command(client=f"{node}/1/jobs/{name}/{cluster.sequence}", sequence=1, at=cluster.now, body=body)
+    body = Fail(job=name, fence=cluster.running(name, node), reason=reason, retry_after_s=5)
+    command = Command(client=f"{node}/1/jobs/{name}/{cluster.state.seq}", sequence=1, at=cluster.now, body=body)
     cluster.state, result = StateMachine().apply(cluster.state, encode(command))
     assert result.accepted
     cluster.later(5)
@@ -237,9 +238,9 @@ def failed(cluster: Cluster, name: str, node: str, reason: str = "not enough mem
 
 @pytest.mark.parametrize("task", [training(), NET])
 def test_what_ran_out_of_memory_goes_to_another_node_where_there_is_one(task):
-    cluster = Cluster()
+    cluster = Commanded("a")
     for node in "ab":
-        cluster.node(node, 1, memory_bytes=PLENTY)
+        cluster.join(node, 1, memory_bytes=PLENTY)
     name = cluster.queued(task)
     failed(cluster, name, "a", "it broke")
     assert told(decision(cluster)) == [f"+{name} a"]
@@ -250,10 +251,10 @@ def test_what_ran_out_of_memory_goes_to_another_node_where_there_is_one(task):
 
 
 def test_selfplay_that_finds_no_other_node_comes_back_and_lets_others_pass():
-    cluster = Cluster()
+    cluster = Commanded("a")
     for node in "ab":
-        cluster.node(node, 1, memory_bytes=PLENTY)
-    cluster.leased(cluster.queued(NET), "b")
+        cluster.join(node, 1, memory_bytes=PLENTY)
+    cluster.running(cluster.queued(NET), "b")
     name = cluster.queued(NET)
     failed(cluster, name, "a")
     assert told(decision(cluster)) == []
@@ -278,10 +279,10 @@ def test_a_decision_looks_at_jobs_plus_nodes_and_not_at_their_product(monkeypatc
         return fits(room, job)
 
     monkeypatch.setattr(Room, "fits", counted)
-    cluster = Cluster()
+    cluster = Commanded("a")
     count = 60
     for number in range(count):
-        cluster.node(f"n{number:03}", 4, gpus=number % 2, memory_bytes=PLENTY)
+        cluster.join(f"n{number:03}", 4, gpus=number % 2, memory_bytes=PLENTY)
     for number in range(5 * count):
         cluster.queued(RULES if number % 3 else NET)
     assert len(decision(cluster).bodies) == 4 * count

@@ -14,8 +14,9 @@ from managers.runtime.finding import Finding
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import Resources
 from managers.state.machine import StateMachine
+from tests.commanded import GAME, Commanded
+from tests.game_settings import settings_of
 from tests.lone_node import lone_pipeline
-from tests.unit.managers.deciding import GAME, Cluster, settings_of
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.virtual_time import run_virtual
 
@@ -28,7 +29,7 @@ class Leading:
     leads = True
 
 
-def pipeline_of(cluster: Cluster, folder: Path) -> Pipeline:
+def pipeline_of(cluster: Commanded, folder: Path) -> Pipeline:
     return lone_pipeline(
         settings_of(node={"node_id": "a"}, jobs={"lease_seconds": 30}),
         NodeFolder(folder),
@@ -41,10 +42,10 @@ def pipeline_of(cluster: Cluster, folder: Path) -> Pipeline:
 def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_and_this_one_is_never_silent(
     tmp_path: Path,
 ):
-    cluster = Cluster()
+    cluster = Commanded("a")
     pipeline = pipeline_of(cluster, tmp_path)
-    cluster.node("a")
-    cluster.node("b")
+    cluster.join("a")
+    cluster.join("b")
     pipeline.node.membership._leadership = Leading()
     pipeline.node.membership.update(cluster.state, 1000.0)
     assert pipeline.node.membership.unfit(cluster.state, 1030.0) == {"b": "it has not sent a heartbeat yet"}
@@ -57,7 +58,7 @@ def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_an
 
 
 def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_on_its_way(tmp_path: Path):
-    pipeline = pipeline_of(Cluster(), tmp_path)
+    pipeline = pipeline_of(Commanded("a"), tmp_path)
     files = (Finding("awaited", "it comes", GAME), Finding("damaged", "it is strange", GAME))
     pipeline.node.status.findings = files
     reliance = pipeline.node.membership.reliance
@@ -69,7 +70,7 @@ def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_o
 
 
 def test_controllers_look_at_once_when_an_election_is_won_though_the_state_is_the_same(tmp_path: Path):
-    pipeline, looks = pipeline_of(Cluster(), tmp_path), list[float]()
+    pipeline, looks = pipeline_of(Commanded("a"), tmp_path), list[float]()
 
     async def live() -> None:
         time = asyncio.get_running_loop().time
@@ -88,13 +89,13 @@ def test_controllers_look_at_once_when_an_election_is_won_though_the_state_is_th
 
 
 def test_a_state_that_takes_the_place_of_another_is_told_and_wakes_who_decides(tmp_path: Path):
-    cluster = Cluster()
+    cluster = Commanded("a")
     pipeline = pipeline_of(cluster, tmp_path)
     wake = asyncio.Event()
     pipeline._wakes.add(wake)
     before = cluster.state
-    cluster.node("a")
-    cluster.node("b")
+    cluster.join("a")
+    cluster.join("b")
     pipeline._on_snapshot(4, before, before)
     assert (wake.is_set(), pipeline.journal.latest(1)) == (True, ())
     pipeline._on_snapshot(4, before, cluster.state)
@@ -103,7 +104,7 @@ def test_a_state_that_takes_the_place_of_another_is_told_and_wakes_who_decides(t
 
 
 def test_the_leader_knows_the_machines_of_all_and_another_node_its_own(tmp_path: Path):
-    pipeline = pipeline_of(Cluster(), tmp_path)
+    pipeline = pipeline_of(Commanded("a"), tmp_path)
     assert pipeline.node.machines == {}, "nobody has looked yet"
     pipeline.node.machine.resources = FULL
     told = short(FULL)
@@ -116,9 +117,9 @@ def test_the_leader_knows_the_machines_of_all_and_another_node_its_own(tmp_path:
 
 
 def test_a_member_that_was_never_heard_is_not_made_a_voter(tmp_path: Path):
-    cluster = Cluster()
+    cluster = Commanded("a")
     pipeline = pipeline_of(cluster, tmp_path)
     for name in "abcd":
-        cluster.node(name)
+        cluster.join(name)
     pipeline.node.membership.hear_report("b", NodeReport(session=1, versions=PRESENT), 1.0)
     assert pipeline.node.membership.absent_s(cluster.state, 2.0) == {"c": 0.0, "d": 0.0}

@@ -14,6 +14,7 @@ from tests.commanded import (
     digest,
     gauntlet_outcome,
     promotion,
+    rating,
     rollback,
     selfplay,
     selfplay_outcome,
@@ -50,12 +51,6 @@ class Told(Commanded):
         """The types alone."""
         return [name for name, _ in self.told(body)]
 
-    def running(self, job: str) -> int:
-        """A job that a node has begun; its fence."""
-        fence = self.leased(job)
-        self.do(asked.Start(job=job, fence=fence))
-        return fence
-
 
 def short(event: Event) -> dict[str, object]:
     """A payload without what follows from the config key."""
@@ -86,12 +81,12 @@ def everything() -> Told:
     cluster.do(asked.Fail(job=job, fence=cluster.running(job), reason="no", retry_after_s=None))
     for net in (A, B):
         cluster.crowned(net)
-    job = cluster.gauntlet(C)
+    job = cluster.candidate(C)
     fence = cluster.running(job)
     cluster.do(asked.Qualify(job=job, fence=fence, games=64, wins=40))
-    cluster.do(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome("failed", rated=C)))
+    cluster.do(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome("failed", ratings=(rating(C),))))
     job = cluster.queued(canary(B))
-    cluster.do(asked.Complete(job=job, fence=cluster.running(job), outcome=canary_outcome(rated=B)))
+    cluster.do(asked.Complete(job=job, fence=cluster.running(job), outcome=canary_outcome(ratings=(rating(B),))))
     cluster.do(regression(60.0))
     cluster.do(asked.HoldRollbacks(game=GAME, reason="a person looks"))
     cluster.do(asked.Cancel(job=cluster.queued(training(gate=GateForm())), reason=""))

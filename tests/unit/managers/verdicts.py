@@ -1,15 +1,12 @@
 """Gauntlets as a gate leaves them, the outcome that a job tells of them, and states in which they were played."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from managers.log.local_consensus import LocalConsensus
-from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import AddNet, Assign, Body, Command, Complete, Join, Judge, Promote
+from managers.state.commands import Assign, Body, Complete, Join, Judge
 from managers.state.jobs import Job, JobStatus
-from managers.state.learners import Learner
 from managers.state.proposer import Proposer
 from managers.state.tasks import GateForm, GauntletOutcome, GauntletTask
 from ringrift_core.errors import StorageError
@@ -18,16 +15,11 @@ from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParam
 from ringrift_core.evaluation.sprt import Sprt
 from ringrift_core.evaluation.stored_match import Book
 from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, alpha_of, gate_rows
-from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import agent_of
+from tests.commanded import GAME, KEY, NODE, START, Commanded, added
 from tests.sim.hidden_strengths import net_agent, told_row
 
-GAME = "hex8_2p"
-KEY = ConfigKey.parse(GAME)
-NODE = "node"
-BEGAN = 1_800_000_000.0
 STRONG, WEAK = (0, 20, 180), (100, 20, 4)  # blocks with 0, 1, 2 won games
-NETS = tuple(letter * 64 for letter in "abcdef")
 
 
 def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResult:
@@ -66,28 +58,12 @@ def told(result: GauntletResult, stem: str) -> GauntletOutcome:
     return GauntletOutcome(result=stem, verdict=result.verdict.value, reason=result.reason, rows=rows)
 
 
-@dataclass(slots=True)
-class World:
-    """A state, what led to it, and the gauntlets that are stored."""
+class Gated(Commanded):
+    """A state whose gauntlets are stored as a gate leaves them."""
 
-    state: ClusterState = field(default_factory=ClusterState)
-    now: float = BEGAN
-    stored: dict[str, GauntletResult] = field(default_factory=dict)
-    asked: int = 0
-
-    def do(self, *bodies: Body) -> Result:
-        """Bring commands, of which every one is accepted."""
-        result = None
-        for body in bodies:
-            self.asked += 1
-            self.state, result = apply(self.state, Command(client="test", sequence=self.asked, at=self.now, body=body))
-            assert result.accepted, result.reason
-        assert result is not None
-        return result
-
-    @property
-    def learner(self) -> Learner:
-        return self.state.learner(GAME)
+    def __init__(self) -> None:
+        super().__init__(NODE)
+        self.stored: dict[str, GauntletResult] = {}
 
     def read(self, _game: str, stem: str) -> GauntletResult:
         """As the promotion controller reads stored gauntlets."""
@@ -95,22 +71,14 @@ class World:
             raise StorageError(f"there is no gauntlet {stem}")
         return self.stored[stem]
 
-    def judged(self, sha256: str, blocks: tuple[int, ...] = STRONG, form: GateForm | None = None) -> str:
+    def examined(self, net: str, blocks: tuple[int, ...] = STRONG, form: GateForm | None = None) -> str:
         """A net is brought and plays its gauntlet; the stem of the result."""
-        if NODE not in self.state.members:
-            self.do(Join(node=NODE, session=1, cores=1))
-        if sha256 not in self.learner.nets:
-            self.do(added(sha256))
-        name = self.do(Judge(game=GAME, candidate=sha256, seed=1, form=form or GateForm())).job
-        assert name is not None
-        return self.completed(name, blocks)
-
-    def completed(self, name: str, blocks: tuple[int, ...] = STRONG) -> str:
-        """A queued gauntlet is played."""
-        self.do(Assign(job=name, node=NODE, session=1))
-        job = self.state.jobs.active[name]
-        outcome = self.outcome_of(job, blocks)
-        self.do(Complete(job=name, fence=job.fence, outcome=outcome))
+        if net not in self.learner().nets:
+            self.do(added(net))
+        job = self.do(Judge(game=GAME, candidate=net, seed=1, form=form or GateForm())).job
+        assert job is not None
+        outcome = self.outcome_of(self.job(job), blocks)
+        self.done(job, outcome)
         return outcome.result
 
     def outcome_of(self, job: Job, blocks: tuple[int, ...] = STRONG) -> GauntletOutcome:
@@ -120,27 +88,15 @@ class World:
         self.stored[stem] = played(job.task, blocks)
         return told(self.stored[stem], stem)
 
-    def champions(self, *nets: str) -> None:
-        """Make nets champions, one after the other; each has the next version."""
-        for sha256 in nets:
-            if sha256 not in self.learner.nets:
-                self.do(added(sha256, len(self.learner.nets) + 1))
-            expected = self.learner.champion
-            self.do(Promote(game=GAME, candidate=sha256, expected=expected, how="manual", reason="test"))
-
-
-def added(sha256: str, version: int = 1) -> AddNet:
-    return AddNet(game=GAME, sha256=sha256, size_bytes=1, version=version, parent=None)
-
 
 Consensus = LocalConsensus[ClusterState, Result]
 
 
 async def umpire(
-    consensus: Consensus, world: World, blocks: tuple[int, ...] = STRONG, *, before: Iterable[Body] = ()
+    consensus: Consensus, world: Gated, blocks: tuple[int, ...] = STRONG, *, before: Iterable[Body] = ()
 ) -> None:
     """Play every gauntlet that is queued, for ever; `before` is proposed before the first is complete."""
-    proposer = Proposer(consensus, "umpire", lambda: BEGAN)
+    proposer = Proposer(consensus, "umpire", lambda: START)
     await proposer.propose(Join(node=NODE, session=1, cores=1))
     surprises = list(before)
     while True:

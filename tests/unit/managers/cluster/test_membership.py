@@ -10,13 +10,13 @@ from managers.jobs.job_progress import JobProgress, progress_of
 from managers.state.commands import Expire, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.membership.heartbeat import ANSWER_BYTES_MAX, HeartbeatAnswer
+from tests.commanded import Commanded, selfplay
 from tests.unit.managers.cluster.test_silence import Heard
-from tests.unit.managers.deciding import Cluster, selfplay
 from tests.unit.managers.test_pipeline import Leading, pipeline_of
 
 
-def led_by(node: str) -> Cluster:
-    cluster = Cluster()
+def led_by(node: str) -> Commanded:
+    cluster = Commanded("a")
     for name in "abc":
         cluster.do(Join(node=name, session=1, cores=1))
     cluster.do(TakeRole(role=LEADER, node=node, session=1, lease_s=60.0, term=1))
@@ -63,7 +63,7 @@ def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_h
     membership.update(cluster.state, 1000.0)
     progress = JobProgress(progress="12 games", silent_s=2.0)
     name = cluster.queued(selfplay())
-    fence = cluster.leased(name, "b")
+    fence = cluster.running(name, "b")
     jobs = (RunningJob(job=name, fence=fence, word=progress), RunningJob(job="another", fence=1, word=progress))
     old = PRESENT.model_copy(update={"rules": "f" * 64})
     membership.hear_report("b", NodeReport(session=1, versions=old, jobs=jobs), 1020.0)

@@ -3,15 +3,16 @@
 from managers.cluster.game_rate import IDLE_S
 from managers.cluster.node_output import NodeOutput, OutputMeter
 from managers.state.commands import Join
-from tests.loop_states import NODE, Loop
+from tests.commanded import NODE, alone
 
 
 def test_each_node_has_the_rate_of_its_own_games_and_an_idle_one_has_none():
-    loop, meter = Loop(), OutputMeter()
+    loop, meter = alone(), OutputMeter()
     loop.do(Join(node="idle", session=1, cores=1))
-    loop.selfplay()
+    loop.running_selfplay()
     meter.record(loop.now, loop.state)
     assert meter.outputs(loop.now) == {NODE: NodeOutput(), "idle": NodeOutput()}
-    loop.count(100, 3000, after_s=3 * IDLE_S)
+    loop.later(3 * IDLE_S - loop.tick_s)
+    loop.counted(100, 3000)
     meter.record(loop.now, loop.state)
     assert meter.outputs(loop.now) == {NODE: NodeOutput(100 * 3600 / (3 * IDLE_S)), "idle": NodeOutput(0.0)}

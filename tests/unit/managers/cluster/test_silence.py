@@ -5,7 +5,7 @@ import pytest
 from managers.cluster.observation import Observation
 from managers.cluster.silence import NoGossip, Silence
 from p2p.net.view_token import make_view_token
-from tests.unit.managers.deciding import Cluster
+from tests.commanded import Commanded
 
 
 class Heard:
@@ -19,14 +19,14 @@ class Heard:
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
+def cluster() -> Commanded:
+    made = Commanded("a")
     for node in "abc":
-        made.node(node)
+        made.join(node)
     return made
 
 
-def looked(cluster: Cluster, gossip: Heard | NoGossip, first: float, last: float, silence: Silence | None = None):
+def looked(cluster: Commanded, gossip: Heard | NoGossip, first: float, last: float, silence: Silence | None = None):
     """Look once a second."""
     found = Silence() if silence is None else silence
     for at in range(int(first), int(last) + 1):
@@ -34,51 +34,51 @@ def looked(cluster: Cluster, gossip: Heard | NoGossip, first: float, last: float
     return found
 
 
-def test_a_new_member_counts_as_heard_and_is_silent_after_that(cluster: Cluster):
+def test_a_new_member_counts_as_heard_and_is_silent_after_that(cluster: Commanded):
     silence = looked(cluster, NoGossip(), 1000, 1030)
     assert silence.longer_than(30.0, cluster.state, 1030.0) == {}
     assert silence.longer_than(30.0, cluster.state, 1031.0) == {"a": 31.0, "b": 31.0, "c": 31.0}
 
 
-def test_a_heartbeat_and_gossip_both_end_a_silence(cluster: Cluster):
+def test_a_heartbeat_and_gossip_both_end_a_silence(cluster: Commanded):
     silence = looked(cluster, Heard("a"), 0, 40)
     silence.heard("b", 1, 25.0)
     assert silence.longer_than(10.0, cluster.state, 41.0) == {"b": 16.0, "c": 41.0}
 
 
-def test_a_record_or_a_heartbeat_of_another_session_does_not_count(cluster: Cluster):
+def test_a_record_or_a_heartbeat_of_another_session_does_not_count(cluster: Commanded):
     silence = looked(cluster, Heard("a", "b", "c", session=2), 0, 40)
     silence.heard("a", 2, 40.0)
     assert silence.longer_than(30.0, cluster.state, 40.0).keys() == {"a", "b", "c"}
-    cluster.node("a", session=2)
+    cluster.join("a", session=2)
     silence.update(cluster.state, Heard("a", session=2), 41.0)
     assert silence.longer_than(30.0, cluster.state, 41.0).keys() == {"b", "c"}
 
 
-def test_time_in_which_this_node_stood_still_is_no_silence_of_the_others(cluster: Cluster):
+def test_time_in_which_this_node_stood_still_is_no_silence_of_the_others(cluster: Commanded):
     silence = looked(cluster, NoGossip(), 0, 20)
     looked(cluster, NoGossip(), 500, 505, silence)
     assert silence.longer_than(20.0, cluster.state, 505.0) == {"a": 25.0, "b": 25.0, "c": 25.0}
 
 
-def test_a_node_that_is_cut_off_counts_no_silence_unless_there_are_only_two(cluster: Cluster):
+def test_a_node_that_is_cut_off_counts_no_silence_unless_there_are_only_two(cluster: Commanded):
     silence = looked(cluster, Heard(is_cut_off=True), 0, 100)
     assert silence.longer_than(1.0, cluster.state, 100.0) == {}
-    pair = Cluster()
-    pair.node("a")
-    pair.node("b")
+    pair = Commanded("a")
+    pair.join("a")
+    pair.join("b")
     pair.do(make_view_token(until=2e9)[0])  # a member of the state, and no node
     assert looked(pair, Heard("a", is_cut_off=True), 0, 100).longer_than(1.0, pair.state, 100.0) == {"b": 100.0}
 
 
-def test_time_that_goes_back_makes_nobody_silent(cluster: Cluster):
+def test_time_that_goes_back_makes_nobody_silent(cluster: Commanded):
     silence = Silence()
     for at in (50.0, 10.0):
         silence.update(cluster.state, Heard("a", "b", "c"), at)
     assert silence.longer_than(30.0, cluster.state, 40.0) == {}
 
 
-def test_nodes_that_are_no_members_are_forgotten(cluster: Cluster):
+def test_nodes_that_are_no_members_are_forgotten(cluster: Commanded):
     silence = Silence()
     for number in range(100):
         silence.heard(f"stranger-{number}", 1, 1.0)

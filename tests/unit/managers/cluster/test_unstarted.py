@@ -3,16 +3,16 @@
 from managers.cluster.unstarted import FETCH_S, PAUSE_S, SILENT_S, UnstartedJobs
 from managers.state.commands import Assign, HaltAll, Release, ResumeAll, Start
 from managers.state.jobs import JobStatus
-from tests.unit.managers.deciding import Cluster, training
+from tests.commanded import Commanded, training
 
 
-def given(cluster: Cluster, name: str, node: str = "b") -> int:
+def given(cluster: Commanded, name: str, node: str = "b") -> int:
     return cluster.do(Assign(job=name, node=node, session=1)).seq
 
 
-def made() -> tuple[Cluster, UnstartedJobs, str]:
-    cluster = Cluster()
-    cluster.node("b")
+def made() -> tuple[Commanded, UnstartedJobs, str]:
+    cluster = Commanded("a")
+    cluster.join("b")
     return cluster, UnstartedJobs(lease_s=30), cluster.queued(training())
 
 

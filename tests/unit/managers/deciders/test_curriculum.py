@@ -3,22 +3,22 @@
 import pytest
 
 from managers.deciders.curriculum import curriculum_weights
-from managers.state.tasks import GateForm
-from tests.unit.managers.deciding import GAME, OTHER, A, B, C, Cluster, settings_of
+from tests.commanded import GAME, OTHER_GAME, A, B, C, Commanded
+from tests.game_settings import settings_of
 
 FORM = {"weight_max": 1.5, "weight_min": 0.7, "ema_alpha": 0.3, "rebalance_seconds": 3600}
 
 
-def weight(cluster: Cluster, at: float, **changes: object) -> float:
-    return curriculum_weights(cluster.state, settings_of(GAME, OTHER, curriculum=FORM | changes), at)[GAME]
+def weight(cluster: Commanded, at: float, **changes: object) -> float:
+    return curriculum_weights(cluster.state, settings_of(GAME, OTHER_GAME, curriculum=FORM | changes), at)[GAME]
 
 
-def judged(*verdicts: str) -> Cluster:
-    cluster = Cluster()
-    cluster.node()
+def judged(*verdicts: str) -> Commanded:
+    cluster = Commanded("a")
+    cluster.join()
     for sha256, verdict in zip((A, B, C), verdicts, strict=False):
-        cluster.candidate(sha256, gate=GateForm())
-        cluster.judged(verdict)
+        cluster.candidate(sha256)
+        cluster.decided(cluster.gauntlet().id, verdict)
     return cluster
 
 
@@ -39,8 +39,8 @@ def test_every_verdict_moves_the_weight_towards_its_end(verdicts, expected):
 
 def test_other_configurations_stay_where_they_are():
     cluster = judged("passed")
-    weights = curriculum_weights(cluster.state, settings_of(GAME, OTHER, curriculum=FORM), cluster.now + 7200)
-    assert weights[OTHER] == 1.0
+    weights = curriculum_weights(cluster.state, settings_of(GAME, OTHER_GAME, curriculum=FORM), cluster.now + 7200)
+    assert weights[OTHER_GAME] == 1.0
 
 
 def test_weights_stay_within_their_bounds():
@@ -59,9 +59,9 @@ def test_a_verdict_counts_from_the_next_rebalancing_on():
 
 
 def test_who_waits_for_a_verdict_counts_for_nothing():
-    cluster = Cluster()
-    cluster.node()
-    cluster.candidate(A, gate=GateForm())
+    cluster = Commanded("a")
+    cluster.join()
+    cluster.candidate(A)
     assert weight(cluster, cluster.now + 7200) == 1.0
 
 

@@ -5,13 +5,13 @@ import pytest
 from managers.deciders.decision import Decision, FailureStreak, Wait, failure_streak, pause_after_failures
 from managers.state.commands import Cancel, Fail, HaltAll
 from managers.state.jobs import LOSSES_MAX
-from tests.unit.managers.deciding import GAME, OTHER, A, Cluster, selfplay, training
+from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay, training
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
-    made.node()
+def cluster() -> Commanded:
+    made = Commanded("a")
+    made.join()
     return made
 
 
@@ -35,12 +35,12 @@ def test_after_so_many_failures_in_a_row_the_pause_is_the_longest():
     assert [FailureStreak(count, 0.0, "").pause_left_s(0.0, 3) for count in (1, 2, 3)] == [60, 120, 3600]
 
 
-def test_without_failures_nothing_pauses(cluster: Cluster):
+def test_without_failures_nothing_pauses(cluster: Commanded):
     assert failure_streak(cluster.state, GAME, "training").count == 0
     assert pause_after_failures(cluster.state, GAME, "training", cluster.now, 100) is None
 
 
-def test_failures_in_a_row_count_and_the_last_one_is_told(cluster: Cluster):
+def test_failures_in_a_row_count_and_the_last_one_is_told(cluster: Commanded):
     for reason in ("first", "second", "third"):
         cluster.later(10)
         cluster.failed(cluster.queued(training()), reason)
@@ -51,7 +51,7 @@ def test_failures_in_a_row_count_and_the_last_one_is_told(cluster: Cluster):
     )
 
 
-def test_jobs_that_fail_side_by_side_are_one_failure(cluster: Cluster):
+def test_jobs_that_fail_side_by_side_are_one_failure(cluster: Commanded):
     """What all nodes lack for a moment ends a job of each: that is no row of tries that were in vain."""
     for _ in range(2):
         cluster.later(10)
@@ -62,7 +62,7 @@ def test_jobs_that_fail_side_by_side_are_one_failure(cluster: Cluster):
     assert failure_streak(cluster.state, GAME, "selfplay") == FailureStreak(2, cluster.now, "its net is nowhere")
 
 
-def test_a_job_that_was_there_all_the_while_hides_no_row(cluster: Cluster):
+def test_a_job_that_was_there_all_the_while_hides_no_row(cluster: Commanded):
     long = cluster.queued(selfplay())
     for _ in range(3):
         cluster.later(10)
@@ -72,7 +72,7 @@ def test_a_job_that_was_there_all_the_while_hides_no_row(cluster: Cluster):
     assert failure_streak(cluster.state, GAME, "selfplay") == FailureStreak(3, cluster.now, "the last one")
 
 
-def test_a_row_whose_pause_is_over_is_looked_for_no_further_than_the_longest_pause(cluster: Cluster):
+def test_a_row_whose_pause_is_over_is_looked_for_no_further_than_the_longest_pause(cluster: Commanded):
     """Or every look would go through all the jobs that are remembered."""
     cluster.failed(cluster.queued(training()))
     cluster.later(3600)
@@ -83,53 +83,53 @@ def test_a_row_whose_pause_is_over_is_looked_for_no_further_than_the_longest_pau
     assert failure_streak(cluster.state, GAME, "training").count == 0
 
 
-def test_a_failure_within_the_longest_pause_counts_those_before_it(cluster: Cluster):
+def test_a_failure_within_the_longest_pause_counts_those_before_it(cluster: Commanded):
     for _ in range(3):
         cluster.failed(cluster.queued(training()))
         cluster.later(3000)
     assert failure_streak(cluster.state, GAME, "training").count == 3
 
 
-def test_a_success_ends_the_row(cluster: Cluster):
+def test_a_success_ends_the_row(cluster: Commanded):
     cluster.failed(cluster.queued(training()))
-    cluster.candidate(A)
+    cluster.trained(A)
     assert failure_streak(cluster.state, GAME, "training").count == 0
     cluster.failed(cluster.queued(training()))
     assert failure_streak(cluster.state, GAME, "training").count == 1
 
 
-def test_other_kinds_and_configurations_do_not_count(cluster: Cluster):
+def test_other_kinds_and_configurations_do_not_count(cluster: Commanded):
     cluster.failed(cluster.queued(selfplay()))
-    cluster.failed(cluster.queued(training(OTHER)))
+    cluster.failed(cluster.queued(training(OTHER_GAME)))
     assert failure_streak(cluster.state, GAME, "training").count == 0
 
 
-def test_a_cancelled_job_says_nothing(cluster: Cluster):
+def test_a_cancelled_job_says_nothing(cluster: Commanded):
     cluster.failed(cluster.queued(training()))
     cluster.do(Cancel(job=cluster.queued(training()), reason="not wanted"))
     assert failure_streak(cluster.state, GAME, "training").count == 1
 
 
-def test_an_attempt_that_is_tried_again_is_no_setback(cluster: Cluster):
+def test_an_attempt_that_is_tried_again_is_no_setback(cluster: Commanded):
     name = cluster.queued(training())
-    cluster.do(Fail(job=name, fence=cluster.leased(name), reason="it broke", retry_after_s=5))
+    cluster.do(Fail(job=name, fence=cluster.running(name), reason="it broke", retry_after_s=5))
     assert failure_streak(cluster.state, GAME, "training").count == 0
 
 
-def test_a_job_under_which_node_after_node_vanished_counts_as_failed(cluster: Cluster):
+def test_a_job_under_which_node_after_node_vanished_counts_as_failed(cluster: Commanded):
     name = cluster.queued(training())
     for session in range(2, LOSSES_MAX + 3):
-        cluster.leased(name)
-        cluster.node(session=session)
+        cluster.running(name)
+        cluster.join(session=session)
     assert failure_streak(cluster.state, GAME, "training").count == 1
 
 
-def test_selfplay_that_was_ended_after_it_had_played_ends_the_row_too(cluster: Cluster):
+def test_selfplay_that_was_ended_after_it_had_played_ends_the_row_too(cluster: Commanded):
     """Selfplay never ends by itself: without this its failures of weeks would be a row."""
     for _ in range(3):
         cluster.failed(cluster.queued(selfplay()))
         name = cluster.queued(selfplay())
-        cluster.leased(name)
+        cluster.running(name)
         cluster.later(600)
         cluster.do(Cancel(job=name, reason="its time is over"))
     assert failure_streak(cluster.state, GAME, "selfplay").count == 0
@@ -138,11 +138,11 @@ def test_selfplay_that_was_ended_after_it_had_played_ends_the_row_too(cluster: C
 
 
 @pytest.mark.parametrize("played_s", [None, 1, 59])
-def test_selfplay_that_was_ended_at_once_proves_nothing(cluster: Cluster, played_s):
+def test_selfplay_that_was_ended_at_once_proves_nothing(cluster: Commanded, played_s):
     cluster.failed(cluster.queued(selfplay()))
     name = cluster.queued(selfplay())
     if played_s is not None:
-        cluster.leased(name)
+        cluster.running(name)
         cluster.later(played_s)
     cluster.do(Cancel(job=name, reason="selfplay has switched to another net"))
     assert failure_streak(cluster.state, GAME, "selfplay").count == 1

@@ -7,14 +7,15 @@ import pytest
 from managers.deciders.dispatcher import Dispatcher, rank
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, Fail, HaltAll
-from managers.state.tasks import CanaryTask, GateForm
-from tests.unit.managers.deciding import GAME, OTHER, A, B, Cluster, selfplay, settings_of, training
+from managers.state.tasks import CanaryTask
+from tests.commanded import GAME, OTHER_GAME, A, B, Commanded, selfplay, training
+from tests.game_settings import settings_of
 from tests.unit.managers.splitting import Splitting
 
-GAMES = (GAME, OTHER, "hex8_3p")
+GAMES = (GAME, OTHER_GAME, "hex8_3p")
 
 
-def decide(cluster: Cluster, unfit: dict[str, str] | None = None, **sections: Mapping[str, object]) -> list[str]:
+def decide(cluster: Commanded, unfit: dict[str, str] | None = None, **sections: Mapping[str, object]) -> list[str]:
     """What the dispatcher would do, as text: + job node, - job."""
     settings = settings_of(*GAMES, **sections)
     decision = Dispatcher(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now, unfit or {})
@@ -30,22 +31,22 @@ def decide(cluster: Cluster, unfit: dict[str, str] | None = None, **sections: Ma
     return told
 
 
-def carried_out(cluster: Cluster, **sections: Mapping[str, object]) -> list[str]:
+def carried_out(cluster: Commanded, **sections: Mapping[str, object]) -> list[str]:
     settings = settings_of(*GAMES, **sections)
     cluster.follow(Dispatcher(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now))
     return sorted(job.id for job in cluster.state.jobs.on("a"))
 
 
-def canary(cluster: Cluster) -> str:
+def canary(cluster: Commanded) -> str:
     """A shadow tournament of champion A."""
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
     return cluster.do(Enqueue(task=task, priority=90)).job or ""
 
 
-def nodes(*cores: int) -> Cluster:
-    cluster = Cluster()
+def nodes(*cores: int) -> Commanded:
+    cluster = Commanded("a")
     for name, count in zip("abc", cores, strict=False):
-        cluster.node(name, count)
+        cluster.join(name, count)
     return cluster
 
 
@@ -60,7 +61,7 @@ def test_a_job_goes_to_a_node_with_a_free_core():
 
 def test_the_more_important_job_goes_first():
     cluster = nodes(1)
-    low, high = cluster.queued(training(), 70), cluster.queued(training(OTHER), 80)
+    low, high = cluster.queued(training(), 70), cluster.queued(training(OTHER_GAME), 80)
     assert decide(cluster) == [f"+{high} a"], low
 
 
@@ -68,7 +69,7 @@ def test_of_equals_the_older_one_goes_first():
     cluster = nodes(1)
     old = cluster.queued(training())
     cluster.later(1)
-    cluster.queued(training(OTHER))
+    cluster.queued(training(OTHER_GAME))
     assert decide(cluster) == [f"+{old} a"]
 
 
@@ -76,13 +77,13 @@ def test_a_job_rises_by_waiting():
     cluster = nodes(1)
     old = cluster.queued(training(), 70)
     cluster.later(599)
-    young = cluster.queued(training(OTHER), 80)
+    young = cluster.queued(training(OTHER_GAME), 80)
     assert decide(cluster) == [f"+{young} a"]
     cluster.later(2)
     job = cluster.state.jobs.active[old]
     assert rank(job, job.queued_at + 600) == 80
     cluster.do(Cancel(job=young, reason="again"))
-    young = cluster.queued(training(OTHER), 80)
+    young = cluster.queued(training(OTHER_GAME), 80)
     assert decide(cluster) == [f"+{old} a"], young
 
 
@@ -97,7 +98,7 @@ def test_selfplay_does_not_rise_above_what_trains():
 def test_a_failed_job_waits_for_its_next_attempt():
     cluster = nodes(1)
     name = cluster.queued(selfplay())
-    cluster.do(Fail(job=name, fence=cluster.leased(name), reason="it broke", retry_after_s=10))
+    cluster.do(Fail(job=name, fence=cluster.running(name), reason="it broke", retry_after_s=10))
     assert decide(cluster) == []
     cluster.later(10)
     assert decide(cluster) == [f"+{name} a"]
@@ -124,9 +125,9 @@ def test_draining_unfit_and_coreless_nodes_get_nothing():
 def test_selfplay_of_a_draining_node_ends_and_what_else_it_has_goes_on():
     cluster = nodes(2, 2)
     player, other = cluster.queued(selfplay()), cluster.queued(selfplay())
-    cluster.leased(player)
-    cluster.leased(other, "b")
-    cluster.leased(cluster.queued(training()))
+    cluster.running(player)
+    cluster.running(other, "b")
+    cluster.running(cluster.queued(training()))
     cluster.do(Drain(node="a"))
     assert decide(cluster) == decide(cluster, {"a": "silent"}) == [f"-{player}"]
 
@@ -165,7 +166,7 @@ def test_selfplay_keeps_its_share_however_many_others_wait(cores, others):
 def test_the_first_other_job_gets_in_even_if_it_takes_more_than_the_rest():
     cluster = nodes(4)
     for _ in range(4):
-        cluster.leased(cluster.queued(selfplay()))
+        cluster.running(cluster.queued(selfplay()))
     big = cluster.queued(training(), cores=3)
     assert [line for line in decide(cluster) if line.startswith("+")] == [f"+{big} a"]
 
@@ -173,8 +174,8 @@ def test_the_first_other_job_gets_in_even_if_it_takes_more_than_the_rest():
 def test_a_job_that_has_waited_is_not_overtaken_for_ever_by_smaller_ones():
     """Canaries and gauntlets of other configurations come all the time, and each would take the core that it needs."""
     cluster = nodes(4)
-    small = cluster.queued(training(OTHER), 90)
-    cluster.leased(small)
+    small = cluster.queued(training(OTHER_GAME), 90)
+    cluster.running(small)
     big = cluster.queued(training(), 70, cores=2)
     cluster.later(300)
     smaller = cluster.queued(training("hex8_3p"), 70)
@@ -190,9 +191,9 @@ def test_a_job_that_has_waited_is_not_overtaken_for_ever_by_smaller_ones():
 def test_a_canary_gets_in_where_a_training_has_all_that_selfplay_leaves():
     cluster = nodes(2)
     cluster.crowned(A)
-    cluster.leased(cluster.queued(training()))
+    cluster.running(cluster.queued(training()))
     player = cluster.queued(selfplay())
-    cluster.leased(player)
+    cluster.running(player)
     name = canary(cluster)
     assert decide(cluster) == [f"-{player}", f"+{name} a"], "it is short, and a champion depends on it"
 
@@ -200,7 +201,7 @@ def test_a_canary_gets_in_where_a_training_has_all_that_selfplay_leaves():
 def test_a_canary_waits_for_no_job_that_has_waited_long():
     cluster = nodes(3)
     cluster.crowned(A)
-    cluster.leased(cluster.queued(training(OTHER)))
+    cluster.running(cluster.queued(training(OTHER_GAME)))
     cluster.queued(training(), 70, cores=2)
     cluster.later(601)
     name = canary(cluster)
@@ -209,24 +210,24 @@ def test_a_canary_waits_for_no_job_that_has_waited_long():
 
 def test_a_training_does_not_wait_for_a_gauntlet_and_a_gauntlet_waits_for_a_training():
     cluster = nodes(2)
-    cluster.candidate(A, gate=GateForm())
+    cluster.candidate(A)
     gauntlet = cluster.gauntlet().id
-    cluster.leased(gauntlet)
+    cluster.running(gauntlet)
     player = cluster.queued(selfplay())
-    cluster.leased(player)
+    cluster.running(player)
     name = cluster.queued(training())
     assert decide(cluster) == [f"-{player}", f"+{name} a"]
-    cluster.leased(name)
+    cluster.running(name)
     cluster.do(Cancel(job=gauntlet, reason="over"))
-    cluster.candidate(B, OTHER, gate=GateForm())
+    cluster.candidate(B, OTHER_GAME)
     assert decide(cluster) == []
 
 
 def test_a_training_does_not_take_selfplays_share_beside_a_canary():
     cluster = nodes(2)
     cluster.crowned(A)
-    cluster.leased(canary(cluster))
-    cluster.leased(cluster.queued(selfplay()))
+    cluster.running(canary(cluster))
+    cluster.running(cluster.queued(selfplay()))
     cluster.queued(training())
     assert decide(cluster) == []
 
@@ -237,19 +238,19 @@ def test_a_training_does_not_take_selfplays_share_beside_a_canary():
 def test_the_selfplay_that_has_run_for_the_shortest_time_makes_room():
     cluster = nodes(2)
     old = cluster.queued(selfplay())
-    cluster.leased(old)
+    cluster.running(old)
     cluster.later(10)
-    young = cluster.queued(selfplay(OTHER))
-    cluster.leased(young)
+    young = cluster.queued(selfplay(OTHER_GAME))
+    cluster.running(young)
     wanted = cluster.queued(training())
     assert decide(cluster) == [f"-{young}", f"+{wanted} a"]
 
 
 def test_a_selfplay_that_has_not_begun_makes_room_first():
     cluster = nodes(2)
-    begun, assigned = cluster.queued(selfplay()), cluster.queued(selfplay(OTHER))
+    begun, assigned = cluster.queued(selfplay()), cluster.queued(selfplay(OTHER_GAME))
     cluster.do(Assign(job=assigned, node="a", session=1))
-    cluster.leased(begun)
+    cluster.running(begun)
     wanted = cluster.queued(training())
     assert decide(cluster) == [f"-{assigned}", f"+{wanted} a"]
 
@@ -258,7 +259,7 @@ def test_what_made_room_has_ended_and_what_it_played_counts():
     """Put back into the queue it would begin anew each time, never be over, and keep the other configurations out."""
     cluster = nodes(1)
     player = cluster.queued(selfplay())
-    cluster.leased(player)
+    cluster.running(player)
     cluster.later(250)
     cluster.queued(training())
     carried_out(cluster)
@@ -269,22 +270,22 @@ def test_what_made_room_has_ended_and_what_it_played_counts():
 
 def test_nobody_makes_room_where_a_core_is_free():
     cluster = nodes(2)
-    cluster.leased(cluster.queued(selfplay()))
+    cluster.running(cluster.queued(selfplay()))
     wanted = cluster.queued(training())
     assert decide(cluster) == [f"+{wanted} a"]
 
 
 def test_only_selfplay_makes_room():
     cluster = nodes(1)
-    cluster.leased(cluster.queued(training(), 10))
-    cluster.queued(training(OTHER), 100)
+    cluster.running(cluster.queued(training(), 10))
+    cluster.queued(training(OTHER_GAME), 100)
     assert decide(cluster) == []
 
 
 def test_a_canary_comes_before_a_gauntlet_and_that_before_a_training():
     cluster = nodes(1)
     cluster.crowned(A)
-    cluster.candidate(B, gate=GateForm())
+    cluster.candidate(B)
     cluster.queued(training(), 70)
     name = canary(cluster)
     order = []
@@ -301,7 +302,7 @@ def test_a_canary_comes_before_a_gauntlet_and_that_before_a_training():
 def test_a_part_takes_a_core_of_selfplay_on_any_node_but_that_of_its_judge():
     cluster = Splitting("b")
     played = cluster.queued(selfplay())
-    cluster.leased(played, "b")
+    cluster.running(played, "b")
     part = cluster.part()
     assert decide(cluster) == [f"-{played}", f"+{part} b"]
 

@@ -5,13 +5,13 @@ import pytest
 from managers.deciders.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.state.commands import AddNet, Cancel, Complete, HoldRollbacks, Judge, Promote
 from managers.state.learners import NetStatus
-from managers.state.tasks import GateForm
-from tests.unit.managers.deciding import GAME, A, B, C, Cluster, settings_of, verdict_of
+from tests.commanded import GAME, A, B, C, Commanded, gauntlet_outcome
+from tests.game_settings import settings_of
 
 D = "d" * 64
 
 
-def decide(cluster: Cluster, **promotion: bool) -> list[str]:
+def decide(cluster: Commanded, **promotion: bool) -> list[str]:
     """What the controller would do, as text: judge digest, cancel job."""
     decision = FeedbackLoopController(settings_of(promotion=promotion)).decide(cluster.state, cluster.now)
     told = []
@@ -26,7 +26,7 @@ def decide(cluster: Cluster, **promotion: bool) -> list[str]:
     return told
 
 
-def forced(cluster: Cluster, sha256: str) -> None:
+def forced(cluster: Commanded, sha256: str) -> None:
     """A person brings a champion."""
     cluster.do(AddNet(game=GAME, sha256=sha256, size_bytes=1, version=1, parent=None))
     champion = cluster.learner().champion
@@ -34,30 +34,30 @@ def forced(cluster: Cluster, sha256: str) -> None:
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
-    made.node()
+def cluster() -> Commanded:
+    made = Commanded("a")
+    made.join()
     return made
 
 
-def test_what_is_in_order_is_left_alone(cluster: Cluster):
+def test_what_is_in_order_is_left_alone(cluster: Commanded):
     assert decide(cluster) == []
-    cluster.candidate(A, gate=GateForm())
+    cluster.candidate(A)
     assert decide(cluster) == []
-    cluster.leased(cluster.gauntlet().id)
+    cluster.running(cluster.gauntlet().id)
     assert decide(cluster) == []
 
 
 @pytest.mark.parametrize("verdict", ["failed", "undecided"])
-def test_a_verdict_is_final(cluster: Cluster, verdict):
-    cluster.candidate(A, gate=GateForm())
-    cluster.judged(verdict)
+def test_a_verdict_is_final(cluster: Commanded, verdict):
+    cluster.candidate(A)
+    cluster.decided(cluster.gauntlet().id, verdict)
     cluster.later(1e6)
     assert decide(cluster) == []
 
 
-def test_a_candidate_whose_gauntlet_was_given_up_is_judged_again_after_a_pause(cluster: Cluster):
-    cluster.candidate(A, gate=GateForm())
+def test_a_candidate_whose_gauntlet_was_given_up_is_judged_again_after_a_pause(cluster: Commanded):
+    cluster.candidate(A)
     cluster.failed(cluster.gauntlet().id, "no disk")
     decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
     assert [(wait.what, wait.why) for wait in decision.waits] == [
@@ -71,25 +71,25 @@ def test_a_candidate_whose_gauntlet_was_given_up_is_judged_again_after_a_pause(c
     assert decide(cluster) == []
 
 
-def test_the_reason_for_another_gauntlet_is_told(cluster: Cluster):
-    cluster.candidate(B, gate=GateForm())
-    cluster.judged()
+def test_the_reason_for_another_gauntlet_is_told(cluster: Commanded):
+    cluster.candidate(B)
+    cluster.decided(cluster.gauntlet().id)
     forced(cluster, C)
     decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
     assert [wait.why for wait in decision.waits] == ["tested again: the champion has changed"]
 
 
-def test_gauntlets_take_their_share_of_the_time(cluster: Cluster):
+def test_gauntlets_take_their_share_of_the_time(cluster: Commanded):
     cluster.crowned(A)
-    cluster.candidate(B)
+    cluster.trained(B)
     assert decide(cluster) == ["judge b"], "the last one took no time"
     cluster.follow(FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now))
     job = cluster.gauntlet()
-    fence = cluster.leased(job.id)
-    cluster.candidate(C)
+    fence = cluster.running(job.id)
+    cluster.trained(C)
     assert decide(cluster) == [], "the gauntlet of an earlier net goes on"
     cluster.later(100)
-    cluster.do(Complete(job=job.id, fence=fence, outcome=verdict_of("failed", B)))
+    cluster.do(Complete(job=job.id, fence=fence, outcome=gauntlet_outcome("failed")))
     decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
     assert [wait.why for wait in decision.waits] == [
         "the next gauntlet starts in 300 s, because gauntlets may use only 25% of the time"
@@ -98,72 +98,72 @@ def test_gauntlets_take_their_share_of_the_time(cluster: Cluster):
     assert decide(cluster) == ["judge c"]
 
 
-def test_until_there_is_a_champion_they_take_half_of_it(cluster: Cluster):
-    cluster.candidate(A, gate=GateForm())
+def test_until_there_is_a_champion_they_take_half_of_it(cluster: Commanded):
+    cluster.candidate(A)
     job = cluster.gauntlet()
-    fence = cluster.leased(job.id)
-    cluster.candidate(B)
+    fence = cluster.running(job.id)
+    cluster.trained(B)
     cluster.later(100)
-    cluster.do(Complete(job=job.id, fence=fence, outcome=verdict_of("failed", A)))
+    cluster.do(Complete(job=job.id, fence=fence, outcome=gauntlet_outcome("failed")))
     cluster.later(99)
     assert decide(cluster) == []
     cluster.later(1)
     assert decide(cluster) == ["judge b"]
 
 
-def test_without_gauntlets_nobody_is_judged(cluster: Cluster):
-    cluster.candidate(A)
+def test_without_gauntlets_nobody_is_judged(cluster: Commanded):
+    cluster.trained(A)
     assert decide(cluster, skip_gauntlet=True) == []
 
 
-def test_one_that_passed_against_a_former_champion_is_judged_again(cluster: Cluster):
+def test_one_that_passed_against_a_former_champion_is_judged_again(cluster: Commanded):
     cluster.crowned(A)
-    cluster.candidate(B, gate=GateForm())
-    cluster.judged()
+    cluster.candidate(B)
+    cluster.decided(cluster.gauntlet().id)
     assert decide(cluster) == [], "it may be promoted"
     forced(cluster, C)
     assert decide(cluster) == ["judge b"]
 
 
-def test_only_the_newest_candidate_is_judged_again(cluster: Cluster):
-    cluster.candidate(A)
-    cluster.candidate(B)
+def test_only_the_newest_candidate_is_judged_again(cluster: Commanded):
+    cluster.trained(A)
+    cluster.trained(B)
     assert decide(cluster) == ["judge b"]
 
 
-def test_a_net_that_a_person_brought_is_not_judged(cluster: Cluster):
+def test_a_net_that_a_person_brought_is_not_judged(cluster: Commanded):
     cluster.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=1, parent=None))
     assert newest_candidate(cluster.learner()) is None
     assert decide(cluster) == []
 
 
-def test_a_gauntlet_against_a_former_champion_ends(cluster: Cluster):
+def test_a_gauntlet_against_a_former_champion_ends(cluster: Commanded):
     cluster.crowned(A)
-    cluster.candidate(B, gate=GateForm())
+    cluster.candidate(B)
     job = cluster.gauntlet()
-    cluster.leased(job.id)
+    cluster.running(job.id)
     forced(cluster, C)
     assert decide(cluster)[0] == f"cancel {job.id}: the champion changed, so this gauntlet is out of date"
     cluster.follow(FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now))
     assert decide(cluster) == ["judge b"]
 
 
-def test_a_gauntlet_that_waits_ends_when_a_newer_candidate_is_there(cluster: Cluster):
-    cluster.candidate(A, gate=GateForm())
+def test_a_gauntlet_that_waits_ends_when_a_newer_candidate_is_there(cluster: Commanded):
+    cluster.candidate(A)
     old = cluster.gauntlet().id
-    cluster.candidate(B, gate=GateForm())
+    cluster.candidate(B)
     assert decide(cluster) == [f"cancel {old}: a newer candidate will be tested instead"]
 
 
-def test_a_gauntlet_that_runs_may_end_although_a_newer_candidate_is_there(cluster: Cluster):
-    cluster.candidate(A, gate=GateForm())
-    cluster.leased(cluster.gauntlet().id)
-    cluster.candidate(B, gate=GateForm())
+def test_a_gauntlet_that_runs_may_end_although_a_newer_candidate_is_there(cluster: Commanded):
+    cluster.candidate(A)
+    cluster.running(cluster.gauntlet().id)
+    cluster.candidate(B)
     assert decide(cluster) == []
 
 
-def test_another_gauntlet_has_another_seed(cluster: Cluster):
-    cluster.candidate(A)
+def test_another_gauntlet_has_another_seed(cluster: Commanded):
+    cluster.trained(A)
     seeds = set()
     for reason in ("x", "y"):
         decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)

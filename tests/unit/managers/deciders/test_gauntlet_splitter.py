@@ -8,7 +8,8 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, Expire, Fail, HaltAll, Release
 from managers.state.jobs import JobStatus
 from managers.state.tasks import PartTask
-from tests.unit.managers.deciding import GAME, settings_of, training, verdict_of
+from tests.commanded import GAME, gauntlet_outcome, training
+from tests.game_settings import settings_of
 from tests.unit.managers.splitting import PLAYED, Splitting, ahead
 
 
@@ -61,7 +62,7 @@ def test_nodes_that_cannot_play_now_are_not_counted():
     cluster.do(Drain(node="b"))
     assert told(cluster, ahead(25, 57)) == ["+25"]
     busy = Splitting("b", "c")
-    busy.leased(busy.queued(training()), "b")
+    busy.running(busy.queued(training()), "b")
     assert told(busy, ahead(25, 57)) == ["+25"]
     idle = Splitting("b")
     idle.member("c", cores=0)
@@ -72,12 +73,12 @@ def test_a_part_that_failed_or_was_lost_is_not_tried_again():
     cluster = Splitting("b")
     assert told(cluster, ahead(25, 57, 89)) == ["+25"]
     part = cluster.state.jobs.of_game(GAME, "part")[0].id
-    cluster.do(Fail(job=part, fence=cluster.leased(part, "b"), reason="no"))
+    cluster.do(Fail(job=part, fence=cluster.running(part, "b"), reason="no"))
     assert cluster.job(part).status is JobStatus.FAILED
     cluster.later(100)
     assert told(cluster, ahead(25, 57, 89)) == ["+57"]
     part = cluster.state.jobs.of_game(GAME, "part")[0].id
-    cluster.leased(part, "b")
+    cluster.running(part, "b")
     cluster.do(Expire(node="b", session=1))
     assert cluster.job(part).status is JobStatus.LOST
     cluster.later(1000)
@@ -97,7 +98,7 @@ def test_a_part_that_the_judge_needs_no_more_ends():
     cluster = Splitting("b", "c")
     told(cluster, ahead(25, 57))
     waiting, running = (job.id for job in cluster.state.jobs.of_game(GAME, "part"))
-    cluster.leased(running, "b")
+    cluster.running(running, "b")
     assert told(cluster, None) == [], "a leader who has not heard the judge ends nothing"
     assert told(cluster, ahead(89, row=1)) == [f"-{waiting}", f"-{running}", "+89"]
 
@@ -108,7 +109,7 @@ def test_the_parts_of_a_gauntlet_that_is_over_or_given_back_end():
         told(cluster, ahead(25))
         part, gauntlet = cluster.state.jobs.of_game(GAME, "part")[0].id, cluster.gauntlet().id
         if end == "over":
-            outcome = verdict_of("failed", cluster.task.candidate)
+            outcome = gauntlet_outcome("failed")
             cluster.do(Complete(job=gauntlet, fence=cluster.fence, outcome=outcome))
         else:
             cluster.do(Release(job=gauntlet, fence=cluster.fence, reason="the node is shutting down"))
@@ -119,7 +120,7 @@ def test_a_part_that_came_to_the_judge_itself_ends():
     cluster = Splitting("b")
     told(cluster, ahead(25))
     part = cluster.state.jobs.of_game(GAME, "part")[0].id
-    cluster.leased(part, "a")
+    cluster.running(part, "a")
     assert told(cluster, ahead(25)) == [f"-{part}"]
 
 

@@ -19,7 +19,7 @@ from managers.jobs.process_ending import ErrorTail, ending_of, too_large
 from managers.state.ports import EndCause
 from ringrift_core.jobs.__main__ import NO_MEMORY
 from ringrift_core.jobs.out_of_memory import is_out_of_memory
-from tests.unit.managers.deciding import A, Cluster, selfplay, training
+from tests.commanded import A, Commanded, selfplay, training
 from tests.unit.managers.jobs.test_job_manager import Node, run, until
 from tests.unit.managers.test_pipeline import pipeline_of
 
@@ -32,11 +32,11 @@ def test_jobs_on_large_boards_need_more():
 
 
 def test_the_node_of_a_failure_for_memory_is_known_from_whoever_told_of_it(tmp_path: Path):
-    cluster = Cluster()
-    cluster.node("a", 4)
+    cluster = Commanded("a")
+    cluster.join("a", 4)
     name, other = cluster.queued(selfplay()), cluster.queued(selfplay())
     for job in (name, other):
-        cluster.leased(job)
+        cluster.running(job)
     node = Node(tmp_path, cluster)
 
     async def main(group: asyncio.TaskGroup) -> None:

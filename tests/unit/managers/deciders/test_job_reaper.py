@@ -2,15 +2,15 @@
 
 from managers.deciders.job_reaper import expired_leases
 from managers.state.commands import Expire
-from tests.unit.managers.deciding import Cluster, selfplay
+from tests.commanded import Commanded, selfplay
 
 
 def test_silent_nodes_with_jobs_lose_them_once_and_the_jobs_wait_again():
-    cluster = Cluster()
+    cluster = Commanded("a")
     for node in "abc":
-        cluster.node(node)
+        cluster.join(node)
     for node in "ab":
-        cluster.leased(cluster.queued(selfplay()), node)
+        cluster.running(cluster.queued(selfplay()), node)
     decision = expired_leases(cluster.state, {"b", "c", "stranger"})
     assert decision.bodies == (Expire(node="b", session=1),)
     cluster.follow(decision)

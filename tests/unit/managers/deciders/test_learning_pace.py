@@ -5,18 +5,21 @@ import pytest
 from managers.deciders.learning_pace import BEGIN_S, NET_S, RUN_S, LearningPace, RunSize
 from managers.state.commands import Complete
 from managers.state.tasks import SelfplayTask, TrainingOutcome, TrainingTask
-from tests.unit.managers.deciding import GAME, OTHER, A, Cluster, settings_of
+from tests.commanded import GAME, OTHER_GAME, A, Commanded
+from tests.game_settings import settings_of
 
 
-class Learning(Cluster):
+class Learning(Commanded):
     """A cluster whose nets have had runs."""
 
-    rows = 0
+    def __init__(self) -> None:
+        super().__init__("a")
+        self.rows = 0
 
     def run(self, rows: int, between_s: float, took_s: float, samples: int, game: str = GAME) -> None:
         """New rows come for a while, then a run learns from them."""
         self.rows += rows
-        self.data(self.rows // 30, self.rows, game)
+        self.counted(self.rows // 30, self.rows, game)
         self.later(between_s - took_s)
         steps = samples // 256
         task = TrainingTask(
@@ -24,7 +27,7 @@ class Learning(Cluster):
             games_made=self.rows // 30,
         )  # fmt: skip
         job = self.queued(task)
-        fence = self.leased(job)
+        fence = self.running(job)
         self.later(took_s)
         made = TrainingOutcome(
             candidate=f"{self.state.seq:064x}", size_bytes=1, version=1, steps=steps, samples_total=1, rows=1,
@@ -35,14 +38,14 @@ class Learning(Cluster):
     def plays(self, sims: int) -> str:
         """A selfplay job of the current net begins."""
         job = self.queued(SelfplayTask(game=GAME, model=self.learner().current or A, sims=sims))
-        self.leased(job)
+        self.running(job)
         return job
 
 
 @pytest.fixture
 def cluster() -> Learning:
     made = Learning()
-    made.node()
+    made.join()
     return made
 
 
@@ -52,14 +55,14 @@ def pace(*games: str, **changes: object) -> LearningPace:
 
 def test_each_new_row_is_drawn_about_twice(cluster: Learning):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
-    cluster.data(cluster.rows // 30 + 600, cluster.rows + 38_400)
+    cluster.counted(cluster.rows // 30 + 600, cluster.rows + 38_400)
     assert pace().run_size(cluster.state, GAME) == RunSize(300, 256)
 
 
 def test_a_run_takes_no_longer_than_a_new_net_may_and_then_has_larger_batches(cluster: Learning):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
     cluster.run(rows=500_000, between_s=100, took_s=10 + BEGIN_S, samples=256_000)
-    cluster.data(10**6, 10**9)
+    cluster.counted(10**6, 10**9)
     size = pace().run_size(cluster.state, GAME)
     assert size.steps * size.batch == pytest.approx(25_600 * RUN_S, rel=0.01)
     assert size.batch == 2048
@@ -72,7 +75,7 @@ def test_a_run_takes_no_longer_than_a_new_net_may_and_then_has_larger_batches(cl
 )  # fmt: skip
 def test_what_a_person_has_set_stays(cluster: Learning, training, size):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
-    cluster.data(cluster.rows // 30 + 600, cluster.rows + 38_400)
+    cluster.counted(cluster.rows // 30 + 600, cluster.rows + 38_400)
     assert pace(training=training).run_size(cluster.state, GAME) == size
 
 
@@ -118,7 +121,7 @@ def test_the_chosen_search_is_kept_where_it_leads(cluster: Learning):
     busy(cluster, 16, 40_000_000)
     chosen = pace().sims(cluster.state, GAME)
     again = Learning()
-    again.node()
+    again.join()
     busy(again, chosen, round(40_000_000 * pace()._rows(chosen) / pace()._rows(16)))
     assert pace().sims(again.state, GAME) == chosen
 
@@ -133,10 +136,10 @@ def test_nothing_changes_before_the_present_search_was_measured_alone(cluster: L
 
 def test_a_trainer_that_several_configurations_share_counts_for_all_of_them(cluster: Learning):
     busy(cluster, 16, 2_000_000)
-    assert pace(GAME, OTHER).sims(cluster.state, GAME) == 16
+    assert pace(GAME, OTHER_GAME).sims(cluster.state, GAME) == 16
     for _ in range(2):
-        cluster.run(rows=2_000_000, between_s=300, took_s=300, samples=3_000_000, game=OTHER)
-    assert pace(GAME, OTHER).sims(cluster.state, GAME) == 32
+        cluster.run(rows=2_000_000, between_s=300, took_s=300, samples=3_000_000, game=OTHER_GAME)
+    assert pace(GAME, OTHER_GAME).sims(cluster.state, GAME) == 32
 
 
 def test_simulations_that_a_person_has_set_stay(cluster: Learning):

@@ -3,15 +3,16 @@
 from managers.deciders.lost_nets import lost_findings, without_lost
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
-from tests.unit.managers.deciding import GAME, A, B, C, Cluster, settings_of
+from tests.commanded import GAME, A, B, C, Commanded
+from tests.game_settings import settings_of
 
 
 def test_selfplay_and_training_go_on_from_the_last_net_that_exists():
-    cluster, settings = Cluster(), settings_of()
-    cluster.node()
-    cluster.data(10_000)
+    cluster, settings = Commanded("a"), settings_of()
+    cluster.join()
+    cluster.counted(10_000)
     for net in (A, B, C):
-        cluster.candidate(net)
+        cluster.trained(net)
     assert cluster.learner().current == C
     state = without_lost(cluster.state, {B, C})
     assert SelfplayScheduler(settings).selfplay_task(state, GAME).model == A
@@ -23,8 +24,8 @@ def test_selfplay_and_training_go_on_from_the_last_net_that_exists():
 
 
 def test_without_any_net_the_heuristic_plays_again():
-    cluster = Cluster()
-    cluster.node()
-    cluster.candidate(A)
+    cluster = Commanded("a")
+    cluster.join()
+    cluster.trained(A)
     state = without_lost(cluster.state, {A})
     assert SelfplayScheduler(settings_of()).selfplay_task(state, GAME).model == "heuristic"

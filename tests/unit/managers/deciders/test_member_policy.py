@@ -4,13 +4,14 @@ import pytest
 
 from managers.deciders.member_policy import HOUR_S, MemberPolicy, SilenceCount
 from managers.state.commands import Join, Leave, SetVoters
-from tests.unit.managers.deciding import Cluster, settings_of
+from tests.commanded import Commanded
+from tests.game_settings import settings_of
 
 SETTINGS = settings_of(node={"forget_after_hours": 10, "forget_spot_after_hours": 2}, jobs={"lease_seconds": 30})
 
 
 def gone(silent_h: dict[str, float], **node: float) -> list[str]:
-    cluster = Cluster()
+    cluster = Commanded("a")
     for name in ("a", "b", "spot", "voter"):
         cluster.do(Join(node=name, session=1, cores=1, raft_address=f"{name}:1", spot=name == "spot"))
     cluster.do(SetVoters(voters=("voter",)))
@@ -42,7 +43,7 @@ def test_a_limit_of_0_forgets_nobody():
 
 
 def test_an_invitation_ends_when_it_says_and_a_guest_that_has_come_stays():
-    cluster, names = Cluster(), ("guest.00000001", "guest.00000002", "guest.00000003")
+    cluster, names = Commanded("a"), ("guest.00000001", "guest.00000002", "guest.00000003")
     for name, until in zip(names, (cluster.now - 1, cluster.now + 1, 1000 * cluster.now + 1e12), strict=True):
         cluster.do(Join(node=name, session=int(until), cores=0, spot=True))
     silent_s = dict.fromkeys(names[:2], 1e9)

@@ -6,7 +6,8 @@ from managers.deciders.net_growth import SAMPLES_LEAST, contest_cost, larger_siz
 from managers.state.learners import Learner, NetRecord
 from ringrift_core.errors import RulesError
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
-from tests.unit.managers.deciding import GAME, OTHER, A, B, C, settings_of
+from tests.commanded import GAME, OTHER_GAME, A, B, C
+from tests.game_settings import settings_of
 
 
 def net(size: str, at: float = 0.0, samples: int = SAMPLES_LEAST, parent: str | None = A) -> NetRecord:
@@ -40,8 +41,8 @@ def test_contests_are_rare_where_nets_compute_on_cores():
 
 
 def test_configurations_share_the_time_for_contests():
-    assert size_of_next(net("nano", 3610), parent_at=3590, games=(GAME, OTHER)) is None
-    assert size_of_next(net("nano", 7210), parent_at=7190, games=(GAME, OTHER)) == "nano or micro"
+    assert size_of_next(net("nano", 3610), parent_at=3590, games=(GAME, OTHER_GAME)) is None
+    assert size_of_next(net("nano", 7210), parent_at=7190, games=(GAME, OTHER_GAME)) == "nano or micro"
 
 
 def test_a_young_net_and_one_from_elsewhere_are_trained_as_they_are():

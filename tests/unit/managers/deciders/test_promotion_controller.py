@@ -9,10 +9,11 @@ from managers.deciders.decision import Decision
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.promotion_controller import DAY_S, FETCH_S, PromotionController
 from managers.deciders.training_coordinator import gate_form
-from managers.state.commands import Assign, Complete, Enqueue, Join, Judge, Promote, RollBack
+from managers.state.commands import Judge, Promote, RollBack
 from managers.state.learners import NetStatus
-from managers.state.tasks import GateForm, TrainingOutcome, TrainingTask
-from tests.unit.managers.verdicts import BEGAN, GAME, NETS, NODE, STRONG, WEAK, World, added
+from managers.state.tasks import GateForm
+from tests.commanded import GAME, NETS, START, added
+from tests.unit.managers.verdicts import STRONG, WEAK, Gated
 
 A, B, C, *_ = NETS
 
@@ -21,7 +22,7 @@ def settings(**promotion: object) -> Settings:
     return Settings(promotion=PromotionSettings.model_validate(promotion))
 
 
-def decided(world: World, **promotion: object) -> Decision:
+def decided(world: Gated, **promotion: object) -> Decision:
     return PromotionController(settings(**promotion), world.read).decide(world.state, world.now)
 
 
@@ -31,30 +32,16 @@ def why(decision: Decision) -> str:
     return decision.waits[0].why
 
 
-def trained(world: World, sha256: str, gate: GateForm | None = None) -> None:
-    """The loop trains a net; without a gate nobody judges it."""
-    if NODE not in world.state.members:
-        world.do(Join(node=NODE, session=1, cores=1))
-    task = TrainingTask(game=GAME, size="nano", seed=1, steps=1, rows_made=1, games_made=1, gate=gate)
-    name = world.do(Enqueue(task=task, priority=70)).job
-    assert name is not None
-    fence = world.do(Assign(job=name, node=NODE, session=1)).seq
-    outcome = TrainingOutcome(
-        candidate=sha256, size_bytes=1, version=1, steps=1, samples_total=1, rows=1, evaluations=0
-    )
-    world.do(Complete(job=name, fence=fence, outcome=outcome))
-
-
 def test_a_net_that_passed_becomes_champion_in_the_place_of_the_one_it_met():
-    world = World()
-    world.champions(A)
-    stem = world.judged(B)
+    world = Gated()
+    world.sealed(A)
+    stem = world.examined(B)
     decision = decided(world)
     (body,) = decision.bodies
     assert isinstance(body, Promote)
     assert (body.candidate, body.expected, body.how, body.evidence) == (B, A, "gate", stem)
     world.do(body)
-    assert world.learner.champion == B
+    assert world.learner().champion == B
     assert decided(world) == Decision()
 
 
@@ -62,57 +49,57 @@ def test_without_the_controller_what_passed_does_not_become_champion():
     """The removal test: every other part that decides about nets works on, and nobody is crowned."""
 
     def run(*, controller: bool) -> str | None:
-        world = World()
-        trained(world, A, GateForm())
+        world = Gated()
+        world.candidate(A)
         feedback = FeedbackLoopController(settings())
         for _ in range(5):
             for job in list(world.state.jobs.active):
-                world.completed(job)
+                world.done(job, world.outcome_of(world.job(job)))
             bodies = feedback.decide(world.state, world.now).bodies
             if controller:
                 bodies += decided(world).bodies
-            world.do(*bodies) if bodies else None
-        assert world.learner.nets[A].status in {NetStatus.PASSED, NetStatus.PROMOTED}
-        return world.learner.champion
+            world.follow(Decision(bodies))
+        assert world.learner().nets[A].status in {NetStatus.PASSED, NetStatus.PROMOTED}
+        return world.learner().champion
 
     assert run(controller=True) == A
     assert run(controller=False) is None
 
 
 def test_what_did_not_pass_waits_for_nothing():
-    world = World()
-    world.judged(A, WEAK)
+    world = Gated()
+    world.examined(A, WEAK)
     assert decided(world) == Decision()
 
 
 def test_a_net_that_met_a_former_champion_is_not_promoted():
-    world = World()
-    world.judged(B)
-    world.champions(A)
+    world = Gated()
+    world.examined(B)
+    world.sealed(A)
     assert decided(world) == Decision()
 
 
 def test_a_blocked_net_is_not_promoted():
-    world = World()
-    world.champions(A, B)
+    world = Gated()
+    world.sealed(A, B)
     world.do(RollBack(game=GAME, expected=B, to=A, trigger="manual", reason="weak"))
-    world.judged(B)
-    assert world.learner.nets[B].status is NetStatus.PASSED
+    world.examined(B)
+    assert world.learner().nets[B].status is NetStatus.PASSED
     assert decided(world) == Decision()
 
 
 def test_the_newest_that_passed_is_promoted():
-    world = World()
-    world.judged(A)
-    world.judged(B)
+    world = Gated()
+    world.examined(A)
+    world.examined(B)
     (body,) = decided(world).bodies
     assert isinstance(body, Promote)
     assert body.candidate == B
 
 
 def test_a_gauntlet_that_cannot_be_read_promotes_nobody():
-    world = World()
-    stem = world.judged(A)
+    world = Gated()
+    stem = world.examined(A)
     world.stored.clear()
     controller = PromotionController(settings(), world.read)
     for later_s, is_trouble in ((0.0, False), (FETCH_S, True)):  # at first it may be on its way from another node
@@ -122,49 +109,49 @@ def test_a_gauntlet_that_cannot_be_read_promotes_nobody():
 
 
 def test_the_stored_gauntlet_decides_and_not_what_the_job_said_of_it():
-    world = World()
-    world.champions(C)
-    stem = world.judged(A)
-    other = world.judged(B, WEAK)
+    world = Gated()
+    world.sealed(C)
+    stem = world.examined(A)
+    other = world.examined(B, WEAK)
     world.stored[stem] = world.stored[other].model_copy(update={"candidate": world.stored[stem].candidate})
     assert "failed against random" in why(decided(world))
 
 
 def test_the_gauntlet_of_another_net_promotes_nobody():
-    world = World()
-    stem = world.judged(A)
-    other = world.judged(B)
+    world = Gated()
+    stem = world.examined(A)
+    other = world.examined(B)
     world.stored[stem], world.stored[other] = world.stored[other], world.stored[stem]
     assert decided(world).bodies == ()
 
 
 def test_without_auto_promote_a_person_is_told_what_to_type():
-    world = World()
-    world.judged(A)
+    world = Gated()
+    world.examined(A)
     told = why(decided(world, auto_promote=False))
     assert f"`ringrift promote --game {GAME} --model models/versions/{A}.pth`" in told
 
 
 def test_a_net_that_a_person_has_submitted_is_promoted_by_every_leader_also_without_auto_promote():
-    world = World()
-    world.judged(A, form=GateForm(asked=True))
-    world.judged(B)
+    world = Gated()
+    world.examined(A, form=GateForm(asked=True))
+    world.examined(B)
     (body,) = decided(world, auto_promote=False).bodies
     assert isinstance(body, Promote)
     assert body.candidate == A
 
 
 def test_a_node_that_works_for_one_request_promotes_nothing_else():
-    world, controller = World(), PromotionController(settings(skip_gauntlet=True), World().read)
-    trained(world, C)
-    world.judged(A)
+    world, controller = Gated(), PromotionController(settings(skip_gauntlet=True), Gated().read)
+    world.trained(C)
+    world.examined(A)
     assert controller.decide(world.state, world.now, only_requested=True) == Decision()
 
 
 def test_a_submitted_net_whose_gauntlet_is_lost_is_in_nobodys_way():
-    world = World()
-    lost = world.judged(A, form=GateForm(asked=True))
-    world.judged(B)
+    world = Gated()
+    lost = world.examined(A, form=GateForm(asked=True))
+    world.examined(B)
     del world.stored[lost]
     controller = PromotionController(settings(), world.read)
     assert not controller.decide(world.state, world.now).bodies
@@ -176,21 +163,21 @@ def test_a_submitted_net_whose_gauntlet_is_lost_is_in_nobodys_way():
 
 
 def test_no_more_promotions_a_day_than_allowed_by_the_gate():
-    world = World()
+    world = Gated()
     for sha256 in (A, B):
-        world.judged(sha256)
+        world.examined(sha256)
         world.do(*decided(world).bodies)
-    world.judged(C)
+    world.examined(C)
     assert "2 promotions in 24 hours" in why(decided(world, max_promotions_per_day=2))
     assert decided(world, max_promotions_per_day=3).bodies
-    world.now = BEGAN + DAY_S
+    world.now = START + DAY_S
     assert decided(world, max_promotions_per_day=2).bodies
 
 
 def test_promotions_by_hand_do_not_count_for_the_day():
-    world = World()
-    world.champions(A, B)
-    world.judged(C)
+    world = Gated()
+    world.sealed(A, B)
+    world.examined(C)
     assert decided(world, max_promotions_per_day=1).bodies
 
 
@@ -202,37 +189,37 @@ def by(**variables: str) -> Settings:
 
 
 def test_ringrift_auto_promote_false_waits_for_a_person():
-    world = World()
-    world.judged(A)
+    world = Gated()
+    world.examined(A)
     controller = PromotionController(by(RINGRIFT_AUTO_PROMOTE="false"), world.read)
-    assert "auto_promote (RINGRIFT_AUTO_PROMOTE) is false" in why(controller.decide(world.state, BEGAN))
+    assert "auto_promote (RINGRIFT_AUTO_PROMOTE) is false" in why(controller.decide(world.state, START))
 
 
 def test_ringrift_skip_gauntlet_promotes_every_candidate_without_games_and_queues_none():
     chosen = by(RINGRIFT_SKIP_GAUNTLET="true")
-    world = World()
-    trained(world, A)
+    world = Gated()
+    world.trained(A)
     controller = PromotionController(chosen, world.read)
-    assert FeedbackLoopController(chosen).decide(world.state, BEGAN) == Decision()
-    (body,) = controller.decide(world.state, BEGAN).bodies
+    assert FeedbackLoopController(chosen).decide(world.state, START) == Decision()
+    (body,) = controller.decide(world.state, START).bodies
     assert isinstance(body, Promote)
     assert (body.candidate, body.how) == (A, "manual")
     assert "RINGRIFT_SKIP_GAUNTLET" in body.reason
     world.do(body)
-    assert controller.decide(world.state, BEGAN) == Decision()
+    assert controller.decide(world.state, START) == Decision()
 
 
 def test_skipping_gauntlets_promotes_neither_a_blocked_net_nor_one_that_a_person_brought():
-    world = World()
-    trained(world, A)
-    world.champions(B)
-    blocked = world.learner.model_copy(update={"blocked": {A: "weak"}})
+    world = Gated()
+    world.trained(A)
+    world.sealed(B)
+    blocked = world.learner().model_copy(update={"blocked": {A: "weak"}})
     state = world.state.model_copy(update={"learners": {GAME: blocked}})
     controller = PromotionController(settings(skip_gauntlet=True), world.read)
-    assert controller.decide(state, BEGAN) == Decision()
-    world = World()
-    world.judged(A, WEAK)
-    assert PromotionController(settings(skip_gauntlet=True), world.read).decide(world.state, BEGAN) == Decision()
+    assert controller.decide(state, START) == Decision()
+    world = Gated()
+    world.examined(A, WEAK)
+    assert PromotionController(settings(skip_gauntlet=True), world.read).decide(world.state, START) == Decision()
 
 
 def test_ringrift_gauntlet_games_are_the_least_games_of_the_next_gauntlet():
@@ -249,21 +236,22 @@ def test_ringrift_gauntlet_games_are_the_least_games_of_the_next_gauntlet():
     ],
 )
 def test_a_win_rate_of_the_environment_is_asked_of_the_next_gauntlet_and_of_every_stored_one(variable, opponent):
-    world = World()
-    world.champions(C)
-    world.judged(A, STRONG)  # under the documented rates
+    world = Gated()
+    world.sealed(C)
+    world.examined(A, STRONG)  # under the documented rates
     strict = by(**{variable: "0.93"})
     assert getattr(gate_form(strict), opponent) == 0.93
-    told = why(PromotionController(strict, world.read).decide(world.state, BEGAN))
+    told = why(PromotionController(strict, world.read).decide(world.state, START))
     assert f"against {opponent}" in told
     assert "the gate requires 0.93" in told
-    assert PromotionController(by(), world.read).decide(world.state, BEGAN).bodies
+    assert PromotionController(by(), world.read).decide(world.state, START).bodies
 
 
 @pytest.mark.parametrize(("asked", "cancelled"), [(True, 0), (False, 1)])
 def test_a_gauntlet_that_a_person_waits_for_is_not_given_up_for_a_newer_candidate(asked, cancelled):
-    world = World()
-    trained(world, A)
-    world.do(added(B), Judge(game=GAME, candidate=B, seed=1, form=GateForm(asked=asked)))
-    bodies = FeedbackLoopController(settings()).decide(world.state, BEGAN).bodies
+    world = Gated()
+    world.trained(A)
+    world.do(added(B))
+    world.do(Judge(game=GAME, candidate=B, seed=1, form=GateForm(asked=asked)))
+    bodies = FeedbackLoopController(settings()).decide(world.state, START).bodies
     assert sum(body.kind == "cancel" for body in bodies) == cancelled

@@ -12,32 +12,32 @@ from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import Baseline, JobGames, Learner, SeenBlocks
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.registry import Trigger
-from tests.loop_states import Loop
-from tests.unit.managers.verdicts import BEGAN, GAME, NETS, World
+from tests.commanded import GAME, NETS, START, alone, digest
+from tests.unit.managers.verdicts import Gated
 
 A, B, C, D, *_ = NETS
 HEURISTIC = BUILT_IN_PLAYERS["heuristic"].sha256
 LOST, EVEN = (0,) * 60, (1,) * 60  # blocks of two games: how many were won
-LATER = BEGAN + 600.0
+LATER = START + 600.0
 
 
 def settings(**changes: object) -> Settings:
     return Settings(rollback=RollbackSettings.model_validate(changes))
 
 
-def reigning(*nets: str) -> World:
-    world = World()
-    world.champions(*nets)
+def reigning(*nets: str) -> Gated:
+    world = Gated()
+    world.sealed(*nets)
     return world
 
 
-def with_learner(world: World, **changes: object) -> ClusterState:
-    learner = world.learner.model_copy(update=changes)
+def with_learner(world: Gated, **changes: object) -> ClusterState:
+    learner = world.learner().model_copy(update=changes)
     return world.state.model_copy(update={"learners": {GAME: learner}})
 
 
 def seen(wins: tuple[int, ...], opponent: str = A) -> tuple[SeenBlocks, ...]:
-    return (SeenBlocks(at=BEGAN + 300.0, opponent=opponent, wins=wins, match="0" * 16),)
+    return (SeenBlocks(at=START + 300.0, opponent=opponent, wins=wins, match="0" * 16),)
 
 
 def decided(state: ClusterState, now: float = LATER, **changes: object) -> Decision:
@@ -61,7 +61,7 @@ def test_a_champion_that_loses_to_the_one_before_it_is_taken_back_and_blocked():
     assert (body.expected, body.to, body.trigger) == (B, A, "auto_elo")
     assert body.metrics["games"] == 120
     world.do(body)
-    assert (world.learner.champion, set(world.learner.blocked)) == (A, {B})
+    assert (world.learner().champion, set(world.learner().blocked)) == (A, {B})
     assert decided(world.state) == Decision()
 
 
@@ -69,11 +69,11 @@ def test_without_the_manager_a_weak_champion_stays():
     """The removal test: nothing but its decision takes a champion back."""
     world = reigning(A, B)
     world.state = with_learner(world, seen=seen(LOST))
-    assert world.learner.champion == B
+    assert world.learner().champion == B
 
 
 def test_a_champion_whose_games_fail_is_taken_back():
-    failing = (JobGames(at=BEGAN + 300.0, games=30, failed=30),) * 20
+    failing = (JobGames(at=START + 300.0, games=30, failed=30),) * 20
     (body,) = decided(with_learner(reigning(A, B), job_games=failing)).bodies
     assert isinstance(body, RollBack)
     assert body.trigger == "auto_error"
@@ -81,8 +81,8 @@ def test_a_champion_whose_games_fail_is_taken_back():
 
 def test_right_after_the_installation_nothing_is_decided():
     state = with_learner(reigning(A, B), seen=seen(LOST))
-    assert decided(state, BEGAN + 100.0) == Decision()
-    assert decided(state, BEGAN + 301.0).bodies
+    assert decided(state, START + 100.0) == Decision()
+    assert decided(state, START + 301.0).bodies
 
 
 @pytest.mark.parametrize(
@@ -110,7 +110,7 @@ def test_a_third_rollback_in_a_day_is_left_to_a_person():
     world = reigning(A, B)
     for bad in (B, C):
         world.do(RollBack(game=GAME, expected=bad, to=A, trigger="auto_elo", reason="weak"))
-        world.champions(D if bad == C else C)
+        world.sealed(D if bad == C else C)
     (body,) = decided(with_learner(world, seen=seen(LOST))).bodies
     assert isinstance(body, HoldRollbacks)
     assert "2 rollbacks in the last 24 hours did not help" in body.reason
@@ -120,7 +120,7 @@ def test_rollbacks_by_hand_do_not_count_for_the_day():
     world = reigning(A, B)
     for bad in (B, C):
         world.do(RollBack(game=GAME, expected=bad, to=A, trigger="manual", reason="weak"))
-        world.champions(D if bad == C else C)
+        world.sealed(D if bad == C else C)
     (body,) = decided(with_learner(world, seen=seen(LOST))).bodies
     assert isinstance(body, RollBack)
 
@@ -132,12 +132,12 @@ def test_the_thresholds_are_those_of_the_settings():
 
 def test_a_rollback_by_hand_goes_to_the_champion_before_or_to_the_one_that_is_named():
     manager, world = RollbackManager(settings()), reigning(A, B, C)
-    one = manager.rollback(world.learner, Trigger.MANUAL, "why")
-    other = manager.rollback(world.learner, Trigger.MANUAL, "why", A)
+    one = manager.rollback(world.learner(), Trigger.MANUAL, "why")
+    other = manager.rollback(world.learner(), Trigger.MANUAL, "why", A)
     assert one is not None
     assert other is not None
     assert (one.to, other.to) == (B, A)
-    assert manager.rollback(reigning(A).learner, Trigger.MANUAL, "why") is None
+    assert manager.rollback(reigning(A).learner(), Trigger.MANUAL, "why") is None
     assert manager.rollback(Learner(game=GAME), Trigger.MANUAL, "why") is None
 
 
@@ -145,19 +145,19 @@ def test_the_history_is_newest_first_of_one_configuration_and_bounded():
     world = reigning(A, B)
     world.do(RollBack(game=GAME, expected=B, to=A, trigger="manual", reason="first"))
     world.now += 60
-    world.champions(C)
+    world.sealed(C)
     world.do(RollBack(game=GAME, expected=C, to=A, trigger="auto_error", reason="second"))
-    events = get_rollback_history([world.learner])
+    events = get_rollback_history([world.learner()])
     assert [event.reason for event in events] == ["second", "first"]
     assert (events[0].from_version, events[0].to_version, events[0].trigger) == (3, 1, Trigger.AUTO_ERROR)
-    assert get_rollback_history([world.learner], limit=1)[0].reason == "second"
-    assert get_rollback_history([world.learner], {}, "square19_4p") == ()
+    assert get_rollback_history([world.learner()], limit=1)[0].reason == "second"
+    assert get_rollback_history([world.learner()], {}, "square19_4p") == ()
 
 
 def test_the_history_says_what_both_nets_were_rated_when_they_were_promoted():
-    loop = Loop()
-    loop.crown(1, elo=1410.0)
-    loop.crown(2, elo=1450.0)
-    loop.roll_back(2, to=1)
+    loop = alone()
+    loop.crowned(digest(1), elo=1410.0)
+    loop.crowned(digest(2), elo=1450.0)
+    loop.do(RollBack(game=GAME, expected=digest(2), to=digest(1), trigger="auto_elo", reason="weaker"))
     (event,) = get_rollback_history([loop.state.learner(GAME)])
     assert (event.metrics_before, event.metrics_after) == ({"elo": 1450.0}, {"elo": 1410.0})

@@ -10,15 +10,16 @@ from managers.deciders.selfplay_scheduler import JobTargets, SelfplayScheduler
 from managers.state.commands import Cancel, Enqueue, Judge, Qualify
 from managers.state.members import Member
 from managers.state.tasks import AgentRating, CanaryTask, GateForm, SelfplayOpponent
-from tests.unit.managers.deciding import GAME, OTHER, A, B, Cluster, selfplay, settings_of
+from tests.commanded import GAME, OTHER_GAME, A, B, Commanded, gauntlet_outcome, selfplay
+from tests.game_settings import settings_of
 
 TWELVE = tuple(f"{board}_{players}p" for board in ("hex8", "hexagonal", "square19", "square8") for players in (2, 3, 4))
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
-    made.node()
+def cluster() -> Commanded:
+    made = Commanded("a")
+    made.join()
     return made
 
 
@@ -55,42 +56,42 @@ def test_selfplay_keeps_its_share_of_a_node_but_never_all_of_it(cores, share, ke
 
 
 @pytest.mark.parametrize("games", [1, 2, 5, 12])
-def test_shares_sum_to_one_and_nobody_has_less_than_the_floor(cluster: Cluster, games):
-    cluster.data(10_000, game=TWELVE[0])
+def test_shares_sum_to_one_and_nobody_has_less_than_the_floor(cluster: Commanded, games):
+    cluster.counted(10_000, game=TWELVE[0])
     cluster.later(1e6)
     shares = scheduler_of(*TWELVE[:games]).shares(cluster.state, cluster.now)
     assert math.isclose(sum(shares.values()), 1.0)
     assert min(shares.values()) >= min(0.1, 1 / games) - 1e-9
 
 
-def test_a_configuration_with_stale_games_gets_more(cluster: Cluster):
-    cluster.data(100)
-    cluster.data(100, game=OTHER)
+def test_a_configuration_with_stale_games_gets_more(cluster: Commanded):
+    cluster.counted(100)
+    cluster.counted(100, game=OTHER_GAME)
     cluster.later(7200)
-    cluster.data(101)
-    parts = [scheduler_of(GAME, OTHER).parts(cluster.state, game, cluster.now) for game in (GAME, OTHER)]
+    cluster.counted(101)
+    parts = [scheduler_of(GAME, OTHER_GAME).parts(cluster.state, game, cluster.now) for game in (GAME, OTHER_GAME)]
     assert [part["staleness"] for part in parts] == [0.0, pytest.approx(0.3 * 2 / 6)]
 
 
 @pytest.mark.parametrize("ahead_s", [60.0, 1e6, 1e9])
-def test_games_that_are_dated_in_the_future_are_fresh_and_no_more_than_that(cluster: Cluster, ahead_s):
+def test_games_that_are_dated_in_the_future_are_fresh_and_no_more_than_that(cluster: Commanded, ahead_s):
     """Files bear the time of the machine's clock, which somebody may have put forward for a while."""
-    cluster.data(100, newest_at=cluster.now + ahead_s)
-    scheduler = scheduler_of(GAME, OTHER)
+    cluster.counted(100, newest_at=cluster.now + ahead_s)
+    scheduler = scheduler_of(GAME, OTHER_GAME)
     assert scheduler.parts(cluster.state, GAME, cluster.now)["staleness"] == 0.0
     assert all(0.1 <= share <= 0.9 for share in scheduler.shares(cluster.state, cluster.now).values())
 
 
-def test_a_configuration_that_lacks_games_for_its_training_gets_more(cluster: Cluster):
+def test_a_configuration_that_lacks_games_for_its_training_gets_more(cluster: Commanded):
     scheduler = scheduler_of(selfplay={"bootstrap_games": 400})
     assert scheduler.parts(cluster.state, GAME, cluster.now)["data_deficit"] == pytest.approx(0.15)
-    cluster.data(300)
+    cluster.counted(300)
     assert scheduler.parts(cluster.state, GAME, cluster.now)["data_deficit"] == pytest.approx(0.15 / 4)
-    cluster.data(800)
+    cluster.counted(800)
     assert scheduler.parts(cluster.state, GAME, cluster.now)["data_deficit"] == 0.0
 
 
-def test_canaries_that_fail_lower_the_quality(cluster: Cluster):
+def test_canaries_that_fail_lower_the_quality(cluster: Commanded):
     cluster.crowned(A)
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
     name = cluster.do(Enqueue(task=task, priority=90)).job or ""
@@ -99,41 +100,41 @@ def test_canaries_that_fail_lower_the_quality(cluster: Cluster):
     assert scheduler_of().parts(cluster.state, GAME, cluster.now)["quality"] == 0.0
 
 
-def test_only_the_proportions_of_the_weights_count(cluster: Cluster):
+def test_only_the_proportions_of_the_weights_count(cluster: Commanded):
     one, ten = (
         SelfplayScheduler(
             Settings.model_validate({
-                "games": (GAME, OTHER),
+                "games": (GAME, OTHER_GAME),
                 "scheduler": {"weights": {"staleness": it, "elo_velocity": it, "curriculum": it, "quality": it,
                                           "data_deficit": it}},
             })
         )
         for it in (1.0, 10.0)
     )  # fmt: skip
-    cluster.data(500)
+    cluster.counted(500)
     assert one.shares(cluster.state, cluster.now) == pytest.approx(ten.shares(cluster.state, cluster.now))
 
 
 # ---- the next choice ----
 
 
-def test_whoever_is_furthest_behind_its_share_plays_next(cluster: Cluster):
-    scheduler = scheduler_of(GAME, OTHER)
+def test_whoever_is_furthest_behind_its_share_plays_next(cluster: Commanded):
+    scheduler = scheduler_of(GAME, OTHER_GAME)
     first = scheduler.pick_weighted_config(cluster.state, cluster.now)
     cluster.queued(selfplay(first or ""))
     second = scheduler.pick_weighted_config(cluster.state, cluster.now)
-    assert {first, second} == {GAME, OTHER}
+    assert {first, second} == {GAME, OTHER_GAME}
 
 
-def test_the_same_state_gives_the_same_choice(cluster: Cluster):
+def test_the_same_state_gives_the_same_choice(cluster: Commanded):
     scheduler = scheduler_of(*TWELVE)
     assert len({scheduler.pick_weighted_config(cluster.state, cluster.now) for _ in range(5)}) == 1
 
 
-def test_who_rests_is_not_chosen(cluster: Cluster):
-    scheduler = scheduler_of(GAME, OTHER)
-    assert scheduler.pick_weighted_config(cluster.state, cluster.now, {GAME}) == OTHER
-    assert scheduler.pick_weighted_config(cluster.state, cluster.now, {GAME, OTHER}) is None
+def test_who_rests_is_not_chosen(cluster: Commanded):
+    scheduler = scheduler_of(GAME, OTHER_GAME)
+    assert scheduler.pick_weighted_config(cluster.state, cluster.now, {GAME}) == OTHER_GAME
+    assert scheduler.pick_weighted_config(cluster.state, cluster.now, {GAME, OTHER_GAME}) is None
 
 
 @pytest.mark.parametrize(
@@ -145,8 +146,8 @@ def test_one_core_plays_every_configuration_and_none_less_than_its_floor(games, 
     settings = Settings.model_validate({
         "games": games, "selfplay": {"minutes_per_job": minutes}, "scheduler": {"minimum_share": floor},
     })  # fmt: skip
-    scheduler, cluster = SelfplayScheduler(settings), Cluster()
-    cluster.node(cores=1)
+    scheduler, cluster = SelfplayScheduler(settings), Commanded("a")
+    cluster.join(cores=1)
     turns = max(60, int(3 / floor))
     counts = dict.fromkeys(games, 0)
     for _ in range(turns):
@@ -154,9 +155,9 @@ def test_one_core_plays_every_configuration_and_none_less_than_its_floor(games, 
         assert game is not None
         counts[game] += 1
         name = cluster.queued(selfplay(game))
-        cluster.leased(name)
+        cluster.running(name)
         cluster.later(60 * minutes)
-        cluster.data(10 * counts[game], game=game)
+        cluster.counted(10 * counts[game], game=game)
         cluster.do(Cancel(job=name, reason="over"))
     least = settings.scheduler.floor(len(games))
     assert min(counts.values()) >= 0.7 * least * turns - 1, counts
@@ -165,26 +166,26 @@ def test_one_core_plays_every_configuration_and_none_less_than_its_floor(games, 
 # ---- what was received ----
 
 
-def test_waiting_and_running_jobs_count_ahead_of_time(cluster: Cluster):
+def test_waiting_and_running_jobs_count_ahead_of_time(cluster: Commanded):
     scheduler = scheduler_of(selfplay={"minutes_per_job": 10.0})
     name = cluster.queued(selfplay(), cores=2)
     assert scheduler.received(cluster.state, cluster.now)[GAME] == 1200
-    cluster.leased(name)
+    cluster.running(name)
     assert scheduler.received(cluster.state, cluster.later(100))[GAME] == 1200
     assert scheduler.received(cluster.state, cluster.later(800))[GAME] == 1800
 
 
-def test_ended_jobs_count_as_long_as_they_ran_until_they_are_forgotten(cluster: Cluster):
+def test_ended_jobs_count_as_long_as_they_ran_until_they_are_forgotten(cluster: Commanded):
     scheduler = scheduler_of()
     name = cluster.queued(selfplay())
-    cluster.leased(name)
+    cluster.running(name)
     cluster.later(100)
     cluster.do(Cancel(job=name, reason="over"))
     assert scheduler.received(cluster.state, cluster.now)[GAME] == 100
     assert scheduler.received(cluster.state, cluster.later(1e6))[GAME] == 0
 
 
-def test_a_job_that_never_ran_received_nothing(cluster: Cluster):
+def test_a_job_that_never_ran_received_nothing(cluster: Commanded):
     name = cluster.queued(selfplay())
     cluster.do(Cancel(job=name, reason="over"))
     assert scheduler_of().received(cluster.state, cluster.now)[GAME] == 0
@@ -193,23 +194,23 @@ def test_a_job_that_never_ran_received_nothing(cluster: Cluster):
 # ---- nets ----
 
 
-def test_before_there_is_a_net_bootstrap_says_who_plays(cluster: Cluster):
+def test_before_there_is_a_net_bootstrap_says_who_plays(cluster: Commanded):
     assert scheduler_of().model_of(cluster.state, GAME) == "heuristic"
     assert scheduler_of(selfplay={"bootstrap": "none"}).model_of(cluster.state, GAME) == "random"
-    cluster.candidate(A)
+    cluster.trained(A)
     assert scheduler_of().model_of(cluster.state, GAME) == A
 
 
-def test_the_current_net_plays_and_not_the_champion(cluster: Cluster):
+def test_the_current_net_plays_and_not_the_champion(cluster: Commanded):
     cluster.crowned(A)
-    cluster.candidate(B, gate=GateForm())
+    cluster.candidate(B)
     assert scheduler_of().model_of(cluster.state, GAME) == A
     job = cluster.gauntlet()
-    cluster.do(Qualify(job=job.id, fence=cluster.leased(job.id), games=64, wins=40))
+    cluster.do(Qualify(job=job.id, fence=cluster.running(job.id), games=64, wins=40))
     assert (scheduler_of().model_of(cluster.state, GAME), cluster.learner().champion) == (B, A)
 
 
-def test_the_first_games_have_their_own_search_and_no_opponents(cluster: Cluster):
+def test_the_first_games_have_their_own_search_and_no_opponents(cluster: Commanded):
     selfplay_form: dict[str, object] = {
         "bootstrap_sims": 8,
         "sims": 32,
@@ -219,13 +220,13 @@ def test_the_first_games_have_their_own_search_and_no_opponents(cluster: Cluster
     }
     task = scheduler_of(selfplay=selfplay_form).selfplay_task(cluster.state, GAME)
     assert (task.model, task.sims, task.cheap_sims, task.full_share, task.opponents) == ("heuristic", 8, None, None, ())
-    cluster.candidate(A)
+    cluster.trained(A)
     task = scheduler_of(selfplay=selfplay_form).selfplay_task(cluster.state, GAME)
     assert (task.model, task.sims, task.cheap_sims, task.full_share) == (A, 32, 4, 0.5)
     assert task.opponents == (SelfplayOpponent(model="heuristic", share=0.2),)
 
 
-def test_a_share_against_the_previous_champion_needs_one(cluster: Cluster):
+def test_a_share_against_the_previous_champion_needs_one(cluster: Commanded):
     scheduler = scheduler_of(selfplay={"previous_share": 0.1})
     cluster.crowned(A)
     assert scheduler.selfplay_task(cluster.state, GAME).opponents == ()
@@ -239,51 +240,51 @@ BOOTSTRAP: dict[str, object] = {"bootstrap_games": 100}
 SHORT: dict[str, object] = {"bootstrap_steps": 10, "batch_size": 128}
 
 
-def test_the_heuristic_stops_when_its_games_are_played(cluster: Cluster):
+def test_the_heuristic_stops_when_its_games_are_played(cluster: Commanded):
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training=SHORT)
-    cluster.data(99)
+    cluster.counted(99)
     assert not scheduler.bootstrapped(cluster.state, GAME, cluster.now)
-    cluster.data(100)
+    cluster.counted(100)
     assert scheduler.bootstrapped(cluster.state, GAME, cluster.now)
-    cluster.candidate(A)
+    cluster.trained(A)
     assert not scheduler.bootstrapped(cluster.state, GAME, cluster.now)
 
 
-def test_the_heuristic_plays_on_while_its_rows_do_not_allow_the_first_training(cluster: Cluster):
+def test_the_heuristic_plays_on_while_its_rows_do_not_allow_the_first_training(cluster: Commanded):
     """Or nobody would ever play again: the training waits for rows."""
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training={"bootstrap_steps": 100, "batch_size": 256})
-    cluster.data(100)  # 3000 rows allow 12,000 samples
+    cluster.counted(100)  # 3000 rows allow 12,000 samples
     assert not scheduler.bootstrapped(cluster.state, GAME, cluster.now)
-    cluster.data(220)
+    cluster.counted(220)
     assert scheduler.bootstrapped(cluster.state, GAME, cluster.now)
 
 
-def test_the_heuristic_plays_on_when_its_games_are_too_old_for_the_first_training(cluster: Cluster):
+def test_the_heuristic_plays_on_when_its_games_are_too_old_for_the_first_training(cluster: Commanded):
     """A loop that stood still for days before its first net: the training waits for new games, who else plays them?"""
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training=SHORT | {"max_age_hours": 48})
-    cluster.data(100)
+    cluster.counted(100)
     assert scheduler.bootstrapped(cluster.state, GAME, cluster.later(48 * 3600))
     assert not scheduler.bootstrapped(cluster.state, GAME, cluster.later(1))
-    cluster.data(101)
+    cluster.counted(101)
     assert scheduler.bootstrapped(cluster.state, GAME, cluster.now)
 
 
-def test_without_the_heuristic_nothing_stops(cluster: Cluster):
-    cluster.data(10_000_000)
+def test_without_the_heuristic_nothing_stops(cluster: Commanded):
+    cluster.counted(10_000_000)
     assert not scheduler_of(selfplay={"bootstrap": "none"}).bootstrapped(cluster.state, GAME, cluster.now)
 
 
-def test_choosing_changes_nothing(cluster: Cluster):
+def test_choosing_changes_nothing(cluster: Commanded):
     before = cluster.state.model_dump_json()
     scheduler_of(*TWELVE).pick_weighted_config(cluster.state, cluster.now)
     assert cluster.state.model_dump_json() == before
 
 
-def test_a_current_net_that_is_rated_as_a_disaster_leaves_selfplay_to_the_champion(cluster: Cluster):
+def test_a_current_net_that_is_rated_as_a_disaster_leaves_selfplay_to_the_champion(cluster: Commanded):
     cluster.crowned(A)
-    cluster.candidate(B)
+    cluster.trained(B)
     assert scheduler_of().model_of(cluster.state, GAME) == B
     cluster.do(Judge(game=GAME, candidate=B, seed=1, form=GateForm()))
     ratings = tuple(AgentRating(sha256=net, sims=64, elo=elo, margin=5) for net, elo in ((A, 1300.0), (B, 1149.0)))
-    cluster.judged("failed", ratings=ratings)
+    cluster.done(cluster.gauntlet().id, gauntlet_outcome("failed", ratings=ratings))
     assert scheduler_of().model_of(cluster.state, GAME) == A

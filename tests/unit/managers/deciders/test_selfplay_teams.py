@@ -7,7 +7,8 @@ from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.job_memory import GAMES_BYTES
 from managers.deciders.queue_populator import TEAM_WAIT_S, QueuePopulator
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from tests.unit.managers.deciding import Cluster, selfplay, settings_of, training
+from tests.commanded import Commanded, selfplay, training
+from tests.game_settings import settings_of
 
 SETTINGS = settings_of()
 POPULATOR = QueuePopulator(SETTINGS, SelfplayScheduler(SETTINGS))
@@ -15,17 +16,17 @@ DISPATCHER = Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS))
 
 
 @pytest.fixture
-def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Commanded:
     """Machines for which teams have up to 16 cores."""
     monkeypatch.setattr(selfplay_teams, "JOBS_WANTED", 4)
-    made = Cluster()
+    made = Commanded("a")
     for name, cores in (("a", 4), ("b", 40), ("c", 4)):
-        made.node(name, cores)
-    made.node("short", 16, memory_bytes=5 * GAMES_BYTES)
+        made.join(name, cores)
+    made.join("short", 16, memory_bytes=5 * GAMES_BYTES)
     return made
 
 
-def settle(cluster: Cluster) -> dict[str, list[int]]:
+def settle(cluster: Commanded) -> dict[str, list[int]]:
     """The cores of each node's selfplay jobs when nothing more is decided."""
     for decider in (DISPATCHER, POPULATOR, DISPATCHER):
         cluster.follow(decider.decide(cluster.state, cluster.now))
@@ -34,20 +35,20 @@ def settle(cluster: Cluster) -> dict[str, list[int]]:
     return {node: sorted(job.cores for job in jobs if job.kind == "selfplay") for node, jobs in running}
 
 
-def test_teams_fill_the_cores_and_the_memory_of_each_machine(cluster: Cluster):
+def test_teams_fill_the_cores_and_the_memory_of_each_machine(cluster: Commanded):
     found = settle(cluster)
     assert {node: sum(cores) for node, cores in found.items()} == {"a": 4, "b": 40, "c": 4, "short": 5}
     assert len(cluster.state.jobs.active) == 6
 
 
-def test_the_smallest_team_makes_room_and_its_other_cores_play_again(cluster: Cluster):
+def test_the_smallest_team_makes_room_and_its_other_cores_play_again(cluster: Commanded):
     settle(cluster)
     cluster.queued(training(), priority=70)
     cluster.follow(DISPATCHER.decide(cluster.state, cluster.now, dict.fromkeys(("a", "c", "short"), "busy")))
     assert settle(cluster)["b"] == [7, 16, 16]
 
 
-def test_no_team_is_queued_for_a_silent_machine_and_one_without_room_is_cancelled(cluster: Cluster):
+def test_no_team_is_queued_for_a_silent_machine_and_one_without_room_is_cancelled(cluster: Commanded):
     unfit = {"b": "silent", "short": "silent"}
     assert [job.cores for job in cluster.follow(POPULATOR.decide(cluster.state, cluster.now, unfit))] == [4, 4]
     large = cluster.queued(selfplay(), cores=16)
@@ -56,6 +57,6 @@ def test_no_team_is_queued_for_a_silent_machine_and_one_without_room_is_cancelle
     assert [body.job for body in POPULATOR.decide(cluster.state, cluster.later(1), unfit).bodies] == [large]
 
 
-def test_selfplay_leaves_places_in_the_queue_for_other_jobs(cluster: Cluster, monkeypatch: pytest.MonkeyPatch):
+def test_selfplay_leaves_places_in_the_queue_for_other_jobs(cluster: Commanded, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(queue_populator, "ACTIVE_MAX", 3)
     assert [job.cores for job in cluster.follow(POPULATOR.decide(cluster.state, cluster.now))] == [16, 16, 8]

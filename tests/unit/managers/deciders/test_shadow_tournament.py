@@ -5,7 +5,8 @@ import pytest
 from managers.deciders.shadow_tournament import ShadowTournament, opponents_of
 from managers.state.commands import AddNet, Cancel, Enqueue, Promote
 from managers.state.tasks import CanaryTask
-from tests.unit.managers.deciding import GAME, A, B, C, Cluster, blocks_of, settings_of
+from tests.commanded import GAME, A, B, C, Commanded, canary_outcome
+from tests.game_settings import settings_of
 
 EVALUATION: dict[str, float] = {"shadow_games_per_config": 15, "proving_games": 64, "shadow_interval_seconds": 300}
 
@@ -14,7 +15,7 @@ def tournament(game: str = GAME, **evaluation: float) -> ShadowTournament:
     return ShadowTournament(settings_of(game, evaluation=EVALUATION | evaluation))
 
 
-def due(cluster: Cluster, decider: ShadowTournament | None = None) -> CanaryTask | None:
+def due(cluster: Commanded, decider: ShadowTournament | None = None) -> CanaryTask | None:
     """The canary that is queued now."""
     tasks = [
         body.task
@@ -25,39 +26,39 @@ def due(cluster: Cluster, decider: ShadowTournament | None = None) -> CanaryTask
     return tasks[0] if tasks else None
 
 
-def played(cluster: Cluster, blocks: int) -> None:
+def played(cluster: Commanded, blocks: int) -> None:
     """Queue what is due and play it, with so many blocks."""
     cluster.follow(tournament().decide(cluster.state, cluster.now))
     (job,) = cluster.state.jobs.of_game(GAME, "canary")
-    cluster.done(job.id, blocks_of((1,) * blocks))
+    cluster.done(job.id, canary_outcome((1,) * blocks, A))
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
-    made.node()
+def cluster() -> Commanded:
+    made = Commanded("a")
+    made.join()
     return made
 
 
-def test_without_a_champion_nobody_is_watched(cluster: Cluster):
-    cluster.candidate(A)
+def test_without_a_champion_nobody_is_watched(cluster: Commanded):
+    cluster.trained(A)
     assert due(cluster) is None
 
 
-def test_a_first_champion_is_held_to_the_heuristic(cluster: Cluster):
+def test_a_first_champion_is_held_to_the_heuristic(cluster: Commanded):
     cluster.crowned(A)
     task = due(cluster)
     assert task is not None
     assert (task.model, task.opponents, task.games, task.number) == (A, ("heuristic",), 64, 0)
 
 
-def test_a_later_champion_is_held_to_the_one_before_and_to_the_heuristic(cluster: Cluster):
+def test_a_later_champion_is_held_to_the_one_before_and_to_the_heuristic(cluster: Commanded):
     cluster.crowned(A)
     cluster.crowned(B)
     assert opponents_of(cluster.learner()) == (A, "heuristic")
 
 
-def test_a_champion_that_was_measured_against_nobody_is_held_to_nobody(cluster: Cluster):
+def test_a_champion_that_was_measured_against_nobody_is_held_to_nobody(cluster: Commanded):
     cluster.do(AddNet(game=GAME, sha256=C, size_bytes=1, version=1, parent=None))
     cluster.do(Promote(game=GAME, candidate=C, expected=None, how="manual", reason="a person"))
     assert due(cluster) is None
@@ -65,21 +66,21 @@ def test_a_champion_that_was_measured_against_nobody_is_held_to_nobody(cluster: 
 
 @pytest.mark.parametrize(("game", "proving", "later"), [("hex8_2p", 64, 16), ("hex8_3p", 66, 15), ("hex8_4p", 64, 16)])
 def test_games_come_in_whole_blocks_first_all_that_prove_a_champion_then_those_of_a_tournament(
-    cluster: Cluster, game, proving, later
+    cluster: Commanded, game, proving, later
 ):
     cluster.crowned(A, game)
     decider = tournament(game)
     (job,) = cluster.follow(decider.decide(cluster.state, cluster.now))
     assert isinstance(job.task, CanaryTask)
     assert job.task.games == proving
-    cluster.done(job.id, blocks_of((1,) * 32))
+    cluster.done(job.id, canary_outcome((1,) * 32, A))
     cluster.later(300)
     task = due(cluster, decider)
     assert task is not None
     assert task.games == later
 
 
-def test_the_games_that_prove_a_champion_are_shared_by_its_opponents_and_what_is_missing_comes_next(cluster: Cluster):
+def test_the_games_that_prove_a_champion_are_shared_by_its_opponents_and_what_is_missing_comes_next(cluster: Commanded):
     cluster.crowned(A)
     cluster.crowned(B)
     task = due(cluster)
@@ -91,13 +92,13 @@ def test_the_games_that_prove_a_champion_are_shared_by_its_opponents_and_what_is
     assert task.games == 22
 
 
-def test_one_at_a_time(cluster: Cluster):
+def test_one_at_a_time(cluster: Commanded):
     cluster.crowned(A)
     cluster.follow(tournament().decide(cluster.state, cluster.now))
     assert due(cluster) is None
 
 
-def test_a_new_champion_plays_on_until_it_has_proven_itself_then_at_intervals(cluster: Cluster):
+def test_a_new_champion_plays_on_until_it_has_proven_itself_then_at_intervals(cluster: Commanded):
     cluster.crowned(A)
     for _ in range(4):
         assert due(cluster) is not None
@@ -109,7 +110,7 @@ def test_a_new_champion_plays_on_until_it_has_proven_itself_then_at_intervals(cl
     assert due(cluster) is not None
 
 
-def test_a_new_reign_begins_with_proving_again(cluster: Cluster):
+def test_a_new_reign_begins_with_proving_again(cluster: Commanded):
     cluster.crowned(A)
     for _ in range(4):
         played(cluster, 8)
@@ -117,7 +118,7 @@ def test_a_new_reign_begins_with_proving_again(cluster: Cluster):
     assert due(cluster) is not None
 
 
-def test_each_has_openings_of_its_own_and_a_reign_has_its_seed(cluster: Cluster):
+def test_each_has_openings_of_its_own_and_a_reign_has_its_seed(cluster: Commanded):
     cluster.crowned(A)
     first = due(cluster)
     played(cluster, 8)
@@ -131,7 +132,7 @@ def test_each_has_openings_of_its_own_and_a_reign_has_its_seed(cluster: Cluster)
     assert (third.number, third.seed != first.seed) == (0, True)
 
 
-def test_one_that_fails_is_followed_by_a_pause(cluster: Cluster):
+def test_one_that_fails_is_followed_by_a_pause(cluster: Commanded):
     cluster.crowned(A)
     cluster.follow(tournament().decide(cluster.state, cluster.now))
     cluster.failed(cluster.state.jobs.of_game(GAME, "canary")[0].id, "no such net")
@@ -141,7 +142,7 @@ def test_one_that_fails_is_followed_by_a_pause(cluster: Cluster):
     assert due(cluster) is not None
 
 
-def test_one_of_a_former_champion_ends_and_makes_way_for_the_new_one(cluster: Cluster):
+def test_one_of_a_former_champion_ends_and_makes_way_for_the_new_one(cluster: Commanded):
     cluster.crowned(A)
     cluster.follow(tournament().decide(cluster.state, cluster.now))
     (old,) = cluster.state.jobs.of_game(GAME, "canary")

@@ -9,27 +9,28 @@ from managers.deciders.trust import Trust, is_vouched
 from managers.state.commands import AddNet, Assign, Complete
 from managers.state.tasks import GateForm, TrainingOutcome
 from p2p.membership.invitation import invite
-from tests.unit.managers.deciding import A, B, Cluster, selfplay, settings_of, training
+from tests.commanded import A, B, Commanded, selfplay, training
+from tests.game_settings import settings_of
 
 OWN, RENTED, INVITED = "own", "guest.12345678", "guest.00345678"
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
+def cluster() -> Commanded:
+    made = Commanded("a")
     for node in (OWN, RENTED, INVITED):
-        made.node(node)
+        made.join(node)
     return made
 
 
-def takers(cluster: Cluster, job: str, trust: Trust | None = None) -> set[str]:
+def takers(cluster: Commanded, job: str, trust: Trust | None = None) -> set[str]:
     ranked = NodeSelector(cluster.state, {}, trust or Trust()).rank_nodes(cluster.state.jobs.active[job])
     return {it.node for it in ranked if not it.unfit}
 
 
-def gauntlet_of_a_net_made_by(cluster: Cluster, node: str) -> str:
+def gauntlet_of_a_net_made_by(cluster: Commanded, node: str) -> str:
     name = cluster.queued(training(gate=GateForm()))
-    fence = cluster.leased(name, node)
+    fence = cluster.running(name, node)
     outcome = TrainingOutcome(candidate=A, size_bytes=1, version=1, steps=10, samples_total=1, rows=1000, evaluations=0)
     cluster.do(Complete(job=name, fence=fence, outcome=outcome))
     return cluster.gauntlet().id
@@ -37,7 +38,7 @@ def gauntlet_of_a_net_made_by(cluster: Cluster, node: str) -> str:
 
 def test_the_name_of_a_guest_shows_whether_its_machine_is_rented():
     """On every node, because the name is all that others know of a guest."""
-    state = Cluster().state.model_copy(update={"cluster_id": "c" * 32})
+    state = Commanded("a").state.model_copy(update={"cluster_id": "c" * 32})
     people = {invite(state, (), until=1e9)[0].node[:8] for _ in range(300)}
     rented = {invite(state, (), until=1e9, rented=True)[0].node[:8] for _ in range(300)}
     assert people == {"guest.00"}
@@ -47,42 +48,42 @@ def test_the_name_of_a_guest_shows_whether_its_machine_is_rented():
 @pytest.mark.parametrize(
     ("least", "able"), [("own", {OWN}), ("rented", {OWN, RENTED}), ("invited", {OWN, RENTED, INVITED})]
 )
-def test_settings_say_who_trains_and_who_judges_and_everybody_plays(cluster: Cluster, least: str, able: set[str]):
+def test_settings_say_who_trains_and_who_judges_and_everybody_plays(cluster: Commanded, least: str, able: set[str]):
     trained = cluster.queued(training())
     assert takers(cluster, trained, Trust.of(settings_of(jobs={"trained_by": least}))) == able
     assert takers(cluster, cluster.queued(selfplay())) == {OWN, RENTED, INVITED}
 
 
-def test_nobody_judges_a_net_that_it_made(cluster: Cluster):
+def test_nobody_judges_a_net_that_it_made(cluster: Commanded):
     job = gauntlet_of_a_net_made_by(cluster, RENTED)
     assert takers(cluster, job) == {OWN}
     assert takers(cluster, job, Trust.of(settings_of(jobs={"judged_by": "invited"}))) == {OWN, INVITED}
 
 
-def test_the_only_machine_that_may_judge_also_judges_its_own_nets(cluster: Cluster):
+def test_the_only_machine_that_may_judge_also_judges_its_own_nets(cluster: Commanded):
     job = gauntlet_of_a_net_made_by(cluster, OWN)
     assert takers(cluster, job) == {RENTED}
     assert takers(cluster, job, Trust.of(settings_of(jobs={"judged_by": "own"}))) == {OWN}
 
 
 def test_an_own_machine_with_a_gpu_leaves_its_nets_only_to_another_one_with_a_gpu():
-    cluster = Cluster()
-    cluster.node("gpu", gpus=1)
-    cluster.node("laptop")
+    cluster = Commanded("a")
+    cluster.join("gpu", gpus=1)
+    cluster.join("laptop")
     job = gauntlet_of_a_net_made_by(cluster, "gpu")
     assert takers(cluster, job) == {"gpu", "laptop"}
-    cluster.node("another", gpus=1)
+    cluster.join("another", gpus=1)
     assert takers(cluster, job) == {"laptop", "another"}
 
 
-def test_a_maker_judges_after_all_when_nobody_else_has_room_for_ten_minutes(cluster: Cluster):
+def test_a_maker_judges_after_all_when_nobody_else_has_room_for_ten_minutes(cluster: Commanded):
     job = gauntlet_of_a_net_made_by(cluster, OWN)
     cluster.later(JUDGE_S)
-    cluster.node("another")  # the state knows the time by its commands
+    cluster.join("another")  # the state knows the time by its commands
     assert OWN in takers(cluster, job)
 
 
-def test_a_job_that_only_others_may_have_reserves_no_machine_that_may_not(cluster: Cluster):
+def test_a_job_that_only_others_may_have_reserves_no_machine_that_may_not(cluster: Commanded):
     """Or nobody would play any more while a training waits for a machine that is trusted."""
     settings = settings_of(jobs={"trained_by": "own"})
     away, dispatcher = {OWN: "silent"}, Dispatcher(settings, SelfplayScheduler(settings))
@@ -93,22 +94,22 @@ def test_a_job_that_only_others_may_have_reserves_no_machine_that_may_not(cluste
     assert isinstance(body, Assign)
 
 
-def test_who_is_doubted_trains_and_judges_nothing_and_still_plays(cluster: Cluster):
+def test_who_is_doubted_trains_and_judges_nothing_and_still_plays(cluster: Commanded):
     trust = Trust(doubted={RENTED: "its gauntlet failed verification"})
     assert takers(cluster, cluster.queued(training()), trust) == {OWN}
     assert takers(cluster, cluster.queued(selfplay()), trust) == {OWN, RENTED, INVITED}
 
 
-def test_a_doubted_machine_of_ones_own_still_works_if_there_is_no_other(cluster: Cluster):
+def test_a_doubted_machine_of_ones_own_still_works_if_there_is_no_other(cluster: Commanded):
     trust = Trust(doubted={OWN: "its disk has lost a net"})
     name = cluster.queued(training())
     assert takers(cluster, name, trust) == {RENTED}
-    alone = Cluster()
-    alone.node(OWN)
+    alone = Commanded("a")
+    alone.join(OWN)
     assert takers(alone, alone.queued(training()), trust) == {OWN}
 
 
-def test_a_job_says_that_it_waits_for_a_machine_that_is_trusted(cluster: Cluster):
+def test_a_job_says_that_it_waits_for_a_machine_that_is_trusted(cluster: Commanded):
     settings = settings_of(jobs={"trained_by": "own"})
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings))
     name = cluster.queued(training(), cores=4)
@@ -118,7 +119,7 @@ def test_a_job_says_that_it_waits_for_a_machine_that_is_trusted(cluster: Cluster
     assert not dispatcher.decide(cluster.state, cluster.now, {OWN: "disk full"}).bodies
 
 
-def test_a_net_is_vouched_for_by_its_maker_if_that_is_ones_own_and_by_people(cluster: Cluster):
+def test_a_net_is_vouched_for_by_its_maker_if_that_is_ones_own_and_by_people(cluster: Commanded):
     gauntlet_of_a_net_made_by(cluster, RENTED)
     assert not is_vouched(cluster.state, A)
     assert not is_vouched(cluster.state, B), "nobody knows it"

@@ -9,7 +9,7 @@ from managers.deciders import voter_policy
 from managers.deciders.voter_policy import VoterPolicy
 from managers.state.commands import Join, TakeRole
 from managers.state.members import LEADER
-from tests.unit.managers.deciding import Cluster
+from tests.commanded import Commanded
 
 NODES = "abcdefghi"
 SILENT_S = 20.0  # after which the leader counts a node as silent
@@ -19,7 +19,7 @@ SILENT_S = 20.0  # after which the leader counts a node as silent
 class Churn:
     """A cluster second by second: machines, the voters that the state wants, and the group that there is."""
 
-    cluster: Cluster = field(default_factory=Cluster)
+    cluster: Commanded = field(default_factory=Commanded)
     policy: VoterPolicy = field(default_factory=VoterPolicy)
     up: set[str] = field(default_factory=set)
     gone_at: dict[str, float] = field(default_factory=dict)

@@ -5,14 +5,14 @@ import pytest
 from managers.deciders.voter_policy import PATIENCE_S, STABLE_S, VoterPolicy, better_leader, choose, waits_for
 from managers.state.commands import Drain, Join, SetVoters, TakeRole
 from managers.state.members import LEADER
-from tests.unit.managers.deciding import Cluster
+from tests.commanded import Commanded
 
 LONG = PATIENCE_S + 1
 
 
-def cluster_of(nodes: str, *, spot: str = "", idle: str = "", deaf: str = "") -> Cluster:
+def cluster_of(nodes: str, *, spot: str = "", idle: str = "", deaf: str = "") -> Commanded:
     """A cluster led by its first node; `deaf` ones cannot be voters."""
-    cluster = Cluster()
+    cluster = Commanded("a")
     for node in nodes:
         address = "" if node in deaf else f"{node}:8771"
         cores = 0 if node in idle else 4
@@ -23,7 +23,7 @@ def cluster_of(nodes: str, *, spot: str = "", idle: str = "", deaf: str = "") ->
     return cluster
 
 
-def wanted(cluster: Cluster, stable: str = "abcdefg", **silent_s: float) -> str:
+def wanted(cluster: Commanded, stable: str = "abcdefg", **silent_s: float) -> str:
     """The voters after one decision."""
     voters = choose(cluster.state, silent_s, {*stable})
     if voters != cluster.state.voters:

@@ -8,45 +8,46 @@ from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.state.commands import Complete, Enqueue, Fail
 from managers.state.tasks import CanaryTask
-from tests.unit.managers.deciding import GAME, A, B, Cluster, blocks_of, settings_of
+from tests.commanded import GAME, A, B, Commanded, canary_outcome
+from tests.game_settings import settings_of
 
 RENTED, OTHER_RENTED, INVITED = "guest.12345678", "guest.87654321", "guest.00123456"
 LOST, EVEN, WON = (0,) * 60, (1,) * 60, (2,) * 600  # games won in each block
 
 
-def reigning(*guests: str) -> Cluster:
+def reigning(*guests: str) -> Commanded:
     """A cluster with the node `a` and some guests, in which B has replaced A."""
-    cluster = Cluster()
+    cluster = Commanded("a")
     for node in ("a", *guests):
-        cluster.node(node)
+        cluster.join(node)
     cluster.crowned(A)
     cluster.crowned(B)
     return cluster
 
 
-def queued(cluster: Cluster) -> str:
+def queued(cluster: Commanded) -> str:
     cluster.later(300)
     task = CanaryTask(game=GAME, model=B, opponents=(A,), games=120, number=cluster.learner().canaries, seed=1)
     return cluster.do(Enqueue(task=task, priority=90)).job
 
 
-def plays(cluster: Cluster, node: str, wins: tuple[int, ...]) -> None:
+def plays(cluster: Commanded, node: str, wins: tuple[int, ...]) -> None:
     job = queued(cluster)
-    cluster.do(Complete(job=job, fence=cluster.leased(job, node), outcome=blocks_of(wins)))
+    cluster.do(Complete(job=job, fence=cluster.running(job, node), outcome=canary_outcome(wins, A)))
 
 
-def fails(cluster: Cluster, node: str, retry_after_s: float | None = None) -> None:
+def fails(cluster: Commanded, node: str, retry_after_s: float | None = None) -> None:
     job = next(iter(cluster.state.jobs.active), None) or queued(cluster)
     cluster.later(1)
-    cluster.do(Fail(job=job, fence=cluster.leased(job, node), reason="it broke", retry_after_s=retry_after_s))
+    cluster.do(Fail(job=job, fence=cluster.running(job, node), reason="it broke", retry_after_s=retry_after_s))
 
 
-def decided(cluster: Cluster, *withdrawn: str) -> Decision:
+def decided(cluster: Commanded, *withdrawn: str) -> Decision:
     manager = RollbackManager(settings_of(), lambda: dict.fromkeys(withdrawn, cluster.now))
     return manager.decide(cluster.state, cluster.now)
 
 
-def rolls_back(cluster: Cluster, *withdrawn: str) -> bool:
+def rolls_back(cluster: Commanded, *withdrawn: str) -> bool:
     return [it.kind for it in decided(cluster, *withdrawn).bodies] == ["roll_back"]
 
 
@@ -110,7 +111,7 @@ def test_the_next_canary_goes_to_another_machine_than_the_guest_that_played_the_
     name = queued(cluster)
     job = cluster.state.jobs.active[name]
     assert set(NodeSelector(cluster.state).refusals(job)) == {RENTED}
-    cluster.done(job.id, blocks_of(EVEN))
+    cluster.done(job.id, canary_outcome(EVEN, A))
     name = queued(cluster)
     assert not NodeSelector(cluster.state).refusals(cluster.state.jobs.active[name])
 
@@ -123,5 +124,5 @@ def test_a_champion_is_tested_again_once_after_a_withdrawal():
     assert not tournament.decide(cluster.state, cluster.now).bodies, "the accuser's clock is ahead"
     (job,) = cluster.follow(tournament.decide(cluster.state, cluster.later(10)))
     assert job.task.games * len(job.task.opponents) >= 64
-    cluster.done(job.id, blocks_of((1,) * 32))
+    cluster.done(job.id, canary_outcome((1,) * 32, A))
     assert not tournament.decide(cluster.state, cluster.later(10)).bodies

@@ -22,7 +22,7 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, Enqueue, HaltAll, Join, ResumeAll
 from managers.state.tasks import SelfplayTask
 from ringrift_core.errors import RulesError
-from tests.loop_states import GAME, NODE
+from tests.commanded import GAME, NODE
 
 BODIES: tuple[Body, ...] = (
     Join(node=NODE, session=1, cores=2),

@@ -17,6 +17,7 @@ from tests.commanded import (
     digest,
     gauntlet_outcome,
     promotion,
+    rating,
     selfplay,
     selfplay_outcome,
     training,
@@ -80,7 +81,7 @@ def test_silent_transitions_are_told_as_nothing(cluster: Told):
 
 def test_events_are_named_after_the_transition_whoever_tells_them(cluster: Told):
     job = cluster.queued(training())
-    cluster.at += 7
+    cluster.now += 7
     result = cluster.do(asked.Complete(job=job, fence=cluster.running(job), outcome=training_outcome(A)))
     names = [(event.event_id, event.source, event.at) for event in cluster.events]
     assert names == [(f"{result.seq}.{index}", "cluster", START + 7) for index in range(3)]
@@ -131,12 +132,12 @@ def test_a_training_that_begins(cluster: Told):
     fence = cluster.leased(job)
     assert cluster.told(asked.Start(job=job, fence=fence)) == [
         ("WORK_STARTED", {**work(job, "training"), "node_id": "n1", "fence": fence}),
-        ("TRAINING_STARTED", {"config_key": GAME, "job_id": job, "node_id": "n1", "steps": 100, "samples": 10}),
+        ("TRAINING_STARTED", {"config_key": GAME, "job_id": job, "node_id": "n1", "steps": 100, "samples": 1000}),
     ]
 
 
 def test_a_gauntlet_that_begins(cluster: Told):
-    job = cluster.gauntlet(A)
+    job = cluster.candidate(A)
     fence = cluster.leased(job)
     told = cluster.told(asked.Start(job=job, fence=fence))
     assert told[1:] == [("EVALUATION_STARTED", {"config_key": GAME, "job_id": job, "model_sha256": A})]
@@ -153,7 +154,7 @@ def test_selfplay_and_canaries_begin_as_work_alone(cluster: Told, kind):
 def test_selfplay_that_is_done(cluster: Told):
     job = cluster.queued(selfplay())
     fence = cluster.running(job)
-    cluster.at += 60
+    cluster.now += 60
     assert cluster.told(asked.Complete(job=job, fence=fence, outcome=selfplay_outcome())) == [
         ("WORK_COMPLETED", {**work(job, "selfplay"), "node_id": "n1", "duration_seconds": 60})
     ]
@@ -162,7 +163,7 @@ def test_selfplay_that_is_done(cluster: Told):
 def test_a_training_that_is_done(cluster: Told):
     job = cluster.queued(training(gate=GateForm()))
     fence = cluster.running(job)
-    cluster.at += 100
+    cluster.now += 100
     made = training_outcome(A).model_copy(update={"losses": {"total": 2.5, "policy": 1.5}})
     told = dict(cluster.told(asked.Complete(job=job, fence=fence, outcome=made)))
     assert list(told) == ["WORK_COMPLETED", "TRAINING_COMPLETED", "CURRENT_NET_CHANGED", "WORK_QUEUED"]
@@ -176,16 +177,17 @@ def test_a_training_that_is_done(cluster: Told):
 
 def test_what_is_not_known_of_a_job_is_left_out(cluster: Told):
     job = cluster.queued(training())
-    told = dict(cluster.told(asked.Complete(job=job, fence=cluster.leased(job), outcome=training_outcome(A))))
+    outcome = training_outcome(A).model_copy(update={"losses": {}})
+    told = dict(cluster.told(asked.Complete(job=job, fence=cluster.leased(job), outcome=outcome)))
     assert "duration_seconds" not in told["WORK_COMPLETED"], "nobody said when it began"
     assert "final_loss" not in told["TRAINING_COMPLETED"]
 
 
 def test_a_gauntlet_that_was_passed(cluster: Told):
     cluster.crowned(A)
-    job = cluster.gauntlet(B)
+    job = cluster.candidate(B)
     fence = cluster.running(job)
-    told = dict(cluster.told(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome(rated=B))))
+    told = dict(cluster.told(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome(ratings=(rating(B),)))))
     assert list(told) == ["WORK_COMPLETED", "EVALUATION_COMPLETED", "ELO_UPDATED"]
     assert told["EVALUATION_COMPLETED"] == {
         "config_key": GAME, "model_sha256": B, "job_id": job, "games_played": 40, "passed": True, "elo": 1300.5,
@@ -195,7 +197,7 @@ def test_a_gauntlet_that_was_passed(cluster: Told):
 
 @pytest.mark.parametrize("verdict", ["failed", "undecided"])
 def test_a_gauntlet_that_was_not_passed_is_no_promotion(cluster: Told, verdict):
-    job = cluster.gauntlet(A)
+    job = cluster.candidate(A)
     body = asked.Complete(job=job, fence=cluster.leased(job), outcome=gauntlet_outcome(verdict))
     told = dict(cluster.told(body))
     assert list(told) == ["WORK_COMPLETED", "EVALUATION_COMPLETED", "MODEL_PROMOTION_FAILED"]
@@ -213,7 +215,7 @@ def test_each_opponent_of_a_gauntlet_has_its_rate_and_anchors_are_not_taken_for_
         row.model_copy(update={"opponent": who, "share": share, "sha256": digest(number)})
         for number, (who, share) in enumerate([("random", 0.9), ("heuristic", 0.8), ("champion", 0.7), ("anchor", 0.6)])
     )
-    job = cluster.gauntlet(A)
+    job = cluster.candidate(A)
     outcome = outcome.model_copy(update={"rows": rows})
     told = dict(cluster.told(asked.Complete(job=job, fence=cluster.leased(job), outcome=outcome)))
     payload = told["EVALUATION_COMPLETED"]
@@ -317,7 +319,7 @@ def test_counted_games_are_told_as_those_that_are_new(cluster: Told):
 
 def test_another_current_net_says_which_one_it_replaces(cluster: Told):
     cluster.crowned(A)
-    job = cluster.gauntlet(B)
+    job = cluster.candidate(B)
     qualify = asked.Qualify(job=job, fence=cluster.leased(job), games=64, wins=40)
     payload = {"config_key": GAME, "model_sha256": B, "previous_sha256": A}
     assert cluster.told(qualify) == [("CURRENT_NET_CHANGED", payload)]
@@ -325,17 +327,17 @@ def test_another_current_net_says_which_one_it_replaces(cluster: Told):
 
 def test_a_promotion_says_who_is_better_by_how_much(cluster: Told):
     cluster.crowned(A)
-    job = cluster.gauntlet(B)
+    job = cluster.candidate(B)
     outcome = gauntlet_outcome(result="b" * 16)
     ratings = tuple(AgentRating(sha256=net, sims=64, elo=elo, margin=5) for net, elo in ((A, 1300.0), (B, 1350.0)))
     outcome = outcome.model_copy(update={"ratings": ratings})
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=outcome))
-    cluster.at += 9
+    cluster.now += 9
     assert cluster.told(promotion(B, expected=A, evidence="b" * 16)) == [
         (
             "MODEL_PROMOTED",
             {
-                "config_key": GAME, "model_sha256": B, "model_path": f"models/canonical_{GAME}.pth", "version": 1,
+                "config_key": GAME, "model_sha256": B, "model_path": f"models/canonical_{GAME}.pth", "version": 2,
                 "new_elo": 1350, "previous_elo": 1300, "elo_delta": 50, "promoted_at": START + 9, "supersedes": A,
                 "forced": False,
             },

@@ -11,7 +11,7 @@ from managers.events.event_journal import EventFilter
 from managers.events.event_text import text_of, weight_of
 from managers.events.events import EVENTS, make_event
 from managers.events.outcomes import Weight
-from tests.loop_states import GAME, digest
+from tests.commanded import GAME, digest
 
 VALUES: dict[str, object] = {
     "config_key": GAME, "severity": "minor", "trigger": "manual", "passed": True, "weights": {GAME: 1.0},

@@ -18,16 +18,7 @@ from managers.state.jobs import Job
 from managers.state.ports import Report
 from managers.state.tasks import GateForm, GauntletTask, Task
 from ringrift_core.errors import RulesError
-from tests.commanded import (
-    GAME,
-    Commanded,
-    canary,
-    digest,
-    gauntlet_outcome,
-    selfplay,
-    training,
-    training_outcome,
-)
+from tests.commanded import GAME, Commanded, canary, digest, gauntlet_outcome, selfplay, training, training_outcome
 from tests.unit.managers.told import everything, short
 
 A, B = digest(10), digest(11)
@@ -80,7 +71,7 @@ def test_a_transition_that_cannot_be_told_is_logged_and_left_out(caplog: pytest.
     node, cluster = Node(), Commanded()
     outcome = gauntlet_outcome()
     impossible = outcome.rows[0].model_copy(update={"wins": 41})  # of 40
-    name = cluster.gauntlet(A)
+    name = cluster.candidate(A)
     fence, before = cluster.leased(name), cluster.state
     outcome = outcome.model_copy(update={"rows": (impossible,)})
     result = cluster.do(asked.Complete(job=name, fence=fence, outcome=outcome))

@@ -14,8 +14,9 @@ from managers.state.commands import CountData
 from managers.state.learners import DataCount
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
 from ringrift_core.selfplay.shard_index import ShardIndex
+from tests.commanded import GAME, START, Commanded
 from tests.exchange_files import put_shard
-from tests.unit.managers.deciding import BEGAN, GAME, Cluster, settings_of
+from tests.game_settings import settings_of
 
 
 @pytest.fixture
@@ -28,10 +29,10 @@ def folder(tmp_path: Path) -> NodeFolder:
 
 def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeFolder):
     """Or nobody knows why new games do not count."""
-    settings, cluster = settings_of(GAME), Cluster()
+    settings, cluster = settings_of(GAME), Commanded("a")
     counter = DataCounter(settings, folder)
     assert counter.decide(cluster.state).waits == ()
-    cluster.node(settings.node.node_id)
+    cluster.join(settings.node.node_id)
     cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
     decision = counter.decide(cluster.state)
     assert decision.bodies == ()
@@ -40,7 +41,7 @@ def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeF
 
 def test_files_of_killed_writers_are_removed_an_hour_after_their_last_change(folder: NodeFolder):
     """A writer that lives needs its own for a moment."""
-    old, new = BEGAN - LEFTOVER_AGE_S, BEGAN - LEFTOVER_AGE_S + 1
+    old, new = START - LEFTOVER_AGE_S, START - LEFTOVER_AGE_S + 1
     places = (folder.shards(GAME), folder.results(GAME), folder.gauntlets(GAME))
     dead = [place / ".tmp-a.json-00" for place in places]
     alone, kept = folder.shards(GAME) / f"{'0' * 16}.npz", folder.shards(GAME) / ".tmp-b"
@@ -48,12 +49,12 @@ def test_files_of_killed_writers_are_removed_an_hour_after_their_last_change(fol
     for path, at in (*((path, old) for path in (*dead, alone, finished)), (kept, new)):
         path.touch()
         os.utime(path, (at, at))
-    assert DataCounter(settings_of(GAME), folder).discard_leftovers(BEGAN) == 4
+    assert DataCounter(settings_of(GAME), folder).discard_leftovers(START) == 4
     assert [path for path in (*dead, alone, kept, finished) if path.exists()] == [kept, finished]
 
 
 def test_only_announced_shards_count_and_fetched_ones_never(folder: NodeFolder):
-    settings, cluster = settings_of(GAME), Cluster()
+    settings, cluster = settings_of(GAME), Commanded("a")
     counter = DataCounter(settings, folder)
     first, second = (put_shard(folder.shards(GAME), bytes([number]), rows=10 * (number + 1)) for number in range(2))
     put_shard(folder.fetched_shards(GAME), b"of another node", rows=1000)
@@ -70,11 +71,11 @@ def test_only_announced_shards_count_and_fetched_ones_never(folder: NodeFolder):
 def test_very_many_new_shards_are_counted_in_several_passes(folder: NodeFolder, monkeypatch: pytest.MonkeyPatch):
     """A pass that takes minutes would be taken for one that hangs."""
     monkeypatch.setattr(data_counter, "SCANNED_MAX", 2)
-    settings, cluster = settings_of(GAME), Cluster()
+    settings, cluster = settings_of(GAME), Commanded("a")
     counter = DataCounter(settings, folder)
     for number in range(5):
         put_shard(folder.shards(GAME), bytes([number]))
-    os.utime(folder.shards(GAME), (BEGAN, BEGAN))
+    os.utime(folder.shards(GAME), (START, START))
     counts = [sum(body.count.games for body in counter.decide(cluster.state).bodies) for _ in range(4)]
     assert counts == [4, 8, 10, 10]
 
@@ -84,7 +85,7 @@ def test_a_folder_is_listed_again_only_when_it_has_changed(folder: NodeFolder, m
     scans, announced = [], frozenset[str]()
     scan = ShardIndex.scan
     monkeypatch.setattr(ShardIndex, "scan", lambda index, path, most: scans.append(path) or scan(index, path, most))
-    cluster, counter = Cluster(), DataCounter(settings_of(GAME), folder, lambda _game: announced)
+    cluster, counter = Commanded("a"), DataCounter(settings_of(GAME), folder, lambda _game: announced)
 
     def count() -> int:
         before = len(scans)
@@ -92,7 +93,7 @@ def test_a_folder_is_listed_again_only_when_it_has_changed(folder: NodeFolder, m
         return len(scans) - before
 
     def settle(minute: int) -> None:
-        os.utime(folder.shards(GAME), (BEGAN, BEGAN + 60 * minute))
+        os.utime(folder.shards(GAME), (START, START + 60 * minute))
 
     assert (count(), count()) == (1, 1), "it has just changed: a shard may still come without a new time"
     settle(1)
@@ -106,11 +107,11 @@ def test_a_folder_is_listed_again_only_when_it_has_changed(folder: NodeFolder, m
 
 
 def test_shards_that_wait_for_a_copy_are_told(folder: NodeFolder):
-    settings, cluster = settings_of(GAME), Cluster()
+    settings, cluster = settings_of(GAME), Commanded("a")
     counter = DataCounter(settings, folder)
     put_shard(folder.shards(GAME), b"games")
     counter.announced = lambda _game: frozenset()
-    cluster.node(settings.node.node_id)
+    cluster.join(settings.node.node_id)
     cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
     assert (
         counter.decide(cluster.state).waits[0].why == "1 shards will be counted once another node has verified a copy"
@@ -123,15 +124,15 @@ def test_what_was_begun_to_be_fetched_goes_after_a_day(folder: NodeFolder):
         room.mkdir(parents=True)
         for name, age_s in (("old.part", INCOMING_AGE_S), ("new.part", INCOMING_AGE_S - 1)):
             (room / name).touch()
-            os.utime(room / name, (BEGAN - age_s, BEGAN - age_s))
-    assert counter.discard_leftovers(BEGAN) == 2
+            os.utime(room / name, (START - age_s, START - age_s))
+    assert counter.discard_leftovers(START) == 2
     assert [path.name for path in folder.incoming.iterdir()] == ["new.part"]
 
 
 def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder):
     """Voters refuse the reports of guests, except those of earlier releases."""
-    settings, cluster, guest = settings_of(GAME), Cluster(), "guest.0123abcd"
-    cluster.node(guest)
+    settings, cluster, guest = settings_of(GAME), Commanded("a"), "guest.0123abcd"
+    cluster.join(guest)
     made = {guest: DataCount(games=5, rows=50), "guest.ffffffff": DataCount(games=7, rows=70)}
     counter = DataCounter(settings, folder, guests=lambda _game: made)
     assert counter.decide(cluster.state).bodies == (CountData(game=GAME, node=guest, count=made[guest]),)
@@ -141,19 +142,19 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder)
     put_shard(folder.shards(GAME), b"games")
     node = settings.node.model_copy(update={"node_id": guest})
     own = DataCounter(settings.model_copy(update={"node": node}), folder, guests=lambda _game: made)
-    cluster.node("guest.ffffffff")
+    cluster.join("guest.ffffffff")
     cluster.do(CountData(game=GAME, node="guest.ffffffff", count=DataCount(games=1)))
-    assert [len(own.decide(Cluster().state).bodies) for _ in range(3)] == [1, 0, 0]
+    assert [len(own.decide(Commanded("a").state).bodies) for _ in range(3)] == [1, 0, 0]
 
 
 @pytest.mark.parametrize(("members", "is_paced"), [(data_counter.UNPACED_MAX, False), (200, True)])
 def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
     folder: NodeFolder, monkeypatch: pytest.MonkeyPatch, members: int, is_paced: bool
 ):
-    settings, cluster, now = settings_of(GAME), Cluster(), [1000.0]
+    settings, cluster, now = settings_of(GAME), Commanded("a"), [1000.0]
     monkeypatch.setattr(data_counter, "time", SimpleNamespace(monotonic=lambda: now[0], time_ns=time.time_ns))
     for name in (settings.node.node_id, *(f"n{number}" for number in range(1, members))):
-        cluster.node(name)
+        cluster.join(name)
     counter = DataCounter(settings, folder)
     put_shard(folder.shards(GAME), b"one")
     cluster.do(*counter.decide(cluster.state).bodies)

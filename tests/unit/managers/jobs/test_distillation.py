@@ -17,7 +17,7 @@ from managers.state.members import DISTILLATION_LEADER
 from managers.state.ports import EndCause
 from managers.state.proposer import Proposer
 from managers.state.tasks import TrainingTask
-from tests.unit.managers.deciding import GAME, A, B, Cluster
+from tests.commanded import GAME, A, B, Commanded
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, until
 
 SMALL = "5" * 64
@@ -30,7 +30,7 @@ TRAINED = {
 class Trainer(Node):
     """A node whose champion is larger than `nano`."""
 
-    def __init__(self, root: Path, cluster: Cluster) -> None:
+    def __init__(self, root: Path, cluster: Commanded) -> None:
         super().__init__(root, cluster)
         self.arch = "micro"
         write = Proposer(self.consensus, "a/1/DISTILLATION", lambda: cluster.now).propose_once
@@ -70,11 +70,11 @@ def succeed(child: FakeChild) -> None:
 
 
 @pytest.fixture
-def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Commanded:
     monkeypatch.setattr(distillation, "CHECK_S", 0.001)
-    made = Cluster()
-    made.node()
-    made.data(1000)
+    made = Commanded("a")
+    made.join()
+    made.counted(1000)
     made.crowned(A)
     return made
 
@@ -83,7 +83,7 @@ def run(test: Coroutine[None, None, None]) -> None:
     asyncio.run(test)
 
 
-def test_the_first_one_comes_at_once_and_others_a_day_later_after_another_champion(tmp_path: Path, cluster: Cluster):
+def test_the_first_one_comes_at_once_and_others_a_day_later_after_another_champion(tmp_path: Path, cluster: Commanded):
     node = Trainer(tmp_path, cluster)
 
     async def test() -> None:
@@ -105,7 +105,7 @@ def test_the_first_one_comes_at_once_and_others_a_day_later_after_another_champi
     run(test())
 
 
-def test_there_is_none_without_a_larger_champion_or_room_for_jobs(tmp_path: Path, cluster: Cluster):
+def test_there_is_none_without_a_larger_champion_or_room_for_jobs(tmp_path: Path, cluster: Commanded):
     node = Trainer(tmp_path, cluster)
 
     async def test() -> None:
@@ -120,9 +120,9 @@ def test_there_is_none_without_a_larger_champion_or_room_for_jobs(tmp_path: Path
     run(test())
 
 
-def test_it_rests_while_another_node_has_the_role_and_while_the_cluster_is_halted(tmp_path: Path, cluster: Cluster):
+def test_it_rests_while_another_node_has_the_role_and_while_the_cluster_is_halted(tmp_path: Path, cluster: Commanded):
     node = Trainer(tmp_path, cluster)
-    cluster.node("b")
+    cluster.join("b")
 
     async def test() -> None:
         cluster.do(TakeRole(role=DISTILLATION_LEADER, node="b", session=1, lease_s=100.0))
@@ -142,7 +142,7 @@ def test_it_rests_while_another_node_has_the_role_and_while_the_cluster_is_halte
     run(test())
 
 
-def test_one_that_fails_is_tried_again_after_an_hour(tmp_path: Path, cluster: Cluster):
+def test_one_that_fails_is_tried_again_after_an_hour(tmp_path: Path, cluster: Commanded):
     node = Trainer(tmp_path, cluster)
 
     async def test() -> None:
@@ -156,7 +156,7 @@ def test_one_that_fails_is_tried_again_after_an_hour(tmp_path: Path, cluster: Cl
     run(test())
 
 
-def test_its_task_is_a_training_from_nothing_without_a_gate(cluster: Cluster, tmp_path: Path):
+def test_its_task_is_a_training_from_nothing_without_a_gate(cluster: Commanded, tmp_path: Path):
     node = Trainer(tmp_path, cluster)
     task = TrainingCoordinator(node.manager.host.settings).distillation_task(cluster.state, GAME, "nano")
     assert isinstance(task, TrainingTask)

@@ -6,7 +6,7 @@ import pytest
 
 from managers.jobs.gpu_grants import GIB, REST_S, GpuGrants, device_trouble, devices_of
 from managers.runtime.gpu_probe import Gpu
-from tests.unit.managers.deciding import A, selfplay, training
+from tests.commanded import A, selfplay, training
 
 
 class Clock:

@@ -19,9 +19,10 @@ from managers.state.jobs import Job
 from managers.state.machine import StateMachine
 from managers.state.ports import EndCause, Ending, JobInputs, LaunchError, Leftover, NoJobInputs, Order, Report, Usage
 from managers.state.proposer import Proposer
-from managers.state.tasks import CanaryTask, GateForm
+from managers.state.tasks import CanaryTask
 from ringrift_core.errors import StorageError
-from tests.unit.managers.deciding import GAME, A, B, Cluster, selfplay, settings_of, training
+from tests.commanded import GAME, A, B, Commanded, selfplay, training
+from tests.game_settings import settings_of
 from tests.unit.managers.splitting import PLAYED as PART
 from tests.unit.managers.splitting import Splitting
 from tests.virtual_time import run_virtual
@@ -35,7 +36,7 @@ STUCK_S = 1e6
 class State:
     """A consensus over a cluster that was made elsewhere; it refuses to write what it is told to refuse."""
 
-    cluster: Cluster
+    cluster: Commanded
     refuses: Callable[[Body], bool] = lambda _: False
     bodies: list[Body] = field(default_factory=list)  # that were asked for
     slow_s: float = 0.0  # that a write takes
@@ -114,7 +115,7 @@ class FakeLauncher:
 class Node:
     """A job manager with all that is around it."""
 
-    def __init__(self, root: Path, cluster: Cluster, inputs: JobInputs | None = None, **sections: Any) -> None:
+    def __init__(self, root: Path, cluster: Commanded, inputs: JobInputs | None = None, **sections: Any) -> None:
         self.consensus = State(cluster)
         self.launcher = FakeLauncher()
         self.reports: list[Report] = []
@@ -163,18 +164,18 @@ def run(main: Callable[[asyncio.TaskGroup], Coroutine[Any, Any, None]]) -> None:
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
-    made.node()
+def cluster() -> Commanded:
+    made = Commanded("a")
+    made.join()
     return made
 
 
-def assigned(cluster: Cluster, name: str) -> str:
-    cluster.leased(name)
+def assigned(cluster: Commanded, name: str) -> str:
+    cluster.running(name)
     return name
 
 
-def test_a_job_that_is_done_is_completed(tmp_path: Path, cluster: Cluster):
+def test_a_job_that_is_done_is_completed(tmp_path: Path, cluster: Commanded):
     node, name = Node(tmp_path, cluster), assigned(cluster, cluster.queued(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
@@ -188,7 +189,7 @@ def test_a_job_that_is_done_is_completed(tmp_path: Path, cluster: Cluster):
     run(main)
 
 
-def test_a_job_that_could_not_be_given_back_goes_on_after_the_halt_and_is_completed(tmp_path: Path, cluster: Cluster):
+def test_a_job_that_could_not_be_given_back_goes_on_after_the_halt_and_is_completed(tmp_path: Path, cluster: Commanded):
     """It is run again under its fence; commands of the second run are no repetitions of those of the first."""
     node, name = Node(tmp_path, cluster), cluster.queued(selfplay())
     cluster.do(Assign(job=name, node="a", session=1))
@@ -211,7 +212,7 @@ def test_a_job_that_could_not_be_given_back_goes_on_after_the_halt_and_is_comple
     run(main)
 
 
-def test_in_a_pause_jobs_are_given_back_at_once_and_new_ones_do_not_begin(tmp_path: Path, cluster: Cluster):
+def test_in_a_pause_jobs_are_given_back_at_once_and_new_ones_do_not_begin(tmp_path: Path, cluster: Commanded):
     node, name = Node(tmp_path, cluster), assigned(cluster, cluster.queued(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
@@ -228,7 +229,7 @@ def test_in_a_pause_jobs_are_given_back_at_once_and_new_ones_do_not_begin(tmp_pa
     run(main)
 
 
-def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, cluster: Cluster):
+def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, cluster: Commanded):
     node, name = Node(tmp_path, cluster), assigned(cluster, cluster.queued(selfplay()))
     node.launcher.stuck = True
 
@@ -250,7 +251,7 @@ def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, c
 
 @pytest.mark.parametrize(("device", "found"), [("GPU-a", False), ("cpu", True)])
 def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
-    tmp_path: Path, cluster: Cluster, caplog, device: str, found: bool
+    tmp_path: Path, cluster: Commanded, caplog, device: str, found: bool
 ):
     cluster.crowned(A)
     node = Node(tmp_path, cluster)
@@ -274,9 +275,9 @@ def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
 
 
 @pytest.mark.parametrize(("games", "wins"), [(0, 0), (64, -1), (10**30, 1), (True, True)])
-def test_a_report_that_qualifies_nobody_hurts_nobody(tmp_path: Path, cluster: Cluster, games: int, wins: int):
+def test_a_report_that_qualifies_nobody_hurts_nobody(tmp_path: Path, cluster: Commanded, games: int, wins: int):
     cluster.crowned(A)
-    cluster.candidate(B, gate=GateForm())
+    cluster.candidate(B)
     node, name = Node(tmp_path, cluster), assigned(cluster, cluster.gauntlet().id)
 
     async def main(group: asyncio.TaskGroup) -> None:
@@ -295,7 +296,7 @@ def test_a_part_is_run_within_its_limits_and_completed(tmp_path: Path):
     cluster.member("b")
     whole = cluster.gauntlet()
     cluster.do(Release(job=whole.id, fence=cluster.fence, reason="to another node"))
-    cluster.leased(whole.id, "b")
+    cluster.running(whole.id, "b")
     part = cluster.part()
     node, name = Node(tmp_path, cluster), assigned(cluster, part)
 
@@ -311,8 +312,8 @@ def test_a_part_is_run_within_its_limits_and_completed(tmp_path: Path):
     run(main)
 
 
-def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path: Path, cluster: Cluster, caplog):
-    cluster.candidate(B, gate=GateForm())
+def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path: Path, cluster: Commanded, caplog):
+    cluster.candidate(B)
     node, name = Node(tmp_path, cluster), assigned(cluster, cluster.gauntlet().id)
 
     async def main(group: asyncio.TaskGroup) -> None:
@@ -332,7 +333,7 @@ def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path
     ("cause", "gpu_fails"), [(None, False), (EndCause.KILLED, False), (EndCause.FAILED, True), (EndCause.FAILED, False)]
 )
 def test_a_canary_that_the_machine_hindered_says_nothing_of_the_champion(
-    tmp_path: Path, cluster: Cluster, cause: EndCause | None, gpu_fails: bool
+    tmp_path: Path, cluster: Commanded, cause: EndCause | None, gpu_fails: bool
 ):
     cluster.crowned(A)
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
@@ -356,15 +357,15 @@ def test_a_canary_that_the_machine_hindered_says_nothing_of_the_champion(
     run(main)
 
 
-def test_the_pause_before_another_attempt_ends(tmp_path: Path, cluster: Cluster):
+def test_the_pause_before_another_attempt_ends(tmp_path: Path, cluster: Commanded):
     """However patient the settings are: a pause that no command can say would end the node."""
     node = Node(tmp_path, cluster, jobs={"backoff_seconds": 3600, "attempts_max": 100})
     name = cluster.do(Enqueue(task=selfplay(), priority=50, attempts_max=100)).job or ""
     for _ in range(12):
         cluster.later(1e6)
-        cluster.do(Fail(job=name, fence=cluster.leased(name), reason="it broke"))
+        cluster.do(Fail(job=name, fence=cluster.running(name), reason="it broke"))
     cluster.later(1e6)
-    cluster.leased(name)
+    cluster.running(name)
 
     async def main(group: asyncio.TaskGroup) -> None:
         (await node.started(group)).end(EndCause.FAILED, "it broke")
@@ -374,7 +375,7 @@ def test_the_pause_before_another_attempt_ends(tmp_path: Path, cluster: Cluster)
     run(main)
 
 
-def test_a_node_ends_while_its_log_cannot_be_written(tmp_path: Path, cluster: Cluster):
+def test_a_node_ends_while_its_log_cannot_be_written(tmp_path: Path, cluster: Commanded):
     node = Node(tmp_path, cluster)
     assigned(cluster, cluster.queued(selfplay()))
 
@@ -390,7 +391,9 @@ def test_a_node_ends_while_its_log_cannot_be_written(tmp_path: Path, cluster: Cl
     run(main)
 
 
-def test_a_node_that_ends_waits_for_a_write_that_can_come_and_not_for_one_that_cannot(tmp_path: Path, cluster: Cluster):
+def test_a_node_that_ends_waits_for_a_write_that_can_come_and_not_for_one_that_cannot(
+    tmp_path: Path, cluster: Commanded
+):
     ends: dict[str, float] = {}
 
     async def end(node: Node, trouble: str) -> None:
@@ -409,7 +412,7 @@ def test_a_node_that_ends_waits_for_a_write_that_can_come_and_not_for_one_that_c
     assert ends["no majority"] <= 2 * END_S
 
 
-def test_a_node_ends_although_a_process_does_not(tmp_path: Path, cluster: Cluster):
+def test_a_node_ends_although_a_process_does_not(tmp_path: Path, cluster: Commanded):
     node = Node(tmp_path, cluster)
     node.launcher.stuck = True
     name = assigned(cluster, cluster.queued(selfplay()))
@@ -426,7 +429,7 @@ def test_a_node_ends_although_a_process_does_not(tmp_path: Path, cluster: Cluste
 
 @pytest.mark.parametrize(("parent", "gpus", "threads"), [(None, 0, 9), (A, 0, 2), (A, 1, FEEDING), (A, 2, 2 * FEEDING)])
 def test_a_first_run_and_one_on_gpus_may_have_more_threads_than_cores(
-    tmp_path: Path, cluster: Cluster, parent, gpus, threads
+    tmp_path: Path, cluster: Commanded, parent, gpus, threads
 ):
     task = training(parent=parent).model_copy(update={"size": None if parent else "nano", "batch": 2048})
     assigned(cluster, cluster.queued(task, cores=2))
@@ -443,7 +446,7 @@ def test_a_first_run_and_one_on_gpus_may_have_more_threads_than_cores(
     run(main)
 
 
-def test_a_job_is_granted_no_more_cores_than_the_node_has(tmp_path: Path, cluster: Cluster, caplog):
+def test_a_job_is_granted_no_more_cores_than_the_node_has(tmp_path: Path, cluster: Commanded, caplog):
     node, name = Node(tmp_path, cluster), assigned(cluster, cluster.queued(training(parent=A), cores=64))
 
     async def main(group: asyncio.TaskGroup) -> None:
@@ -474,7 +477,7 @@ class Inputs:
             raise LaunchError(self.error)
 
 
-def test_a_job_starts_when_what_it_needs_is_here(tmp_path: Path, cluster: Cluster):
+def test_a_job_starts_when_what_it_needs_is_here(tmp_path: Path, cluster: Commanded):
     node = Node(tmp_path, cluster)
     node.inputs = inputs = Inputs()
     assigned(cluster, cluster.do(Enqueue(task=selfplay(), priority=50)).job or "")
@@ -491,7 +494,7 @@ def test_a_job_starts_when_what_it_needs_is_here(tmp_path: Path, cluster: Cluste
     run(main)
 
 
-def test_a_net_that_nobody_has_hinders_the_job_and_says_nothing_of_a_champion(tmp_path: Path, cluster: Cluster):
+def test_a_net_that_nobody_has_hinders_the_job_and_says_nothing_of_a_champion(tmp_path: Path, cluster: Commanded):
     cluster.crowned(A)
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
     name = assigned(cluster, cluster.do(Enqueue(task=task, priority=90)).job or "")
@@ -509,7 +512,7 @@ def test_a_net_that_nobody_has_hinders_the_job_and_says_nothing_of_a_champion(tm
     run(main)
 
 
-def test_a_job_that_is_taken_away_while_its_inputs_come_stops_at_once(tmp_path: Path, cluster: Cluster):
+def test_a_job_that_is_taken_away_while_its_inputs_come_stops_at_once(tmp_path: Path, cluster: Commanded):
     node = Node(tmp_path, cluster)
     node.inputs = inputs = Inputs()
     name = assigned(cluster, cluster.do(Enqueue(task=selfplay(), priority=50)).job or "")

@@ -8,7 +8,7 @@ from pydantic import ValidationError
 from managers.jobs.job_meter import FINISH_S, JobMeter
 from managers.jobs.job_progress import JobGauge, progress_of
 from managers.state.tasks import CanaryTask, GateForm, GauntletTask, SelfplayTask, Task, TrainingTask
-from tests.loop_states import GAME, digest
+from tests.commanded import GAME, digest
 
 TRAINING = TrainingTask(game=GAME, seed=1, steps=1500, rows_made=1, games_made=1)
 GAUNTLET = GauntletTask(game=GAME, candidate=digest(1), champion=None, candidate_number=1, seed=1, form=GateForm())

@@ -28,7 +28,7 @@ from ringrift_core.jobs.spec import (
     SelfplaySpec,
     TrainingSpec,
 )
-from tests.unit.managers.deciding import GAME, A, B, C
+from tests.commanded import GAME, A, B, C
 
 FOLDER = NodeFolder(Path("/data"))
 

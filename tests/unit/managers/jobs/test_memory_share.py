@@ -6,7 +6,8 @@ from managers.jobs import memory_share as under_test
 from managers.jobs.memory_share import GIB, PLANNED_SHARE, memory_share
 from managers.runtime.resource_watch import SLURM_CORE_BYTES
 from ringrift_core.capacity import Memory
-from tests.unit.managers.deciding import GAME, settings_of
+from tests.commanded import GAME
+from tests.game_settings import settings_of
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.ports import EndCause
 from ringrift_core.errors import RulesError
-from tests.unit.managers.deciding import A, B, Cluster, selfplay
+from tests.commanded import A, B, Commanded, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, assigned, run, until
 
 
@@ -39,7 +39,7 @@ class Inputs:
 class Learning(Node):
     """A node with a net that plays, to which others follow."""
 
-    def __init__(self, root: Path, cluster: Cluster) -> None:
+    def __init__(self, root: Path, cluster: Commanded) -> None:
         self.folder = NodeFolder(root)
         self.inputs = Inputs(self.folder)
         super().__init__(root, cluster, self.inputs)
@@ -61,9 +61,9 @@ class Learning(Node):
 
 def play(root: Path, jobs: int, main: Callable[[Learning, Inputs, asyncio.TaskGroup], Awaitable[None]]) -> None:
     """Run `main` beside jobs by net A; at its end they end."""
-    cluster = Cluster()
-    cluster.node()
-    cluster.candidate(A)
+    cluster = Commanded("a")
+    cluster.join()
+    cluster.trained(A)
     node = Learning(root, cluster)
 
     async def whole(group: asyncio.TaskGroup) -> None:
@@ -83,7 +83,7 @@ def test_jobs_play_with_the_next_net_as_soon_as_it_is_here(tmp_path: Path):
     async def main(node: Learning, inputs: Inputs, group: asyncio.TaskGroup) -> None:
         await node.looks(group, 3)
         assert inputs.asked == []
-        node.consensus.cluster.candidate(B)
+        node.consensus.cluster.trained(B)
         await node.looks(group, 3)
         assert [node.plays(child) for child in node.launcher.children] == [node.folder.net(A)] * 2
         inputs.come.set()
@@ -100,7 +100,7 @@ def test_a_net_that_cannot_be_fetched_is_logged_once_and_asked_for_again(
     async def main(node: Learning, inputs: Inputs, group: asyncio.TaskGroup) -> None:
         inputs.error = "net bbbb was not found on n2"
         inputs.come.set()
-        node.consensus.cluster.candidate(B)
+        node.consensus.cluster.trained(B)
         await node.looks(group, 2 * RETRY_S + 10)
         assert inputs.asked == [B] * 3
         assert caplog.text.count(inputs.error) == 1
@@ -113,15 +113,15 @@ def test_a_net_that_cannot_be_fetched_is_logged_once_and_asked_for_again(
 
 
 def test_a_node_that_ends_does_not_wait_for_a_net(tmp_path: Path):
-    cluster = Cluster()
-    cluster.node()
-    cluster.candidate(A)
+    cluster = Commanded("a")
+    cluster.join()
+    cluster.trained(A)
     node = Learning(tmp_path, cluster)
     assigned(cluster, cluster.queued(selfplay(model=A)))
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.started(group)
-        cluster.candidate(B)
+        cluster.trained(B)
         await node.looks(group, 3)
         assert node.inputs.asked == [B]
         await node.manager.close(cluster.state)
@@ -130,14 +130,14 @@ def test_a_node_that_ends_does_not_wait_for_a_net(tmp_path: Path):
 
 
 def test_the_heuristic_has_no_next_net(tmp_path: Path):
-    cluster = Cluster()
-    cluster.node()
+    cluster = Commanded("a")
+    cluster.join()
     node = Learning(tmp_path, cluster)
     assigned(cluster, cluster.queued(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        cluster.candidate(A)
+        cluster.trained(A)
         await node.looks(group, 3)
         assert node.inputs.asked == []
         assert json.loads(child.order.spec)["model"] == "heuristic"

@@ -11,7 +11,7 @@ from managers.runtime.gpu_probe import Gpu
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll
 from managers.state.ports import EndCause
-from tests.unit.managers.deciding import A, B, Cluster, selfplay
+from tests.commanded import A, B, Commanded, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, assigned, run, until
 
 TROUBLE = "the raft process has not responded for 11 s"
@@ -20,7 +20,7 @@ TROUBLE = "the raft process has not responded for 11 s"
 class Alone(Node):
     """A node with a core, whose consensus has trouble at times."""
 
-    def __init__(self, root: Path, cluster: Cluster) -> None:
+    def __init__(self, root: Path, cluster: Commanded) -> None:
         super().__init__(root, cluster)
         self.now = 0.0
         self.own = OwnSelfplay(self.manager, self.machine, lambda: self.now)
@@ -36,9 +36,9 @@ class Alone(Node):
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
-    made.node(cores=1)
+def cluster() -> Commanded:
+    made = Commanded("a")
+    made.join(cores=1)
     return made
 
 
@@ -67,7 +67,7 @@ async def over(node: Alone) -> None:
 
 
 def test_a_core_whose_job_has_ended_goes_on_with_the_same_net_and_ends_when_there_is_a_majority(
-    tmp_path: Path, cluster: Cluster
+    tmp_path: Path, cluster: Commanded
 ):
     node, name = Alone(tmp_path, cluster), assigned(cluster, cluster.queued(selfplay()))
 
@@ -90,7 +90,7 @@ def test_a_core_whose_job_has_ended_goes_on_with_the_same_net_and_ends_when_ther
     run(main)
 
 
-def test_its_net_computes_on_the_gpu_of_the_job_before_it(tmp_path: Path, cluster: Cluster):
+def test_its_net_computes_on_the_gpu_of_the_job_before_it(tmp_path: Path, cluster: Commanded):
     cluster.crowned(A)
     node = Alone(tmp_path, cluster)
     node.manager.gpus.devices = lambda: (Gpu(0, "H100", "GPU-a"),)
@@ -106,11 +106,11 @@ def test_its_net_computes_on_the_gpu_of_the_job_before_it(tmp_path: Path, cluste
     run(main)
 
 
-def test_it_plays_with_the_net_that_the_job_has_changed_to(tmp_path: Path, cluster: Cluster):
-    cluster.candidate(A)
+def test_it_plays_with_the_net_that_the_job_has_changed_to(tmp_path: Path, cluster: Commanded):
+    cluster.trained(A)
     node = Alone(tmp_path, cluster)
     assigned(cluster, cluster.queued(selfplay(model=A)))
-    cluster.candidate(B)
+    cluster.trained(B)
     NodeFolder(tmp_path).net(B).parent.mkdir(parents=True)
     NodeFolder(tmp_path).net(B).write_bytes(b"a net")
 
@@ -121,7 +121,7 @@ def test_it_plays_with_the_net_that_the_job_has_changed_to(tmp_path: Path, clust
     run(main)
 
 
-def test_what_runs_is_left_alone_and_short_troubles_begin_nothing(tmp_path: Path, cluster: Cluster):
+def test_what_runs_is_left_alone_and_short_troubles_begin_nothing(tmp_path: Path, cluster: Commanded):
     node = Alone(tmp_path, cluster)
     assigned(cluster, cluster.queued(selfplay()))
 
@@ -141,10 +141,10 @@ def test_what_runs_is_left_alone_and_short_troubles_begin_nothing(tmp_path: Path
 
 
 def test_after_six_hours_nothing_is_played_and_given_selfplay_rests_until_there_is_a_majority(
-    tmp_path: Path, cluster: Cluster
+    tmp_path: Path, cluster: Commanded
 ):
     node = Alone(tmp_path, cluster)
-    cluster.leased(cluster.queued(selfplay()))
+    cluster.running(cluster.queued(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
@@ -165,9 +165,9 @@ def test_after_six_hours_nothing_is_played_and_given_selfplay_rests_until_there_
     run(main)
 
 
-def test_own_games_end_after_six_hours(tmp_path: Path, cluster: Cluster):
+def test_own_games_end_after_six_hours(tmp_path: Path, cluster: Commanded):
     node = Alone(tmp_path, cluster)
-    cluster.leased(cluster.queued(selfplay()))
+    cluster.running(cluster.queued(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
@@ -180,9 +180,9 @@ def test_own_games_end_after_six_hours(tmp_path: Path, cluster: Cluster):
 
 
 @pytest.mark.parametrize("why", ["halted", "draining", "unfit"])
-def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: Cluster, why: str):
+def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: Commanded, why: str):
     node, name = Alone(tmp_path, cluster), cluster.queued(selfplay())
-    cluster.leased(name)
+    cluster.running(name)
     cluster.do(Cancel(job=name, reason="its time is over"))
     if why == "halted":
         cluster.do(HaltAll(by="people", reason="a look"))
@@ -198,9 +198,9 @@ def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: Clus
     run(main)
 
 
-def test_one_that_fails_is_begun_again_after_a_while(tmp_path: Path, cluster: Cluster):
+def test_one_that_fails_is_begun_again_after_a_while(tmp_path: Path, cluster: Commanded):
     node = Alone(tmp_path, cluster)
-    cluster.leased(cluster.queued(selfplay()))
+    cluster.running(cluster.queued(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
@@ -215,7 +215,7 @@ def test_one_that_fails_is_begun_again_after_a_while(tmp_path: Path, cluster: Cl
     run(main)
 
 
-def test_folders_of_an_earlier_life_are_removed(tmp_path: Path, cluster: Cluster):
+def test_folders_of_an_earlier_life_are_removed(tmp_path: Path, cluster: Commanded):
     node, left = Alone(tmp_path, cluster), NodeFolder(tmp_path).job(f"{NAME}-a-0-1")
     left.mkdir(parents=True)
 

@@ -10,15 +10,15 @@ from managers.jobs import job_manager
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Cancel
 from managers.state.ports import EndCause, LaunchError, Order
-from tests.unit.managers.deciding import A, Cluster, selfplay
+from tests.commanded import A, Commanded, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, run, until
 
 
 def with_team(root: Path, model: str = "heuristic") -> tuple[Node, str]:
-    cluster = Cluster()
-    cluster.node()
+    cluster = Commanded("a")
+    cluster.join()
     name = cluster.queued(selfplay(model=model), cores=3)
-    cluster.leased(name)
+    cluster.running(name)
     return Node(root, cluster), name
 
 

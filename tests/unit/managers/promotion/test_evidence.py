@@ -19,7 +19,8 @@ from managers.state.tasks import GauntletOutcome, PartOutcome
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet, write_gauntlet
 from ringrift_core.evaluation.stored_match import rated_files
 from ringrift_core.storage import make_folder
-from tests.unit.managers.deciding import GAME, A, settings_of
+from tests.commanded import GAME, A
+from tests.game_settings import settings_of
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.unit.managers.splitting import Splitting
 from tests.unit.managers.verdicts import STRONG, WEAK, played, told
@@ -42,7 +43,7 @@ class Desk:
         if helper:
             part = cluster.part()
             outcome = PartOutcome(sha256="d" * 64, games=64)
-            cluster.do(Complete(job=part, fence=cluster.leased(part, helper), outcome=outcome))
+            cluster.do(Complete(job=part, fence=cluster.running(part, helper), outcome=outcome))
         result = played(cluster.task, blocks)
         self.path = write_gauntlet(self.folder.results(GAME), result)
         self.outcome: GauntletOutcome = told(result, self.path.stem)

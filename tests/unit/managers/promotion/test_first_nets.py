@@ -15,8 +15,9 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import digest_of
+from tests.commanded import START, Commanded
+from tests.game_settings import settings_of
 from tests.unit.managers.deciders.test_related_nets import crowned
-from tests.unit.managers.deciding import BEGAN, Cluster, settings_of
 
 HEX, MORE = "hex8_2p", "hex8_3p"
 
@@ -37,7 +38,7 @@ class Desk:
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster, champion = Cluster(), expert_net(ConfigKey.parse(HEX))
+    cluster, champion = Commanded("a"), expert_net(ConfigKey.parse(HEX))
     folder = NodeFolder(tmp_path)
     folder.net(digest_of(champion)).parent.mkdir(parents=True)
     shutil.copy(champion, folder.net(digest_of(champion)))
@@ -45,9 +46,9 @@ def cluster(tmp_path):
     return cluster
 
 
-def looked(cluster: Cluster, folder: NodeFolder, *games: str, leads: bool = True, **sections: dict) -> list:
+def looked(cluster: Commanded, folder: NodeFolder, *games: str, leads: bool = True, **sections: dict) -> list:
     desk = Desk()
-    intake = NetIntake(folder, lambda: BEGAN)
+    intake = NetIntake(folder, lambda: START)
     nets = FirstNets(settings_of(*games, **sections), intake, desk, cluster, SimpleNamespace(leads=leads))
 
     async def twice() -> None:

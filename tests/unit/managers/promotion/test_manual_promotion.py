@@ -26,7 +26,8 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.admission import AdmittedNet
-from tests.unit.managers.verdicts import BEGAN, GAME, NETS, STRONG, WEAK, Consensus, World, umpire
+from tests.commanded import GAME, NETS, START
+from tests.unit.managers.verdicts import STRONG, WEAK, Consensus, Gated, umpire
 
 A, B, C, *_ = NETS
 WHERE = ("hex8", 2)
@@ -65,13 +66,13 @@ class Desk:
 
     settings: Settings
     consensus: Consensus
-    world: World = field(default_factory=World)
+    world: Gated = field(default_factory=Gated)
     intake: Intake = field(default_factory=Intake)
     installer: Installer = field(default_factory=Installer)
-    now: float = BEGAN
+    now: float = START
 
     def __post_init__(self) -> None:
-        self.proposer = Proposer(self.consensus, "people", lambda: BEGAN)
+        self.proposer = Proposer(self.consensus, "people", lambda: START)
         self.controller = PromotionController(self.settings, self.world.read)
         self.promotion = ManualPromotion(
             self.consensus, self.proposer, self.intake, self.installer, self.controller, lambda: self.now
@@ -241,7 +242,7 @@ def test_when_the_champion_changes_meanwhile_the_net_is_not_promoted():
 
 def test_a_stored_gauntlet_that_cannot_be_read_for_a_minute_promotes_nobody():
     async def ask(desk: Desk) -> PromotionResult:
-        desk.controller._read = World().read
+        desk.controller._read = Gated().read
         asking = asyncio.create_task(desk.evaluate(A))
         while not desk.controller._wanted:
             await desk.consensus.changed(desk.consensus.version, 0.05)
@@ -339,9 +340,9 @@ def test_last_evaluation_is_the_latest_verdict_whoever_asked_for_it():
 def test_a_plan_is_the_gauntlet_that_would_be_queued():
     desk, _ = asked(lambda desk: desk.evaluate(C, 60), champions=(A, B))
     (job,) = desk.consensus.state.jobs.finished.values()
-    world = World()
-    world.champions(A, B)
-    plan = gate_plan(world.learner, desk.settings, 60)
+    world = Gated()
+    world.sealed(A, B)
+    plan = gate_plan(world.learner(), desk.settings, 60)
     assert plan.job(C, 1).task.model_copy(update={"seed": 0}) == job.task.model_copy(update={"seed": 0})
 
 

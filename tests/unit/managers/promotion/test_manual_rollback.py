@@ -25,7 +25,7 @@ from managers.state.tasks import AgentRating
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, Trigger
 from ringrift_core.registry.model_files import digest_of
-from tests.unit.managers.verdicts import BEGAN, GAME, KEY, added
+from tests.commanded import GAME, KEY, START, added
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 
@@ -47,11 +47,11 @@ def asked(
         installer.registry.register(net.path, NOW)
 
     def applied(_before: ClusterState, after: ClusterState, _result: Result) -> None:
-        installer.install(after, BEGAN)
+        installer.install(after, START)
 
     async def main() -> object:
         async with LocalConsensus(StateMachine(), None) as consensus:
-            proposer = Proposer(consensus, "people", lambda: BEGAN)
+            proposer = Proposer(consensus, "people", lambda: START)
             consensus.on_applied(applied)
             champion = None
             for net, version in zip(nets, versions, strict=False):
@@ -59,7 +59,7 @@ def asked(
                 body = Promote(game=GAME, candidate=net.sha256, expected=champion, how="manual", reason="test")
                 assert (await proposer.propose(body)).accepted
                 champion = net.sha256
-            return await ask(ManualRollback(settings, consensus, proposer, installer, lambda: BEGAN + 600))
+            return await ask(ManualRollback(settings, consensus, proposer, installer, lambda: START + 600))
 
     return asyncio.run(main())
 
@@ -89,7 +89,7 @@ def test_a_number_means_the_same_net_on_every_node_and_page(tmp_path, nets):
 
     async def ask(rollback: ManualRollback) -> object:
         state = rollback._consensus.state
-        status = status_of(Sight(state=state, settings=Settings(), now=BEGAN, games=(GAME,)))
+        status = status_of(Sight(state=state, settings=Settings(), now=START, games=(GAME,)))
         rows = model_rows(state, rollback._installer.registry, (GAME,))
         shown = {it.sha256: it.version for it in status.games[0].candidates}
         assert {row.sha256: row.version for row in rows} == shown
@@ -165,7 +165,7 @@ def test_a_baseline_is_kept_with_the_production_version(tmp_path, nets):
     )
     (measured,) = ModelRegistry(tmp_path / "models").metrics(KEY, 2)
     assert measured.values == {"baseline": {"elo": 1850, "win_rate": 0.62}}
-    assert measured.at == datetime.fromtimestamp(BEGAN + 600, UTC)
+    assert measured.at == datetime.fromtimestamp(START + 600, UTC)
 
 
 @pytest.mark.parametrize(("baseline", "should"), [(1850, True), (1560, False), ("high", False)])

@@ -9,11 +9,12 @@ from config.schema import Settings
 from config.sections import PromotionSettings
 from managers.promotion.model_installer import PATIENCE_S, ModelInstaller
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import Join, RollBack
+from managers.state.commands import RollBack
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import digest_of
+from tests.commanded import GAME, START
 from tests.full_disk import full_disk_at
-from tests.unit.managers.verdicts import BEGAN, GAME, World
+from tests.unit.managers.verdicts import Gated
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 KEY = ConfigKey.parse(GAME)
@@ -25,9 +26,9 @@ def nets(tmp_path_factory: pytest.TempPathFactory) -> list[SavedNet]:
 
 
 @pytest.fixture
-def world(nets: list[SavedNet]) -> World:
-    world = World()
-    world.champions(nets[0].sha256)
+def world(nets: list[SavedNet]) -> Gated:
+    world = Gated()
+    world.sealed(nets[0].sha256)
     return world
 
 
@@ -49,89 +50,89 @@ def canonical(installer: ModelInstaller) -> Path:
 
 
 def test_a_champion_is_installed_once(installer, world, nets):
-    (finding,) = installer.install(world.state, BEGAN)
+    (finding,) = installer.install(world.state, START)
     assert (finding.game, finding.what, finding.sha256) == (GAME, "installed", nets[0].sha256)
     assert digest_of(canonical(installer)) == nets[0].sha256
-    assert installer.install(world.state, BEGAN) == ()
-    assert installer.check(world.state, BEGAN) == ()
+    assert installer.install(world.state, START) == ()
+    assert installer.check(world.state, START) == ()
 
 
 def test_without_the_installer_there_is_no_canonical_file(installer, world):
     """The removal test: the state alone puts nothing into `models/`."""
-    assert world.learner.champion is not None
+    assert world.learner().champion is not None
     assert not canonical(installer).exists()
 
 
 def test_a_flipped_byte_is_reported_at_once_left_for_a_while_and_then_made_good(installer, world, nets):
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     content = bytearray(canonical(installer).read_bytes())
     content[1000] ^= 1
     canonical(installer).write_bytes(content)
     strange = digest_of(canonical(installer))
-    (finding,) = installer.check(world.state, BEGAN)
+    (finding,) = installer.check(world.state, START)
     assert (finding.what, finding.sha256) == ("damaged", strange)
     assert strange is not None
     assert strange[:16] in finding.text
     assert "reinstalled in 900 s" in finding.text
-    assert installer.install(world.state, BEGAN) == ()
-    (finding,) = installer.check(world.state, BEGAN + PATIENCE_S - 1)
+    assert installer.install(world.state, START) == ()
+    (finding,) = installer.check(world.state, START + PATIENCE_S - 1)
     assert digest_of(canonical(installer)) == strange
-    (finding,) = installer.check(world.state, BEGAN + PATIENCE_S)
+    (finding,) = installer.check(world.state, START + PATIENCE_S)
     assert (finding.what, finding.sha256) == ("installed", nets[0].sha256)
     assert digest_of(canonical(installer)) == nets[0].sha256
     assert digest_of(installer.registry.files.backup(KEY)) == strange
-    assert installer.check(world.state, BEGAN + PATIENCE_S) == ()
+    assert installer.check(world.state, START + PATIENCE_S) == ()
 
 
 def test_a_strange_file_that_is_gone_again_is_forgotten(installer, world):
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     content = canonical(installer).read_bytes()
     canonical(installer).write_bytes(b"strange")
-    installer.check(world.state, BEGAN)
+    installer.check(world.state, START)
     canonical(installer).write_bytes(content)
-    assert installer.check(world.state, BEGAN + PATIENCE_S) == ()
+    assert installer.check(world.state, START + PATIENCE_S) == ()
     canonical(installer).write_bytes(b"strange")
-    assert installer.check(world.state, BEGAN + PATIENCE_S)[0].what == "damaged"
+    assert installer.check(world.state, START + PATIENCE_S)[0].what == "damaged"
 
 
 def test_a_missing_file_is_reported_and_made_again(installer, world, nets):
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     canonical(installer).unlink()
-    (finding,) = installer.check(world.state, BEGAN)
+    (finding,) = installer.check(world.state, START)
     assert (finding.what, finding.sha256) == ("damaged", None)
     assert "is missing" in finding.text
-    assert installer.check(world.state, BEGAN + PATIENCE_S)[0].what == "installed"
+    assert installer.check(world.state, START + PATIENCE_S)[0].what == "installed"
     assert digest_of(canonical(installer)) == nets[0].sha256
 
 
 def test_a_new_champion_replaces_a_strange_file_without_waiting(installer, world, nets):
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     canonical(installer).write_bytes(b"strange")
-    installer.check(world.state, BEGAN)
-    world.champions(nets[1].sha256)
-    installer.install(world.state, BEGAN)
+    installer.check(world.state, START)
+    world.sealed(nets[1].sha256)
+    installer.install(world.state, START)
     assert digest_of(canonical(installer)) == nets[1].sha256
-    assert installer.check(world.state, BEGAN + PATIENCE_S) == ()
+    assert installer.check(world.state, START + PATIENCE_S) == ()
 
 
 def test_what_is_blocked_in_the_state_is_blocked_in_the_registry_and_the_champion_before_is_back(
     installer, world, nets
 ):
-    world.champions(nets[1].sha256)
-    installer.install(world.state, BEGAN)
+    world.sealed(nets[1].sha256)
+    installer.install(world.state, START)
     world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason="weak"))
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     assert installer.registry.blocked() == {nets[1].sha256: "weak"}
     assert digest_of(canonical(installer)) == nets[0].sha256
 
 
 def test_the_history_is_a_file_newest_first_that_is_written_only_when_it_changes(tmp_path, installer, world, nets):
     path = tmp_path / "data" / "rollback_history.json"
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     assert not path.exists()
     for reason in ("first", "second"):
         world.now += 60
-        world.champions(nets[1].sha256)
+        world.sealed(nets[1].sha256)
         world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason=reason))
     installer.install(world.state, world.now)
     rows = json.loads(path.read_text())
@@ -148,20 +149,21 @@ def test_the_history_is_a_file_newest_first_that_is_written_only_when_it_changes
 
 
 def test_a_champion_that_nobody_has_here_is_a_finding(installer, world):
-    world.champions("f" * 64)
-    (finding,) = installer.install(world.state, BEGAN)
+    world.sealed("f" * 64)
+    (finding,) = installer.install(world.state, START)
     assert (finding.what, finding.sha256) == ("missing", "f" * 64)
     assert "does not have the champion's net" in finding.text
 
 
 def test_in_a_cluster_the_net_of_a_new_champion_is_awaited_and_missing_when_it_does_not_come(installer, world):
-    world.do(Join(node="a", session=1, cores=1), Join(node="b", session=1, cores=1))
-    world.champions("f" * 64)
+    world.join("a")
+    world.join("b")
+    world.sealed("f" * 64)
     patience_s = Settings().promotion.distribution_timeout_seconds
     found = [
         finding
         for after_s in (0, patience_s - 1, patience_s)
-        for finding in installer.install(world.state, BEGAN + after_s)
+        for finding in installer.install(world.state, START + after_s)
     ]
     assert [it.what for it in found] == ["awaited", "awaited", "missing"]
     assert "see MODEL_SYNC" in found[-1].text
@@ -170,50 +172,50 @@ def test_in_a_cluster_the_net_of_a_new_champion_is_awaited_and_missing_when_it_d
 def test_a_full_disk_is_a_finding_and_the_next_look_succeeds(installer, world, nets, monkeypatch):
     with monkeypatch.context() as disk:
         full_disk_at(disk, 0)
-        (finding,) = installer.install(world.state, BEGAN)
+        (finding,) = installer.install(world.state, START)
     assert finding.what == "failed"
     assert "free some space" in finding.text
     assert not canonical(installer).exists()
-    assert installer.install(world.state, BEGAN)[0].what == "installed"
+    assert installer.install(world.state, START)[0].what == "installed"
     assert digest_of(canonical(installer)) == nets[0].sha256
 
 
 def test_a_history_that_cannot_be_written_is_a_finding_and_the_next_look_succeeds(
     tmp_path, installer, world, nets, monkeypatch
 ):
-    installer.install(world.state, BEGAN)
-    world.champions(nets[1].sha256)
+    installer.install(world.state, START)
+    world.sealed(nets[1].sha256)
     world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason="weak"))
     installer.registry.block(nets[1].sha256, "weak", NOW)
     with monkeypatch.context() as disk:
         full_disk_at(disk, 0)
-        (finding,) = installer.install(world.state, BEGAN)
+        (finding,) = installer.install(world.state, START)
     assert finding.what == "failed"
     assert "rollback_history.json" in finding.text
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     assert (tmp_path / "data" / "rollback_history.json").exists()
 
 
 def test_ringrift_sync_staging_copies_each_new_champion(tmp_path, world, nets):
     installer = installer_of(tmp_path, nets, sync_staging=True)
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     staged = tmp_path / "staging" / canonical(installer).name
     assert digest_of(staged) == nets[0].sha256
     elsewhere = installer_of(tmp_path / "b", nets, sync_staging=True, staging_dir=str(tmp_path / "there"))
-    elsewhere.install(world.state, BEGAN)
+    elsewhere.install(world.state, START)
     assert digest_of(tmp_path / "there" / staged.name) == nets[0].sha256
 
 
 def test_without_sync_staging_nothing_is_copied(tmp_path, installer, world):
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     assert not (tmp_path / "staging").exists()
 
 
 def test_a_staging_folder_that_cannot_be_written_is_said_and_tried_again(tmp_path, world, nets):
     installer = installer_of(tmp_path, nets, sync_staging=True)
     (tmp_path / "staging").write_text("in the way")
-    assert [finding.what for finding in installer.install(world.state, BEGAN)] == ["installed", "failed"]
+    assert [finding.what for finding in installer.install(world.state, START)] == ["installed", "failed"]
     assert digest_of(canonical(installer)) == nets[0].sha256
     (tmp_path / "staging").unlink()
-    installer.install(world.state, BEGAN)
+    installer.install(world.state, START)
     assert digest_of(tmp_path / "staging" / canonical(installer).name) == nets[0].sha256

@@ -17,7 +17,7 @@ from ringrift_core.players.names import expert_net
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.admission import AdmittedNet, admit, admitted_net
 from ringrift_core.registry.model_files import digest_of
-from tests.unit.managers.verdicts import BEGAN, KEY
+from tests.commanded import KEY, START
 from tests.unit.registry.nets import NOW, saved_net
 
 OTHER = ConfigKey.parse("hex8_3p")
@@ -33,7 +33,7 @@ def folder(tmp_path: Path) -> NodeFolder:
 def admitted(
     folder: NodeFolder, path: str, key: ConfigKey = KEY, command: tuple[str, ...] | None = None
 ) -> AdmittedNet:
-    intake = NetIntake(folder, lambda: BEGAN) if command is None else NetIntake(folder, lambda: BEGAN, command)
+    intake = NetIntake(folder, lambda: START) if command is None else NetIntake(folder, lambda: START, command)
     return asyncio.run(intake.admit(path, key))
 
 
@@ -78,7 +78,7 @@ def test_a_net_is_read_to_its_end_and_by_one_process_whoever_waits_for_it(folder
         "import sys, time; said = open(sys.argv[1], 'a', 1); print(1, file=said); time.sleep(0.5); print(2, file=said)"
     )
     (folder.models / "a.pth").write_bytes(b"")
-    intake = NetIntake(folder, lambda: BEGAN, (sys.executable, "-c", code, str(tmp_path / "said")))
+    intake = NetIntake(folder, lambda: START, (sys.executable, "-c", code, str(tmp_path / "said")))
 
     async def run() -> None:
         first = asyncio.create_task(intake.admit("a.pth", KEY))
@@ -113,7 +113,7 @@ def test_a_net_that_is_known_is_not_read_again(folder):
 
 def test_a_net_that_another_node_has_read_is_registered_by_what_its_file_says(folder):
     net, other = saved_net(folder.models, 7, parent="a" * 64), saved_net(folder.models, 8)
-    intake = NetIntake(folder, lambda: BEGAN, NEVER, is_read=net.sha256.__eq__)
+    intake = NetIntake(folder, lambda: START, NEVER, is_read=net.sha256.__eq__)
     found = asyncio.run(intake.admit(net.path.name, KEY))
     with pytest.raises(StorageError, match="a process was started"):
         asyncio.run(intake.admit(other.path.name, KEY))
@@ -127,7 +127,7 @@ def test_a_file_that_does_not_describe_itself_is_read_whole_whoever_has_read_it(
     net = saved_net(folder.models, 7)
     form = torch.load(net.path, weights_only=True)
     torch.save(form, net.path)  # as older versions write it
-    intake = NetIntake(folder, lambda: BEGAN, NEVER, is_read=lambda _: True)
+    intake = NetIntake(folder, lambda: START, NEVER, is_read=lambda _: True)
     with pytest.raises(StorageError, match="a process was started"):
         asyncio.run(intake.admit(net.path.name, KEY))
     with pytest.raises(StorageError, match="hex8_3p"):
@@ -174,7 +174,7 @@ async def _most_at_once(folder: NodeFolder, requests: int) -> int:
             finally:
                 now -= 1
 
-    intake = Counting(folder, lambda: BEGAN, NEVER)
+    intake = Counting(folder, lambda: START, NEVER)
     await asyncio.gather(*(intake.admit("a.pth", KEY) for _ in range(requests)), return_exceptions=True)
     return most
 

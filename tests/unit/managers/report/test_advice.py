@@ -10,7 +10,7 @@ from managers.runtime.finding import Finding
 from managers.runtime.health import Health
 from managers.state.members import Halt
 from p2p.api.routes import route_of
-from tests.loop_states import GAME
+from tests.commanded import GAME
 from tests.prepared_status import HOUR_S, NOW, board, machine, status
 
 VIEWS = {"overview", "machines", "jobs", "models", "games", "events"}  # of the dashboard

@@ -6,7 +6,7 @@ from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus
 from managers.report.gpu_findings import IDLE_S, gpu_findings
 from managers.runtime.machine_lacks import Lack
 from managers.state.commands import Drain
-from tests.unit.managers.deciding import A, Cluster, selfplay, training
+from tests.commanded import A, Commanded, selfplay, training
 
 GIB = 1 << 30
 
@@ -18,18 +18,18 @@ def gpu(index: int = 0, *jobs: str, free_bytes: int | None = 70 * GIB, trouble: 
     )  # fmt: skip
 
 
-def found(cluster: Cluster, *devices: GpuRow, astray: str = "") -> list[str]:
+def found(cluster: Commanded, *devices: GpuRow, astray: str = "") -> list[str]:
     return [it.text for it in gpu_findings(cluster.state, cluster.now, {"a": NodeGpus(devices=devices, astray=astray)})]
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
-    made.node("a", 4, gpus=2)
+def cluster() -> Commanded:
+    made = Commanded("a")
+    made.join("a", 4, gpus=2)
     return made
 
 
-def test_a_gpu_that_idles_is_no_finding_until_work_has_waited_for_it(cluster: Cluster):
+def test_a_gpu_that_idles_is_no_finding_until_work_has_waited_for_it(cluster: Commanded):
     cluster.queued(selfplay())
     assert found(cluster, gpu()) == [], "the heuristic needs none"
     name = cluster.queued(training())
@@ -41,7 +41,7 @@ def test_a_gpu_that_idles_is_no_finding_until_work_has_waited_for_it(cluster: Cl
 
 
 @pytest.mark.parametrize("device", [gpu(0, "another"), gpu(trouble="NVML: lost")])
-def test_a_gpu_that_has_a_job_or_is_broken_does_not_idle(cluster: Cluster, device: GpuRow):
+def test_a_gpu_that_has_a_job_or_is_broken_does_not_idle(cluster: Commanded, device: GpuRow):
     cluster.queued(training())
     cluster.later(IDLE_S)
     assert found(cluster, device) == []
@@ -56,25 +56,25 @@ def test_a_gpu_that_has_a_job_or_is_broken_does_not_idle(cluster: Cluster, devic
     ],
 )
 def test_a_net_that_computes_on_cores_beside_an_idle_gpu_is_told_with_the_reason(
-    cluster: Cluster, free_bytes: int | None, why: str
+    cluster: Commanded, free_bytes: int | None, why: str
 ):
     on_gpu, on_cores = cluster.queued(selfplay(model=A)), cluster.queued(selfplay(model=A))
-    cluster.leased(on_gpu)
-    cluster.leased(on_cores)
+    cluster.running(on_gpu)
+    cluster.running(on_cores)
     cluster.later(IDLE_S)
     (text,) = found(cluster, gpu(0, on_gpu), gpu(1, free_bytes=free_bytes))
     assert text.startswith(f"GPU 1 of a is idle while {on_cores} is running on CPU cores there; {why}")
 
 
-def test_a_node_that_only_coordinates_may_idle(cluster: Cluster):
+def test_a_node_that_only_coordinates_may_idle(cluster: Commanded):
     cluster.queued(training())
     cluster.later(IDLE_S)
     assert found(cluster, gpu())
-    cluster.node("a", 0, session=2)
+    cluster.join("a", 0, session=2)
     assert not found(cluster, gpu())
 
 
-def test_a_draining_node_may_idle_and_a_job_that_is_astray_is_told_at_once(cluster: Cluster):
+def test_a_draining_node_may_idle_and_a_job_that_is_astray_is_told_at_once(cluster: Commanded):
     cluster.queued(training())
     cluster.later(IDLE_S)
     cluster.do(Drain(node="a"))
@@ -82,7 +82,7 @@ def test_a_draining_node_may_idle_and_a_job_that_is_astray_is_told_at_once(clust
     assert found(cluster, gpu(), astray="job x: it computes on CPU cores") == ["a: job x: it computes on CPU cores"]
 
 
-def test_what_a_node_has_noticed_of_its_gpus_is_passed_on(cluster: Cluster):
+def test_what_a_node_has_noticed_of_its_gpus_is_passed_on(cluster: Commanded):
     lacks = (Lack(kind="heat", text="hot"), Lack(kind="gpu", text="the driver was upgraded; restart"))
     rows = gpu_findings(cluster.state, cluster.now, {}, {"a": MachineReport(lacks=lacks)})
     assert [it.text for it in rows] == ["a: the driver was upgraded; restart"]

@@ -9,7 +9,7 @@ from managers.report.headline import RULES, rank_of
 from managers.report.status_records import CandidateStatus, Distribution, Milestone, Status, Step
 from managers.runtime.health import Health
 from managers.state.members import Halt
-from tests.loop_states import GAME, digest
+from tests.commanded import GAME, digest
 from tests.prepared_status import HOUR_S, NOW, board, champion, machine, status
 
 VOTERS = ("a", "b", "c", "d", "e")

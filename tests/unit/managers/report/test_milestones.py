@@ -9,53 +9,53 @@ from managers.report.estimate import UNKNOWN, Estimate
 from managers.report.first_guess import FirstGuess
 from managers.report.milestones import VERDICTS_LEAST, GamesRate, Outlook, chance_of, milestones_of, span
 from managers.state.commands import HaltAll, Join
-from tests.loop_states import GAME, Loop
+from tests.commanded import GAME, Commanded, alone, digest
 
 
-def expected(loop: Loop, missing: int, per_h: float | None, **gauges: JobGauge) -> list[tuple[str, float | None]]:
+def expected(loop: Commanded, missing: int, per_h: float | None, **gauges: JobGauge) -> list[tuple[str, float | None]]:
     outlook = Outlook(loop.state, loop.now, gauges)
     return [(it.what, it.in_s) for it in milestones_of(outlook, GAME, missing, GamesRate(per_h))]
 
 
 def test_without_a_measurement_everything_is_unknown():
-    milestones = milestones_of(Outlook(Loop().state, 0.0), GAME, 300, GamesRate())
+    milestones = milestones_of(Outlook(alone().state, 0.0), GAME, 300, GamesRate())
     assert [(it.what, it.in_s) for it in milestones] == [("training", None), ("candidate", None), ("verdict", None)]
     assert milestones[0].text == "first training starts: not known yet"
 
 
 def test_games_that_lack_come_at_the_measured_rate():
-    assert expected(Loop(), 300, 3600.0)[0] == ("training", 300.0)
-    assert expected(Loop(), 0, None)[0] == ("training", 0.0)
+    assert expected(alone(), 300, 3600.0)[0] == ("training", 300.0)
+    assert expected(alone(), 0, None)[0] == ("training", 0.0)
 
 
 def test_what_else_stands_in_the_way_of_a_training_lasts_nobody_knows_how_long():
     """After failures, or for rows: "any moment" would be said for an hour."""
-    (begins, *_) = milestones_of(Outlook(Loop().state, 0.0), GAME, 0, GamesRate(), held=True)
+    (begins, *_) = milestones_of(Outlook(alone().state, 0.0), GAME, 0, GamesRate(), held=True)
     assert begins.text == "first training starts: not known yet"
 
 
 def test_past_jobs_of_the_kind_say_how_long_the_next_ones_take():
-    loop = Loop()
-    loop.judge(loop.train(1, took_s=50.0), 1, "failed", took_s=100.0)
+    loop = alone()
+    loop.decided(loop.candidate(digest(1), took_s=50.0), "failed", elo=1400, took_s=100.0)
     assert expected(loop, 10, 3600.0) == [("training", 10.0), ("candidate", 60.0), ("verdict", 160.0)]
 
 
 def test_the_duration_is_a_median_so_one_odd_job_changes_little():
-    loop = Loop()
+    loop = alone()
     for number, took_s in enumerate([50.0, 5000.0, 60.0], start=1):
-        loop.judge(loop.train(number, took_s=took_s), number, "failed")
+        loop.decided(loop.candidate(digest(number), took_s=took_s), "failed", elo=1400)
     assert Outlook(loop.state, loop.now).duration(GAME, "training").likely_s == 60.0
 
 
-def taught(*seconds: float) -> Loop:
+def taught(*seconds: float) -> Commanded:
     """Candidates whose trainings, and gauntlets of twice that time, took so long."""
-    loop = Loop()
+    loop = alone()
     for number, took_s in enumerate(seconds, start=1):
-        loop.judge(loop.train(number, took_s=took_s), number, "failed", took_s=2 * took_s)
+        loop.decided(loop.candidate(digest(number), took_s=took_s), "failed", elo=1400, took_s=2 * took_s)
     return loop
 
 
-def ranges(loop: Loop, missing: int, rate: GamesRate) -> dict[str, tuple[float | None, float | None]]:
+def ranges(loop: Commanded, missing: int, rate: GamesRate) -> dict[str, tuple[float | None, float | None]]:
     outlook = Outlook(loop.state, loop.now)
     return {it.what: (it.in_s_low, it.in_s_high) for it in milestones_of(outlook, GAME, missing, rate)}
 
@@ -75,13 +75,13 @@ def test_a_range_is_wider_while_little_was_measured():
     assert ranges(taught(50, 80, 60), 90, GamesRate(3600.0))["training"] == (60.0, 135.0)
 
 
-def guessed(loop: Loop, game: str = GAME) -> list[Estimate]:
+def guessed(loop: Commanded, game: str = GAME) -> list[Estimate]:
     outlook = Outlook(loop.state, loop.now, guess=FirstGuess(loop.state, Settings(games=(game,))))
     return [Estimate(it.in_s, it.in_s_low, it.in_s_high) for it in milestones_of(outlook, game, 8000, GamesRate())]
 
 
 def test_before_any_measurement_the_cores_and_the_board_give_a_range():
-    loop = Loop()
+    loop = alone()
     first = guessed(loop)
     assert len(first) == 3
     assert all(0 < it.low_s < it.likely_s < it.high_s for it in first)
@@ -99,8 +99,8 @@ def test_a_measurement_replaces_the_guess():
 
 def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
     loop = taught(50, 80, 60)
-    job = loop.train(4, took_s=50)
-    loop.begin(job)
+    job = loop.candidate(digest(4), took_s=50)
+    loop.running(job)
     loop.now += 130
     left = Outlook(loop.state, loop.now).left(loop.state.jobs.active[job])
     assert (left.likely_s, left.low_s) == (30.0, 0.0), "one of three took longer than this: the range is wide"
@@ -111,7 +111,7 @@ def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
 def test_the_chance_of_a_verdict_is_that_of_the_latest_candidates():
     loop = taught(*[50.0] * (VERDICTS_LEAST - 1))
     assert chance_of(loop.state.learner(GAME)) is None, "too few"
-    loop.judge(loop.train(8), 8, "passed")
+    loop.judged(digest(8), "passed", elo=1400)
     assert chance_of(loop.state.learner(GAME)) == pytest.approx(2 / 7)
     found = milestones_of(Outlook(loop.state, loop.now), GAME, 100, GamesRate())
     assert [it.chance for it in found] == [None, None, pytest.approx(2 / 7)]
@@ -129,9 +129,9 @@ def test_the_spread_of_a_rate_is_that_of_the_parts_of_its_time():
 
 
 def test_a_training_that_runs_says_itself_when_it_is_done():
-    loop = Loop()
-    job = loop.queue_training()
-    loop.begin(job)
+    loop = alone()
+    job = loop.queued_training()
+    loop.running(job)
     assert expected(loop, 100, 1.0) == [("candidate", None), ("verdict", None)]
     gauge = JobGauge(run=RunTime(low_s=50.0, likely_s=60.0, high_s=90.0))
     assert expected(loop, 100, 1.0, **{job: gauge}) == [("candidate", 60.0), ("verdict", None)]
@@ -140,17 +140,17 @@ def test_a_training_that_runs_says_itself_when_it_is_done():
 
 
 def test_the_next_training_waits_for_the_verdict_and_for_its_games():
-    loop = Loop()
-    loop.judge(loop.train(1, took_s=50.0), 1, "failed", took_s=100.0)
-    gauntlet = loop.train(2, took_s=50.0)
-    loop.begin(gauntlet)
+    loop = alone()
+    loop.decided(loop.candidate(digest(1), took_s=50.0), "failed", elo=1400, took_s=100.0)
+    gauntlet = loop.candidate(digest(2), took_s=50.0)
+    loop.running(gauntlet)
     loop.now += 40
     assert expected(loop, 10, 3600.0)[:2] == [("verdict", 60.0), ("training", 60.0)]
     assert expected(loop, 600, 3600.0)[:2] == [("verdict", 60.0), ("training", 600.0)]
 
 
 def test_a_halted_loop_expects_nothing():
-    loop = Loop()
+    loop = alone()
     loop.do(HaltAll(by="admin", reason="a test"))
     assert expected(loop, 10, 3600.0) == []
 

@@ -13,8 +13,7 @@ from managers.report.node_causes import Place, explained, gpu_names
 from managers.report.status_records import NodeRow
 from managers.runtime.machine_lacks import Lack
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, Start
-from tests.commanded import selfplay, training
-from tests.loop_states import GAME, Loop
+from tests.commanded import GAME, alone, selfplay, training
 
 LATER_S = 1000.0
 
@@ -23,7 +22,7 @@ class Fleet:
     """Machines that play, each a selfplay job on all cores, and what is known of them."""
 
     def __init__(self, **cores: int) -> None:
-        self.loop = Loop()
+        self.loop = alone()
         self.seen: dict[str, dict[str, object]] = {}
         self.silent: dict[str, str] = {}
         self.waits: tuple[Wait, ...] = ()

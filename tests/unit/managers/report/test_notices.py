@@ -4,7 +4,7 @@ from managers.report.headline import RULES
 from managers.report.notices import LASTING_S, Notice, Notices, speaks
 from managers.report.status_records import Status
 from managers.state.members import Halt
-from tests.loop_states import digest
+from tests.commanded import digest
 from tests.prepared_status import NOW, board, champion, status
 
 VOTERS = ("b", "c", "gpu-1")

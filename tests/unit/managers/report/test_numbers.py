@@ -16,24 +16,23 @@ from managers.report.milestones import Outlook
 from managers.report.status import JobActivity, Sight, status_of
 from managers.state.commands import Assign, Join, Release, Start
 from managers.state.tasks import GateForm, TrainingTask
-from tests.loop_states import GAME, NODE, Loop, digest
+from tests.commanded import GAME, NODE, Commanded, alone, digest, selfplay
 from tests.unit.managers.cluster.test_membership import led_by
-from tests.unit.managers.deciding import selfplay
 from tests.unit.managers.test_pipeline import pipeline_of
 
 HALF = JobGauge(share=0.5, per_s=2.0, run=RunTime(low_s=90.0, likely_s=100.0, high_s=150.0), loss=2.5)
 
 
-def sight(loop: Loop, **gauges: JobGauge) -> Sight:
+def sight(loop: Commanded, **gauges: JobGauge) -> Sight:
     """As on a node that has none of the jobs."""
     work = {job: JobActivity(job_progress=JobProgress(gauge=it)) for job, it in gauges.items()}
     return Sight(loop.state, Settings(games=(GAME,)), loop.now, (GAME,), running=True, work=work)
 
 
 def test_a_job_of_another_node_has_its_bar_its_speed_and_its_end():
-    loop = Loop()
-    job = loop.queue_training()
-    loop.begin(job)
+    loop = alone()
+    job = loop.queued_training()
+    loop.running(job)
     loop.now += 40
     status = status_of(sight(loop, **{job: HALF}))
     (row,), (game,) = status.jobs, status.games
@@ -56,23 +55,23 @@ def test_the_leader_passes_on_a_training_however_many_jobs_play(tmp_path: Path):
 
 
 def test_games_count_before_their_shard_does_and_the_count_never_falls():
-    loop = Loop()
-    job = loop.selfplay()
-    loop.count(1, 100)
+    loop = alone()
+    job = loop.running_selfplay()
+    loop.counted(1, 100)
     (early,) = status_of(sight(loop, **{job: JobGauge(per_s=10.0, unsaved_games=332)})).games
     assert (early.step.text, early.games_per_h) == ("333 of 8,000 new games", 36_000.0)
     saved = {job: JobGauge(per_s=10.0, unsaved_games=5)}
     (between,) = status_of(replace(sight(loop, **saved), before=(early,))).games
     assert between.step == early.step, "its shard is saved, but not counted yet"
-    loop.count(340, 34_000)
+    loop.counted(340, 34_000)
     (late,) = status_of(replace(sight(loop, **saved), before=(between,))).games
     assert late.step.text == "345 of 8,000 new games"
 
 
 def test_a_finished_job_has_its_end_and_is_found_by_its_net_and_its_node():
-    loop = Loop()
-    loop.crown(1)
-    loop.selfplay()
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
+    loop.running_selfplay()
 
     def found(**asked: str) -> list[tuple[str, float | None]]:
         rows, _ = job_rows(Outlook(loop.state, loop.now), {}, JobFilter(**asked), 10)
@@ -83,9 +82,9 @@ def test_a_finished_job_has_its_end_and_is_found_by_its_net_and_its_node():
 
 
 def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_anew():
-    loop = Loop()
-    job = loop.queue_training()
-    fence = loop.begin(job)
+    loop = alone()
+    job = loop.queued_training()
+    fence = loop.running(job)
     (first,) = outcomes_of(loop.state, loop.results[-1])
     loop.do(Release(job=job, fence=fence, reason="the node is stopping"))
     loop.do(Join(node=NODE, session=2, cores=2))
@@ -96,9 +95,9 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
 
 
 def test_curves_begin_with_the_first_status_and_stay_short():
-    loop, sampler = Loop(), Sampler()
-    job = loop.queue_training()
-    loop.begin(job)
+    loop, sampler = alone(), Sampler()
+    job = loop.queued_training()
+    loop.running(job)
     status = status_of(sight(loop, **{job: HALF}))
     for number in range(20 * POINTS_MAX):
         sampler.record(number * EVERY_S, status.games[0], status.jobs)
@@ -109,18 +108,18 @@ def test_curves_begin_with_the_first_status_and_stay_short():
 
 
 def test_curves_have_the_finished_trainings_from_the_state():
-    loop = Loop()
-    loop.crown(1)
-    loop.crown(2)
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
+    loop.crowned(digest(2), elo=1400)
     found = curves_of(loop.state, GAME, (), GateForm())
     assert [(it.version, it.loss) for it in found.trainings] == [(1, 2.5), (2, 2.5)]
     assert found.heuristic_needed == 0.6
 
 
 def test_the_wait_for_the_compiler_shortens_no_forecast_and_lowers_no_speed():
-    loop = Loop()
-    playing, training = loop.selfplay(), loop.queue_training()
-    loop.begin(training)
+    loop = alone()
+    playing, training = loop.running_selfplay(), loop.queued_training()
+    loop.running(training)
     gauges = {playing: JobGauge(per_s=10.0), training: JobGauge(compiled=0.5)}
     (early,) = status_of(replace(sight(loop, **gauges), games_per_h={GAME: 40.0})).games
     loop.now += 100

@@ -2,8 +2,9 @@
 
 from managers.deciders.learning_pace import LearningPace
 from managers.report.pace_text import pace_text
+from tests.commanded import GAME
+from tests.game_settings import settings_of
 from tests.unit.managers.deciders.test_learning_pace import Learning, busy
-from tests.unit.managers.deciding import GAME, settings_of
 
 
 def said(cluster: Learning, **sections: object) -> str:
@@ -13,7 +14,7 @@ def said(cluster: Learning, **sections: object) -> str:
 def test_it_says_what_was_chosen_and_why():
     cluster = Learning()
     assert said(cluster) == ""
-    cluster.node()
+    cluster.join()
     busy(cluster, 16, 100_000)
     assert said(cluster) == (
         "A nano net is playing with 16 simulations per decision. Training uses each new position about twice."
@@ -27,7 +28,7 @@ def test_it_says_what_was_chosen_and_why():
 
 def test_it_says_what_a_person_has_set():
     cluster = Learning()
-    cluster.node()
+    cluster.join()
     busy(cluster, 16, 100_000)
     assert said(cluster, selfplay={"sims": 40}, training={"steps": 7}) == (
         "A nano net is playing with 40 simulations per decision. Training runs have 7 steps, as set in training.steps."

@@ -30,12 +30,12 @@ from managers.state.line import LINE_MAX, one_line
 from managers.state.members import LEADER
 from managers.state.ports import Usage
 from ringrift_core.registry import ModelRegistry
-from tests.loop_states import GAME, Loop, digest
+from tests.commanded import GAME, Commanded, alone, digest, rollback
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
 
-def sight(loop: Loop, **more: object) -> Sight:
+def sight(loop: Commanded, **more: object) -> Sight:
     return Sight(loop.state, SETTINGS, loop.now, (GAME,), **more)  # type: ignore[arg-type]
 
 
@@ -45,8 +45,8 @@ def service(name: str, state: State = State.RUNNING, **more: object) -> ServiceS
 
 
 def test_before_the_first_net_it_is_the_bootstrap():
-    loop = Loop()
-    loop.count(40, 400)
+    loop = alone()
+    loop.counted(40, 400)
     loop.now += 3600
     (game,) = status_of(sight(loop)).games
     assert (game.phase, game.champion, game.current, game.selfplay_with) == ("bootstrap", None, None, "heuristic")
@@ -57,17 +57,17 @@ def test_before_the_first_net_it_is_the_bootstrap():
 
 
 def test_a_champion_is_shown_with_its_bounds_and_what_it_won():
-    loop = Loop()
-    loop.count(1000, 12_800)
-    loop.crown(1, elo=1410.0)
-    loop.judge(loop.train(2), 2, "failed", elo=1350.0)
+    loop = alone()
+    loop.counted(1000, 12_800)
+    loop.crowned(digest(1), elo=1410.0)
+    loop.judged(digest(2), "failed", elo=1350.0)
     (game,) = status_of(sight(loop)).games
     assert game.phase == "learning"
     assert game.champion is not None
     assert game.champion.sha256 == digest(1)
     assert (game.champion.kind, game.champion.elo_at_start) == ("gate", 1410.0)
     (row,) = game.champion.win_rates
-    assert (row.opponent, row.wins, row.games, row.low, row.high) == ("random", 48, 50, 0.88, 0.99)
+    assert (row.opponent, row.wins, row.games, row.low, row.high) == ("heuristic", 30, 40, 0.6, 0.9)
     assert game.stuck == 1
     assert game.losses["total"] == 2.5
     assert game.rows_per_new_row == 2.0
@@ -75,9 +75,9 @@ def test_a_champion_is_shown_with_its_bounds_and_what_it_won():
 
 def test_a_champion_keeps_the_elo_of_its_promotion_until_it_is_rated_anew(tmp_path: Path):
     """The latest gauntlet may be judged by a node that has no matches of it."""
-    loop = Loop()
-    loop.crown(1, elo=1410.0)
-    loop.judge(loop.train(2), 2, "failed", elo=1350.0)
+    loop = alone()
+    loop.crowned(digest(1), elo=1410.0)
+    loop.judged(digest(2), "failed", elo=1350.0)
     found = status_of(sight(loop))
     (game,) = found.games
     assert game.champion is not None
@@ -88,19 +88,19 @@ def test_a_champion_keeps_the_elo_of_its_promotion_until_it_is_rated_anew(tmp_pa
 
 
 def test_the_latest_candidates_come_first_with_their_verdicts():
-    loop = Loop()
+    loop = alone()
     for number in range(1, 8):
-        loop.judge(loop.train(number), number, "failed")
+        loop.judged(digest(number), "failed", elo=1400)
     (game,) = status_of(sight(loop)).games
     assert [it.version for it in game.candidates] == [7, 6, 5, 4, 3]
     assert game.nets == 7
-    assert (game.candidates[0].status, game.candidates[0].reason) == ("not passed", "failed as it is")
+    assert (game.candidates[0].status, game.candidates[0].reason) == ("not passed", "as it went")
 
 
 def test_jobs_are_shown_with_what_they_take_those_that_run_first():
-    loop = Loop()
-    loop.queue_training()
-    job = loop.selfplay()
+    loop = alone()
+    loop.queued_training()
+    job = loop.running_selfplay()
     work = {
         job: JobActivity(
             {"games": 7}, Usage(rss_bytes=1000, cpu_s=2.5, silent_s=0.0), JobProgress(progress="7 games", silent_s=0.5)
@@ -112,8 +112,8 @@ def test_jobs_are_shown_with_what_they_take_those_that_run_first():
 
 
 def test_it_reads_back_as_it_was_written():
-    loop = Loop()
-    loop.crown(1)
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
     loop.do(HaltAll(by="admin", reason="a test"))
     status = status_of(sight(loop, waits=(Wait(GAME, "training", "why"),), services=(service("A"),), running=True))
     assert Status.model_validate_json(encode_status(status)) == status
@@ -121,9 +121,9 @@ def test_it_reads_back_as_it_was_written():
 
 
 def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
-    loop = Loop()
-    loop.crown(1)
-    loop.judge(loop.train(2), 2, "passed")
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
+    loop.judged(digest(2), "passed", elo=1400)
     loop.do(TakeRole(role=LEADER, node="here", session=1, lease_s=10.0))
     services = (service("JOB_REAPER", progress_age_s=0.5), service("X", State.FAILED, critical=True, last_error="boom"))
     found = status_of(
@@ -146,18 +146,18 @@ def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
 
 
 def test_a_champion_that_is_not_installed_is_missing():
-    loop = Loop()
-    loop.crown(1)
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
     found = status_of(sight(loop, nets=NetReports({"here": {GAME: digest(7)}})))
     assert found.model_distribution[digest(1)].missing == ("here",)
     assert (found.role, found.leader_id) == ("none", None), "it does not run"
 
 
 def test_of_nodes_without_the_champion_it_is_known_how_far_it_is_there_or_why_it_does_not_come():
-    loop = Loop()
+    loop = alone()
     for name in ("b", "c", "d", "e"):
         loop.do(Join(node=name, session=1, cores=1))
-    loop.crown(1)
+    loop.crowned(digest(1), elo=1400)
     half, full = AwaitedNet(share=0.5), AwaitedNet(share=0.2, problem="the disk is full")
     nets = NetReports(
         installed={"here": {GAME: digest(1)}, "e": {GAME: digest(7)}},
@@ -172,23 +172,23 @@ def test_of_nodes_without_the_champion_it_is_known_how_far_it_is_there_or_why_it
 
 
 def test_jobs_are_counted_by_where_they_stand_and_by_kind():
-    loop = Loop()
-    loop.selfplay()
-    loop.queue_training()
+    loop = alone()
+    loop.running_selfplay()
+    loop.queued_training()
     queue = status_of(sight(loop)).work_queue
     assert (queue.queued, queue.assigned, queue.running) == (1, 0, 1)
     assert queue.by_kind == {"selfplay": 1, "training": 1}
 
 
 def test_the_cluster_has_an_id_once_it_is_founded():
-    loop = Loop()
+    loop = alone()
     assert status_of(sight(loop)).cluster_id is None
     loop.do(Found(cluster_id="a" * 32))
     assert status_of(sight(loop)).cluster_id == "a" * 32
 
 
 def test_other_nodes_are_peers_alive_while_they_are_heard():
-    loop = Loop()
+    loop = alone()
     for name in ("b", "c"):
         loop.do(Join(node=name, session=1, cores=1))
     found = status_of(sight(loop, silent={"c": "silent for 100 s"}))
@@ -197,7 +197,7 @@ def test_other_nodes_are_peers_alive_while_they_are_heard():
 
 
 def test_nodes_in_trouble_are_shown_before_others_when_there_is_no_room_for_all():
-    loop = Loop()
+    loop = alone()
     for number in range(PEERS_MAX + 5):
         loop.do(Join(node=f"n{number}", session=1, cores=1))
     late = f"n{PEERS_MAX + 3}"
@@ -206,7 +206,7 @@ def test_nodes_in_trouble_are_shown_before_others_when_there_is_no_room_for_all(
 
 
 def test_hosts_are_addresses_with_the_port_of_each_node():
-    loop = Loop()
+    loop = alone()
     for name, addresses in (("b", ("b.example:8790", "10.0.0.2:8790")), ("c", ("10.0.0.3:8770",)), ("d", ())):
         loop.do(Join(node=name, session=1, cores=1, addresses=addresses))
     found = status_of(sight(loop, silent={"c": "silent for 100 s"}))
@@ -214,8 +214,8 @@ def test_hosts_are_addresses_with_the_port_of_each_node():
 
 
 def test_it_never_is_larger_than_it_may_be():
-    loop = Loop()
-    name = loop.selfplay()
+    loop = alone()
+    name = loop.running_selfplay()
     job = loop.state.jobs.active[name]
     many = {f"job-{number}": job.model_copy(update={"id": f"job-{number}"}) for number in range(1000)}
     loop.state = loop.state.model_copy(update={"jobs": Jobs(active=many)})
@@ -267,23 +267,23 @@ def test_health_names_nodes_in_trouble_with_the_reason_and_this_node_is_well_all
     assert found.nodes[2] == "c: its clock is wrong: set it"
 
 
-def told(loop: Loop, since: int = 0) -> list[tuple[str, str, str]]:
+def told(loop: Commanded, since: int = 0) -> list[tuple[str, str, str]]:
     found = [outcome for result in loop.results[since:] for outcome in outcomes_of(loop.state, result)]
     return [(it.event, it.weight, it.text) for it in found]
 
 
 def test_what_the_loop_is_for_is_told_as_an_outcome():
-    loop = Loop()
-    loop.crown(1)
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
     outcomes = [(event, text) for event, weight, text in told(loop) if weight == "outcome"]
-    assert ("champion_promoted", "new champion v1 (0000000000), Elo 1400 +- 30: it passed") in outcomes
+    assert ("champion_promoted", "new champion v1 (0000000000), Elo 1400 +- 30: it won") in outcomes
     assert ("candidate_added", "candidate v1 (0000000000) is ready") in outcomes
-    assert ("job_succeeded", "gauntlet of v1 (0000000000): passed as it is") in outcomes
+    assert ("job_succeeded", "gauntlet of v1 (0000000000): passed: as it went") in outcomes
 
 
 def test_selfplay_jobs_are_steps_and_failures_are_trouble():
-    loop = Loop()
-    job = loop.selfplay()
+    loop = alone()
+    job = loop.running_selfplay()
     assert {weight for _, weight, _ in told(loop)} == {"step"}
     since = len(loop.results)
     loop.do(Fail(job=job, fence=loop.state.jobs.active[job].fence, reason="killed"))
@@ -291,10 +291,10 @@ def test_selfplay_jobs_are_steps_and_failures_are_trouble():
 
 
 def test_a_rollback_is_trouble_and_a_halt_is_told_with_its_reason():
-    loop = Loop()
-    loop.crown(1)
-    loop.crown(2)
-    loop.roll_back(2, to=1)
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
+    loop.crowned(digest(2), elo=1400)
+    loop.do(rollback(expected=digest(2), to=digest(1)))
     assert told(loop, -1)[-1][:2] == ("champion_rolled_back", "trouble")
     loop.do(HaltAll(by="admin", reason="a test"))
     assert told(loop, -1) == [("halted", "outcome", "halted by admin: a test")]
@@ -303,7 +303,7 @@ def test_a_rollback_is_trouble_and_a_halt_is_told_with_its_reason():
 
 
 def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told_of():
-    loop = Loop()
+    loop = alone()
     found = Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=Gpus((Gpu(0), Gpu(3))))
     told = status_of(sight(loop, resources=found, work={"x": JobActivity(gpus=(3,), device="cpu")})).self
     assert [it.jobs for it in told.gpus] == [(), ("x",)]
@@ -316,15 +316,15 @@ def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told
 def test_gpus_are_told_as_they_are_up_to_a_bound():
     cards = tuple(Gpu(index, "H100\n", f"GPU-{index}", 80, 79, 37.0) for index in range(GPUS_MAX + 3))
     found = Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=Gpus((Gpu(0, trouble="lost"), *cards), "it hangs"))
-    told = status_of(sight(Loop(), resources=found)).self
+    told = status_of(sight(alone(), resources=found)).self
     assert (len(told.gpus), told.gpus_total, told.gpu_trouble) == (GPUS_MAX, GPUS_MAX + 4, "it hangs")
     assert (told.gpus[0].trouble, told.gpus[0].memory_bytes) == ("lost", None)
     assert (told.gpus[1].name, told.gpus[1].memory_free_bytes, told.gpus[1].busy_percent) == ("H100", 79, 37.0)
 
 
 def test_games_of_a_withdrawn_guest_leave_the_totals():
-    loop, guest = Loop(), "guest.00123456"
-    loop.count(40, 400)
+    loop, guest = alone(), "guest.00123456"
+    loop.counted(40, 400)
     loop.do(Join(node=guest, session=1, cores=1))
     loop.do(CountData(game=GAME, node=guest, count=DataCount(games=7, rows=70)))
     (before,), (after,) = (status_of(sight(loop, withdrawn=frozenset(it))).games for it in ((), (guest,)))

@@ -9,7 +9,7 @@ import pytest
 from managers.cluster.own_record import OwnRecord, join_of
 from managers.runtime.resource_watch import ResourceWatch, memory_refusal
 from ringrift_core.capacity import Memory
-from tests.unit.managers.deciding import settings_of
+from tests.game_settings import settings_of
 
 Disk = namedtuple("Disk", "total used free")
 

@@ -14,16 +14,7 @@ from managers.state.cluster_state import ClusterState, Result, StateTransition, 
 from managers.state.learners import DataCount
 from managers.state.record import CommandRefused
 from managers.state.tasks import GateForm
-from tests.commanded import (
-    GAME,
-    START,
-    Commanded,
-    digest,
-    promotion,
-    selfplay,
-    training,
-    training_outcome,
-)
+from tests.commanded import GAME, START, Commanded, digest, promotion, selfplay, training, training_outcome
 
 HALT = asked.HaltAll(by="me", reason="smoke")
 RESUME = asked.ResumeAll(by="me")
@@ -122,7 +113,7 @@ def test_a_command_of_an_unknown_version_changes_nothing_at_all(cluster: Command
 
 def test_time_never_goes_back(cluster: Commanded):
     cluster.do(HALT)
-    cluster.at = START - 500
+    cluster.now = START - 500
     cluster.do(RESUME)
     assert cluster.state.now == START
     cluster.do(HALT)
@@ -132,13 +123,13 @@ def test_time_never_goes_back(cluster: Commanded):
 
 def test_a_refused_command_does_not_move_the_time(cluster: Commanded):
     cluster.do(HALT)
-    cluster.at += 1000
+    cluster.now += 1000
     cluster.refused(HALT)
     assert cluster.state.now == START
 
 
 def test_the_latest_possible_time_and_the_longest_waits_still_make_a_state_that_loads(cluster: Commanded):
-    cluster.at = asked.AT_MAX - 1
+    cluster.now = asked.AT_MAX - 1
     cluster.join()
     job = cluster.queued(selfplay())
     cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=1e6))

@@ -7,7 +7,7 @@ from managers.state.learners import JobGames
 from managers.state.tasks import CanaryBlocks, CanaryOutcome
 from tests.commanded import (
     GAME,
-    OTHER_GAME,
+    GAME_OF_THREE,
     START,
     Commanded,
     canary,
@@ -41,7 +41,7 @@ def test_canary_blocks_bear_the_time_and_count_for_the_champion_that_played_them
     cluster.crowned(A)
     job = cluster.queued(canary(A))
     fence = cluster.leased(job)
-    cluster.at += 30
+    cluster.now += 30
     cluster.do(asked.Complete(job=job, fence=fence, outcome=canary_outcome()))
     (seen,) = cluster.learner().seen
     assert (seen.at, seen.wins, seen.opponent) == (START + 30, (2, 1, 0), digest(0xABC))
@@ -56,7 +56,7 @@ def test_the_games_of_a_canary_count_as_played_or_by_each_failed_attempt_as_fail
     cluster.crowned(A)
     job = cluster.queued(canary(A))
     for _ in range(2):
-        cluster.at += 10
+        cluster.now += 10
         cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="it does not load", retry_after_s=0))
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome()))
     assert cluster.learner().job_games == (
@@ -83,12 +83,12 @@ def test_more_wins_than_a_block_has_games_are_refused(cluster: Commanded):
 
 
 def test_a_row_that_does_not_fit_the_number_of_players_is_no_baseline(cluster: Commanded):
-    for net, blocks_of in ((A, GAME), (B, OTHER_GAME)):
-        job = cluster.gauntlet(net, OTHER_GAME)
+    for net, blocks_of in ((A, GAME), (B, GAME_OF_THREE)):
+        job = cluster.candidate(net, GAME_OF_THREE)
         outcome = gauntlet_outcome(game=blocks_of)
         cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=outcome))
-        cluster.do(promotion(net, expected=cluster.learner(OTHER_GAME).champion, game=OTHER_GAME))
-        held = [it.blocks for it in cluster.learner(OTHER_GAME).baselines]
+        cluster.do(promotion(net, expected=cluster.learner(GAME_OF_THREE).champion, game=GAME_OF_THREE))
+        held = [it.blocks for it in cluster.learner(GAME_OF_THREE).baselines]
         assert held == ([] if blocks_of == GAME else [(2, 6, 0, 12)])
 
 
@@ -124,15 +124,15 @@ def test_only_a_failed_attempt_of_a_canary_is_held_against_its_champion(cluster:
 
 
 def test_the_latest_ratings_stand_until_there_are_newer_ones(cluster: Commanded):
-    job = cluster.gauntlet(A)
+    job = cluster.candidate(A)
     fence = cluster.leased(job)
-    cluster.do(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome(rated=A)))
+    cluster.do(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome(ratings=(rating(A),))))
     assert (cluster.learner().ratings, cluster.learner().rated_at) == ((rating(A),), START)
-    cluster.at += 10
+    cluster.now += 10
     cluster.do(promotion(A, expected=None))
     job = cluster.queued(canary(A))
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome()))
     assert cluster.learner().rated_at == START, "a canary without ratings says nothing"
     job = cluster.queued(canary(A))
-    cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(rated=B)))
+    cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(ratings=(rating(B),))))
     assert (cluster.learner().ratings, cluster.learner().rated_at) == ((rating(B),), START + 10)

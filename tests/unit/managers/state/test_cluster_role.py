@@ -18,7 +18,7 @@ class Nodes(Commanded):
         self.trouble = ""
 
     def role(self, node: str, session: int = 1) -> ClusterRole:
-        self.join(node, session)
+        self.join(node, session=session)
 
         async def write(body):
             if self.trouble:
@@ -26,7 +26,7 @@ class Nodes(Commanded):
             self.written.append(body)
             return self.ask(body, client=f"{node}/{session}/X")
 
-        return ClusterRole(DISTILLATION_LEADER, node, session, self, write, lambda: self.at)
+        return ClusterRole(DISTILLATION_LEADER, node, session, self, write, lambda: self.now)
 
 
 def test_the_first_one_keeps_it_with_few_writes_until_it_gives_it_back():
@@ -38,10 +38,10 @@ def test_the_first_one_keeps_it_with_few_writes_until_it_gives_it_back():
         assert "a holds DISTILLATION_LEADER" in await b.take()
         assert (a.other, b.other) == (None, "a")
         nodes.written.clear()
-        nodes.at += LEASE_S - RENEWED_S
+        nodes.now += LEASE_S - RENEWED_S
         assert await a.take() == ""
         assert nodes.written == []
-        nodes.at += 1
+        nodes.now += 1
         assert await a.take() == ""
         assert [type(it) for it in nodes.written] == [TakeRole]
         await a.give_back()
@@ -57,9 +57,9 @@ def test_another_one_gets_it_when_the_lease_of_a_lost_node_has_ended():
         a, b = nodes.role("a"), nodes.role("b")
         await a.take()
         nodes.trouble = "no majority"
-        nodes.at += RENEWED_S
+        nodes.now += RENEWED_S
         assert await a.take() == "no majority"
-        nodes.at += LEASE_S - RENEWED_S
+        nodes.now += LEASE_S - RENEWED_S
         assert b.other is None
         nodes.trouble = ""
         assert await b.take() == ""

@@ -9,7 +9,7 @@ from managers.state.jobs import JobStatus
 from managers.state.tasks import GateForm
 from tests.commanded import (
     GAME,
-    OTHER_GAME,
+    GAME_OF_THREE,
     START,
     Commanded,
     canary,
@@ -98,7 +98,7 @@ def test_whoever_comes_with_another_fence_is_too_late(cluster: Commanded, status
 def test_a_job_starts_once_per_assignment(cluster: Commanded):
     job = cluster.queued(selfplay())
     fence = cluster.leased(job)
-    cluster.at += 2
+    cluster.now += 2
     cluster.do(asked.Start(job=job, fence=fence))
     assert (cluster.job(job).status, cluster.job(job).started_at) == (JobStatus.RUNNING, START + 2)
     assert "running, not leased" in cluster.refused(asked.Start(job=job, fence=fence))
@@ -113,7 +113,7 @@ def test_a_job_may_be_done_before_anybody_heard_that_it_started(cluster: Command
 def test_a_completed_job_has_its_outcome_and_where_it_was_made(cluster: Commanded):
     job = cluster.queued(selfplay())
     fence = cluster.leased(job)
-    cluster.at += 60
+    cluster.now += 60
     cluster.do(asked.Complete(job=job, fence=fence, outcome=selfplay_outcome()))
     done = cluster.job(job)
     assert (done.outcome, done.ended_at, done.node) == (selfplay_outcome(), START + 60, "n1")
@@ -140,9 +140,9 @@ def test_a_failure_costs_an_attempt_and_waits(cluster: Commanded):
     assert (back.status, back.attempts, back.losses, back.reason) == (JobStatus.QUEUED, 1, 0, "it broke")
     assert (back.node, back.session, back.started_at, back.not_before) == (None, 0, None, START + 30)
     assert [it.what for it in result.transitions] == [TransitionKind.JOB_RETRIED]
-    cluster.at = START + 29
+    cluster.now = START + 29
     assert "waits 1 s" in cluster.refused(asked.Assign(job=job, node="n1", session=1))
-    cluster.at = START + 30
+    cluster.now = START + 30
     cluster.do(asked.Assign(job=job, node="n1", session=1))
 
 
@@ -228,7 +228,7 @@ def test_one_training_and_one_canary_per_configuration_at_once(cluster: Commande
     cluster.sealed(net)
     first = cluster.queued(training())
     assert f"{first} does that already" in cluster.refused(asked.Enqueue(task=training(), priority=1))
-    cluster.queued(training(OTHER_GAME))
+    cluster.queued(training(GAME_OF_THREE))
     cluster.queued(canary(net))
     assert "does that already" in cluster.refused(asked.Enqueue(task=canary(net), priority=1))
     cluster.do(asked.Cancel(job=first, reason=""))
@@ -240,16 +240,16 @@ def test_selfplay_jobs_are_as_many_as_wished(cluster: Commanded):
 
 
 def test_one_gauntlet_per_candidate_at_once(cluster: Commanded):
-    job = cluster.gauntlet(digest(1))
+    job = cluster.candidate(digest(1))
     judge = asked.Judge(game=GAME, candidate=digest(1), seed=5, form=GateForm())
     assert f"{job} does that already" in cluster.refused(judge)
     assert cluster.learner().judged == 1, "a refused gauntlet is not counted"
-    cluster.gauntlet(digest(2))
+    cluster.candidate(digest(2))
     assert len(cluster.state.jobs.of_game(GAME, "gauntlet")) == 2
 
 
 def test_a_gauntlet_is_queued_with_its_count_only(cluster: Commanded):
-    job = cluster.gauntlet(digest(1))
+    job = cluster.candidate(digest(1))
     cluster.do(asked.Cancel(job=job, reason=""))
     bare = cluster.job(job).task
     assert "judge" in cluster.refused(asked.Enqueue(task=bare, priority=1))
@@ -281,14 +281,14 @@ def test_too_many_waiting_jobs_are_refused(cluster: Commanded, monkeypatch: pyte
 
 def test_a_full_queue_does_not_keep_a_training_from_its_gauntlet(cluster: Commanded, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(queue, "QUEUED_MAX", 1)
-    assert cluster.gauntlet(digest(1)) in cluster.state.jobs.active
+    assert cluster.candidate(digest(1)) in cluster.state.jobs.active
 
 
 def test_the_jobs_of_a_node_and_of_a_configuration(cluster: Commanded):
     mine, waiting, foreign = (
         cluster.queued(selfplay()),
         cluster.queued(training()),
-        cluster.queued(selfplay(OTHER_GAME)),
+        cluster.queued(selfplay(GAME_OF_THREE)),
     )
     cluster.leased(mine, "n1")
     cluster.leased(foreign, "n2")
@@ -297,11 +297,11 @@ def test_the_jobs_of_a_node_and_of_a_configuration(cluster: Commanded):
     assert [job.id for job in jobs.of_game(GAME)] == [mine, waiting]
     assert [job.id for job in jobs.of_game(GAME, "training")] == [waiting]
     assert queue.training_of(jobs, GAME) == training()
-    assert queue.training_of(jobs, OTHER_GAME) is None
+    assert queue.training_of(jobs, GAME_OF_THREE) is None
 
 
 def test_a_verdict_belongs_to_the_assignment_that_counts(cluster: Commanded):
-    job = cluster.gauntlet(digest(1))
+    job = cluster.candidate(digest(1))
     old = cluster.leased(job)
     cluster.do(asked.Expire(node="n1", session=1))
     new = cluster.leased(job, "n2")

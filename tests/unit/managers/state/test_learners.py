@@ -11,7 +11,7 @@ from managers.state.tasks import GateForm, GauntletTask
 from ringrift_core.evaluation.odds import share_of_elo
 from tests.commanded import (
     GAME,
-    OTHER_GAME,
+    GAME_OF_THREE,
     START,
     Commanded,
     canary,
@@ -19,6 +19,7 @@ from tests.commanded import (
     digest,
     gauntlet_outcome,
     promotion,
+    rating,
     rollback,
     training,
     training_outcome,
@@ -59,7 +60,7 @@ def test_the_data_of_all_nodes_is_added_up(cluster: Commanded):
         cluster.join(node)
         cluster.do(asked.CountData(game=GAME, node=node, count=count))
     assert cluster.learner().total == DataCount(games=3, rows=30, evaluations=300, newest_at=2)
-    assert cluster.learner(OTHER_GAME).total == DataCount()
+    assert cluster.learner(GAME_OF_THREE).total == DataCount()
 
 
 def test_the_data_of_so_many_nodes_is_counted_and_that_of_those_who_left_stays(
@@ -83,10 +84,10 @@ def test_the_data_of_so_many_nodes_is_counted_and_that_of_those_who_left_stays(
 def test_a_completed_training_leaves_a_candidate_and_its_gauntlet_in_one_command(cluster: Commanded):
     job = cluster.queued(training(gate=GateForm(priority=77)))
     fence = cluster.leased(job)
-    cluster.at += 100
+    cluster.now += 100
     result = cluster.do(asked.Complete(job=job, fence=fence, outcome=training_outcome(A)))
     net = cluster.learner().nets[A]
-    assert (net.status, net.job, net.at, net.evaluations) == (NetStatus.CANDIDATE, job, START + 100, 7)
+    assert (net.status, net.job, net.at, net.evaluations) == (NetStatus.CANDIDATE, job, START + 100, 10)
     assert result.job == f"gauntlet-{GAME}-{result.seq}"
     queued = cluster.job(result.job)
     assert (queued.priority, queued.cores, queued.attempts_max) == (77, 1, 3)
@@ -112,7 +113,7 @@ def test_a_training_without_a_gate_leaves_an_unjudged_candidate_that_is_current(
 def test_the_next_training_counts_its_rows_from_when_this_one_was_queued(cluster: Commanded):
     cluster.trained(A, rows_made=500)
     learner = cluster.learner()
-    assert (learner.trained_rows, learner.trained_games, learner.trained_at) == (500, 250, START)
+    assert (learner.trained_rows, learner.trained_games, learner.trained_at) == (500, 50, START)
 
 
 def test_a_candidate_that_is_there_already_is_refused_and_the_training_stays(cluster: Commanded):
@@ -127,7 +128,7 @@ def test_a_candidate_that_is_there_already_is_refused_and_the_training_stays(clu
 def test_each_candidate_of_a_reign_has_its_number(cluster: Commanded):
     numbers = []
     for net in (A, B, C):
-        task = cluster.job(cluster.gauntlet(net)).task
+        task = cluster.job(cluster.candidate(net)).task
         assert isinstance(task, GauntletTask)
         numbers.append(task.candidate_number)
     assert numbers == [1, 2, 3]
@@ -136,7 +137,7 @@ def test_each_candidate_of_a_reign_has_its_number(cluster: Commanded):
 def test_every_gauntlet_has_a_seed_of_its_own(cluster: Commanded):
     seeds = set()
     for net in (A, B):
-        task = cluster.job(cluster.gauntlet(net)).task
+        task = cluster.job(cluster.candidate(net)).task
         assert isinstance(task, GauntletTask)
         seeds.add(task.seed)
     assert len(seeds) == 2
@@ -154,7 +155,7 @@ def test_a_net_that_a_person_brings_is_not_judged_and_plays_no_selfplay(cluster:
 def test_of_too_many_nets_the_oldest_go_that_nobody_needs(cluster: Commanded, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(learn, "NETS_MAX", 4)
     cluster.sealed(A)  # champion and current
-    cluster.gauntlet(B)  # waits
+    cluster.candidate(B)  # waits
     for number in range(20, 24):
         cluster.do(asked.AddNet(game=GAME, sha256=digest(number), size_bytes=1, version=1, parent=None))
     assert list(cluster.learner().nets) == [A, B, digest(22), digest(23)]
@@ -171,7 +172,7 @@ def test_without_a_champion_the_newest_candidate_is_current(cluster: Commanded):
 
 def test_with_a_champion_a_candidate_becomes_current_only_when_it_qualifies(cluster: Commanded):
     cluster.crowned(A)
-    job = cluster.gauntlet(B)
+    job = cluster.candidate(B)
     assert cluster.learner().current == A
     result = cluster.do(asked.Qualify(job=job, fence=cluster.leased(job), games=64, wins=32))
     assert cluster.learner().current == B
@@ -179,10 +180,10 @@ def test_with_a_champion_a_candidate_becomes_current_only_when_it_qualifies(clus
     assert cluster.learner().champion == A
 
 
-@pytest.mark.parametrize(("game", "players"), [(GAME, 2), (OTHER_GAME, 3)])
+@pytest.mark.parametrize(("game", "players"), [(GAME, 2), (GAME_OF_THREE, 3)])
 def test_a_disaster_plays_no_selfplay(cluster: Commanded, game, players):
     cluster.crowned(A, game)
-    job = cluster.gauntlet(B, game)
+    job = cluster.candidate(B, game)
     fence = cluster.leased(job)
     wins = int(share_of_elo(-150.0, players) * 1000)
     assert "a disaster" in cluster.refused(asked.Qualify(job=job, fence=fence, games=1000, wins=wins))
@@ -193,9 +194,9 @@ def test_a_disaster_plays_no_selfplay(cluster: Commanded, game, players):
 
 def test_an_older_candidate_does_not_replace_a_newer_current_net(cluster: Commanded):
     cluster.crowned(A)
-    older = cluster.gauntlet(B)
-    cluster.at += 10
-    newer = cluster.gauntlet(C)
+    older = cluster.candidate(B)
+    cluster.now += 10
+    newer = cluster.candidate(C)
     fences = cluster.leased(older), cluster.leased(newer)
     cluster.do(asked.Qualify(job=newer, fence=fences[1], games=64, wins=40))
     assert "a newer net" in cluster.refused(asked.Qualify(job=older, fence=fences[0], games=64, wins=40))
@@ -203,11 +204,11 @@ def test_an_older_candidate_does_not_replace_a_newer_current_net(cluster: Comman
 
 
 def test_games_qualify_for_the_champion_they_met_only(cluster: Commanded):
-    first = cluster.gauntlet(A)
+    first = cluster.candidate(A)
     fence = cluster.leased(first)
     assert "meets no champion" in cluster.refused(asked.Qualify(job=first, fence=fence, games=64, wins=64))
     cluster.crowned(B)
-    second = cluster.gauntlet(C)
+    second = cluster.candidate(C)
     fence = cluster.leased(second)
     cluster.sealed(D)
     late = asked.Qualify(job=second, fence=fence, games=64, wins=64)
@@ -229,7 +230,7 @@ def test_games_qualify_for_the_champion_they_met_only(cluster: Commanded):
 )
 def test_only_the_games_that_a_gauntlet_was_asked_for_qualify(cluster: Commanded, form, games, wins):
     cluster.crowned(A)
-    job = cluster.trained(B, form).job
+    job = cluster.trained(B, gate=form).job
     assert job is not None
     body = asked.Qualify(job=job, fence=cluster.leased(job), games=games, wins=wins)
     assert "not what this gauntlet was asked for" in cluster.refused(body)
@@ -238,7 +239,7 @@ def test_only_the_games_that_a_gauntlet_was_asked_for_qualify(cluster: Commanded
 
 def test_a_blocked_net_does_not_become_current_by_games_of_its_gauntlet(cluster: Commanded):
     cluster.crowned(A)
-    job = cluster.gauntlet(B)
+    job = cluster.candidate(B)
     fence = cluster.leased(job)
     cluster.do(promotion(B, expected=A, how="manual"))
     cluster.do(rollback(expected=B, to=A))
@@ -267,7 +268,7 @@ def test_a_verdict_makes_nobody_champion(cluster: Commanded):
 
 @pytest.mark.parametrize("how", ["cancelled", "failed"])
 def test_a_gauntlet_without_verdict_leaves_its_candidate_unjudged(cluster: Commanded, how):
-    job = cluster.gauntlet(A)
+    job = cluster.candidate(A)
     if how == "cancelled":
         cluster.do(asked.Cancel(job=job, reason="too long"))
     else:
@@ -277,14 +278,14 @@ def test_a_gauntlet_without_verdict_leaves_its_candidate_unjudged(cluster: Comma
 
 
 def test_the_reason_of_a_gauntlet_without_verdict_stays_a_text_that_fits(cluster: Commanded):
-    job = cluster.gauntlet(A)
+    job = cluster.candidate(A)
     cluster.do(asked.Cancel(job=job, reason="x" * TEXT_MAX))
     assert len(cluster.learner().nets[A].reason) == TEXT_MAX
     assert cluster.machine.load(cluster.machine.dump(cluster.state)) == cluster.state
 
 
 def test_a_gauntlet_that_is_tried_again_keeps_its_candidate_waiting(cluster: Commanded):
-    job = cluster.gauntlet(A)
+    job = cluster.candidate(A)
     cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=0))
     cluster.leased(job)
     cluster.do(asked.Expire(node="n1", session=1))
@@ -292,7 +293,7 @@ def test_a_gauntlet_that_is_tried_again_keeps_its_candidate_waiting(cluster: Com
 
 
 def test_a_candidate_is_judged_again_under_the_next_number(cluster: Commanded):
-    job = cluster.gauntlet(A)
+    job = cluster.candidate(A)
     cluster.do(asked.Cancel(job=job, reason=""))
     again = cluster.do(asked.Judge(game=GAME, candidate=A, seed=99, form=GateForm())).job
     assert again is not None
@@ -313,7 +314,7 @@ def test_the_champion_is_not_judged_against_itself(cluster: Commanded):
 @pytest.mark.parametrize("taken_back", [False, True])
 def test_what_people_did_meanwhile_stands_against_a_verdict(cluster: Commanded, taken_back):
     cluster.crowned(A)
-    job = cluster.gauntlet(B)
+    job = cluster.candidate(B)
     fence = cluster.leased(job)
     cluster.do(promotion(B, expected=A, how="manual"))
     if taken_back:
@@ -331,7 +332,7 @@ def test_anchors_are_former_champions_that_are_not_blocked(cluster: Commanded):
     assert cluster.learner().anchors(2) == (C, B)
     cluster.do(rollback(expected=D, to=C))
     assert cluster.learner().anchors(16) == (B, A)
-    task = cluster.job(cluster.gauntlet(digest(30))).task
+    task = cluster.job(cluster.candidate(digest(30))).task
     assert isinstance(task, GauntletTask)
     assert (task.champion, task.anchors) == (C, (B, A))
 
@@ -341,7 +342,7 @@ def test_anchors_are_former_champions_that_are_not_blocked(cluster: Commanded):
 
 def test_a_candidate_that_passed_becomes_champion(cluster: Commanded):
     cluster.judged(A)
-    cluster.at += 5
+    cluster.now += 5
     result = cluster.do(promotion(A, expected=None))
     reign = cluster.learner().reign
     assert reign is not None
@@ -427,7 +428,7 @@ def test_baselines_are_what_it_scored_against_the_frozen_player(cluster: Command
 def test_a_rollback_brings_back_a_former_champion_and_blocks_what_it_replaces(cluster: Commanded):
     cluster.crowned(A)
     cluster.crowned(B)
-    cluster.at += 50
+    cluster.now += 50
     result = cluster.do(rollback(expected=B, to=A))
     learner = cluster.learner()
     assert (learner.champion, learner.blocked) == (A, {B: "it lost"})
@@ -452,7 +453,7 @@ def test_a_rollback_is_a_compare_and_set_between_champions(cluster: Commanded):
 def test_a_rollback_takes_its_net_out_of_selfplay(cluster: Commanded):
     cluster.crowned(A)
     cluster.sealed(B)
-    job = cluster.gauntlet(C)
+    job = cluster.candidate(C)
     cluster.do(asked.Qualify(job=job, fence=cluster.leased(job), games=64, wins=60))
     cluster.do(promotion(C, expected=B, how="manual"))
     assert cluster.learner().current == C
@@ -464,7 +465,7 @@ def test_a_rollback_takes_its_net_out_of_selfplay(cluster: Commanded):
 def test_a_rollback_leaves_selfplay_with_a_candidate_alone(cluster: Commanded):
     cluster.crowned(A)
     cluster.crowned(B)
-    job = cluster.gauntlet(C)
+    job = cluster.candidate(C)
     cluster.do(asked.Qualify(job=job, fence=cluster.leased(job), games=64, wins=40))
     cluster.do(rollback(expected=B, to=A))
     assert cluster.learner().current == C
@@ -528,7 +529,7 @@ def test_a_new_reign_counts_from_nothing(cluster: Commanded, how):
     cluster.do(rollback(expected=B, to=A) if how == "rollback" else promotion(C, expected=B, how=how))
     after = cluster.learner()
     assert (after.judged, after.canaries, after.canary_at, after.seen, after.job_games) == (0, 0, None, (), ())
-    task = cluster.job(cluster.gauntlet(D)).task
+    task = cluster.job(cluster.candidate(D)).task
     assert isinstance(task, GauntletTask)
     assert task.candidate_number == 1
 
@@ -547,7 +548,7 @@ def test_what_is_remembered_of_a_configuration_has_limits(cluster: Commanded, mo
     cluster.do(rollback(expected=C, to=A))
     assert set(cluster.learner().blocked) == {C}, "the oldest block went"
     for _ in range(4):
-        cluster.at += 1
+        cluster.now += 1
         job = cluster.queued(canary(A))
         cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome()))
     assert [it.at for it in cluster.learner().job_games] == [START + 3, START + 4]
@@ -555,8 +556,8 @@ def test_what_is_remembered_of_a_configuration_has_limits(cluster: Commanded, mo
 
 
 def test_a_reign_begins_with_the_rating_of_its_net(cluster: Commanded):
-    job = cluster.gauntlet(A)
-    outcome = gauntlet_outcome(rated=A)
+    job = cluster.candidate(A)
+    outcome = gauntlet_outcome(ratings=(rating(A),))
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=outcome))
     cluster.do(promotion(A, expected=None))
     cluster.sealed(B)
@@ -565,7 +566,7 @@ def test_a_reign_begins_with_the_rating_of_its_net(cluster: Commanded):
 
 def test_configurations_do_not_touch_each_other(cluster: Commanded):
     cluster.crowned(A)
-    cluster.judged(B, game=OTHER_GAME)
-    assert cluster.learner(OTHER_GAME).champion is None
-    assert set(cluster.learner(OTHER_GAME).nets) == {B}
+    cluster.judged(B, game=GAME_OF_THREE)
+    assert cluster.learner(GAME_OF_THREE).champion is None
+    assert set(cluster.learner(GAME_OF_THREE).nets) == {B}
     assert "no net of" in cluster.refused(promotion(B, expected=A))

@@ -19,13 +19,14 @@ from managers.state.tasks import GateForm, SelfplayOpponent, SelfplayTask, Train
 from ringrift_core.errors import StorageError
 from tests.commanded import (
     GAME,
-    OTHER_GAME,
+    GAME_OF_THREE,
     Commanded,
     canary,
     canary_outcome,
     digest,
     gauntlet_outcome,
     promotion,
+    rating,
     rollback,
     selfplay,
     selfplay_outcome,
@@ -58,19 +59,19 @@ def full() -> ClusterState:
     cluster.crowned(b)
     cluster.crowned(c)
     cluster.do(rollback(expected=c, to=b))
-    outcome = gauntlet_outcome(rated=d)
-    job = cluster.gauntlet(d)
+    outcome = gauntlet_outcome(ratings=(rating(d),))
+    job = cluster.candidate(d)
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=outcome))
     job = cluster.queued(canary(b))
     cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="it broke", retry_after_s=None))
     for _ in range(2):
         job = cluster.queued(canary(b))
-        cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(rated=b)))
+        cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(ratings=(rating(b),))))
     cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=5, rows=6, evaluations=7, newest_at=8)))
     cluster.do(asked.HoldRollbacks(game=GAME, reason="two in a day"))
     _queue_everything(cluster, a)
-    cluster.crowned(c, OTHER_GAME)
-    cluster.do(asked.AddNet(game=OTHER_GAME, sha256=a, size_bytes=1, version=0, parent=b, samples_total=5))
+    cluster.crowned(c, GAME_OF_THREE)
+    cluster.do(asked.AddNet(game=GAME_OF_THREE, sha256=a, size_bytes=1, version=0, parent=b, samples_total=5))
     cluster.do(asked.Drain(node="n1"))
     cluster.do(asked.HaltAll(by="me", reason="smöke"))
     cluster.ask(asked.HaltAll(by="me", reason=""), "refused")
@@ -117,7 +118,7 @@ def _train_everything(cluster: Commanded, net: str) -> None:
     job = cluster.queued(task)
     result = cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=made))
     assert result.job is not None
-    outcome = gauntlet_outcome(rated=net)
+    outcome = gauntlet_outcome(ratings=(rating(net),))
     cluster.do(asked.Complete(job=result.job, fence=cluster.leased(result.job), outcome=outcome))
     cluster.do(promotion(net, expected=None))
 
@@ -281,7 +282,7 @@ SAMPLES = (
     COMMAND,
     _command(asked.Enqueue(task=training(gate=GateForm()), priority=3)),
     _command(asked.Enqueue(task=selfplay(), priority=3)),
-    _command(asked.Complete(job="j", fence=3, outcome=gauntlet_outcome(rated=digest(3)))),
+    _command(asked.Complete(job="j", fence=3, outcome=gauntlet_outcome(ratings=(rating(digest(3)),)))),
     _command(asked.Complete(job="j", fence=3, outcome=canary_outcome())),
     _command(asked.Join(node="n1", session=1, cores=2)),
     _command(asked.AddNet(game=GAME, sha256=digest(1), size_bytes=2, version=1, parent=None)),

@@ -158,7 +158,7 @@ def test_the_seq_of_a_taking_is_its_epoch_and_a_renewal_keeps_it(cluster: Comman
     cluster.join()
     taken = cluster.do(take())
     assert [it.what for it in taken.transitions] == [TransitionKind.ROLE_CHANGED]
-    cluster.at += 5
+    cluster.now += 5
     renewed = cluster.do(take())
     assert renewed.transitions == ()
     role = cluster.state.roles["LEADER"]
@@ -176,9 +176,9 @@ def test_a_role_is_held_by_one_node_until_its_lease_ends(cluster: Commanded):
     cluster.join("n1")
     cluster.join("n2")
     first = cluster.do(take("n1"))
-    cluster.at += 9
+    cluster.now += 9
     assert "n1 holds LEADER for another 1 s" in cluster.refused(take("n2"))
-    cluster.at += 1
+    cluster.now += 1
     second = cluster.do(take("n2"))
     assert second.seq > first.seq
     assert (cluster.state.roles["LEADER"].node, cluster.state.roles["LEADER"].seq) == ("n2", second.seq)

@@ -4,7 +4,7 @@ import pytest
 
 from managers.state.commands import Complete, Enqueue, Fail
 from managers.state.jobs import JobStatus
-from tests.unit.managers.deciding import verdict_of
+from tests.commanded import gauntlet_outcome
 from tests.unit.managers.splitting import PLAYED, Splitting
 
 
@@ -29,7 +29,7 @@ def test_a_part_belongs_to_a_gauntlet_that_a_node_has_as_that_one_is():
 def test_no_part_is_queued_once_its_gauntlet_has_ended():
     cluster = Splitting("b")
     task = cluster.part_task()
-    outcome = verdict_of("failed", cluster.task.candidate)
+    outcome = gauntlet_outcome("failed")
     cluster.do(Complete(job=cluster.gauntlet().id, fence=cluster.fence, outcome=outcome))
     assert not cluster.ask(Enqueue(task=task, priority=80)).accepted
 
@@ -37,7 +37,7 @@ def test_no_part_is_queued_once_its_gauntlet_has_ended():
 def test_a_played_part_changes_nothing_of_what_is_learned():
     cluster = Splitting("b")
     part, before = cluster.part(), cluster.learner()
-    cluster.do(Complete(job=part, fence=cluster.leased(part, "b"), outcome=PLAYED))
+    cluster.do(Complete(job=part, fence=cluster.running(part, "b"), outcome=PLAYED))
     assert cluster.job(part).status is JobStatus.SUCCEEDED
     assert cluster.learner() == before
 
@@ -46,11 +46,11 @@ def test_a_played_part_changes_nothing_of_what_is_learned():
 def test_a_part_is_not_tried_twice(session):
     cluster = Splitting("b")
     part, before = cluster.part(), cluster.learner()
-    fence = cluster.leased(part, "b")
+    fence = cluster.running(part, "b")
     if session == 1:
         cluster.do(Fail(job=part, fence=fence, reason="no"))
         assert cluster.job(part).status is JobStatus.FAILED
     else:
-        cluster.node("b", 1, session=2)
+        cluster.join("b", 1, session=2)
         assert cluster.job(part).status is JobStatus.LOST
     assert cluster.learner() == before

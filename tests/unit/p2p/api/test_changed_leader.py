@@ -28,8 +28,9 @@ from p2p.client.promotion_client import PromotionClient
 from p2p.net.errors import RequestError, errors_as_answers
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.admission import admit
+from tests.commanded import KEY, START
 from tests.lone_node import lone_pipeline
-from tests.unit.managers.verdicts import BEGAN, KEY, WEAK, Consensus, World, umpire
+from tests.unit.managers.verdicts import WEAK, Consensus, Gated, umpire
 from tests.unit.registry.nets import NOW, SavedNet, saved_net
 
 OTHER = ConfigKey.parse("hex8_3p")
@@ -55,10 +56,10 @@ class Node:
 
 
 @asynccontextmanager
-async def node(name: str, root: Path, shared: Consensus, world: World) -> AsyncIterator[Node]:
+async def node(name: str, root: Path, shared: Consensus, world: Gated) -> AsyncIterator[Node]:
     folder, seat = NodeFolder(root / name), Seat(shared)
     settings = Settings.model_validate({"node": {"node_id": name, "data_dir": folder.root}})
-    run = NodeRun(OwnRecord(session=1), lambda: BEGAN, EventRouter(name, "1", lambda: BEGAN))
+    run = NodeRun(OwnRecord(session=1), lambda: START, EventRouter(name, "1", lambda: START))
     pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
     pipeline.promotions._read = world.read
     app = Application(middlewares=[errors_as_answers])
@@ -101,7 +102,7 @@ def mine(tmp_path: Path) -> SavedNet:
 
 def promoted_after_an_election(root: Path, mine: SavedNet, blocks: tuple[int, ...]) -> tuple[PromotionResult, str]:
     """Ask for a promotion; the lead changes before its gauntlet is played, and the next leader has other requests."""
-    other, world = saved_net(root, 2, key=OTHER), World()
+    other, world = saved_net(root, 2, key=OTHER), Gated()
     for name in "ab":
         admit(NodeFolder(root / name).models, mine.path, KEY, NOW)
         admit(NodeFolder(root / name).models, other.path, OTHER, NOW)

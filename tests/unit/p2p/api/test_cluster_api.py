@@ -11,16 +11,15 @@ from managers.events.event_source import events_of
 from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.cluster_api import ResultCache
 from ringrift_core.registry.admission import admit
+from tests.commanded import GAME, KEY, NODE, alone, digest, rollback
 from tests.http_door import SETTINGS, Client, FakeDoor, answering, ask
-from tests.loop_states import GAME, NODE, Loop, digest
-from tests.unit.managers.verdicts import KEY
 from tests.unit.registry.nets import NOW, family
 
 
 def test_jobs_are_listed_those_that_run_first_and_chosen_by_what_they_are():
-    loop = Loop()
-    loop.judge(loop.train(1), 1, "failed")
-    waiting, running = loop.queue_training(), loop.selfplay()
+    loop = alone()
+    loop.judged(digest(1), "failed", elo=1400)
+    waiting, running = loop.queued_training(), loop.running_selfplay()
 
     async def use(client: Client) -> None:
         async def ids(query: str) -> tuple[list[str], int]:
@@ -50,8 +49,8 @@ def test_a_wrong_choice_of_jobs_says_what_to_write(query: str):
 
 
 def test_a_job_tells_its_spec_its_history_and_why_it_waits():
-    loop = Loop()
-    job = loop.selfplay()
+    loop = alone()
+    job = loop.running_selfplay()
     fence = loop.state.jobs.active[job].fence
     before = loop.state
     result = loop.do(Fail(job=job, fence=fence, reason="killed", retry_after_s=30))
@@ -73,7 +72,7 @@ def test_a_job_tells_its_spec_its_history_and_why_it_waits():
 
 
 def test_nodes_are_told_with_who_is_silent_or_drains():
-    loop = Loop()
+    loop = alone()
     loop.do(Join(node="other", session=3, cores=8, gpus=2, memory_bytes=5, public_key="A" * 43))
     loop.do(Drain(node="other", draining=True))
     door = FakeDoor(loop)
@@ -92,10 +91,10 @@ def test_nodes_are_told_with_who_is_silent_or_drains():
 
 def test_nets_are_listed_with_their_roles_and_found_by_their_first_digits(tmp_path: Path):
     nets = family(tmp_path / "nets", 1)
-    loop = Loop()
+    loop = alone()
     for number in (1, 2, 3):
-        loop.crown(number)
-    loop.roll_back(3, to=2)
+        loop.crowned(digest(number), elo=1400)
+    loop.do(rollback(expected=digest(3), to=digest(2)))
     door = FakeDoor(loop, tmp_path / "models")
     admit(tmp_path / "models", nets[0].path, KEY, NOW)
 
@@ -120,15 +119,15 @@ def test_nets_are_listed_with_their_roles_and_found_by_their_first_digits(tmp_pa
 
 
 def test_ratings_are_told_best_first_with_the_games_that_are_remembered():
-    loop = Loop()
-    loop.crown(1, elo=1410.0)
+    loop = alone()
+    loop.crowned(digest(1), elo=1410.0)
 
     async def use(client: Client) -> None:
         found = await (await client.get("/elo")).json()
         assert found["games"] == {
             GAME: [
                 {
-                    "sha256": digest(1), "sims": 64, "elo": 1410.0, "margin": 30.0, "games": 50, "version": 1,
+                    "sha256": digest(1), "sims": 64, "elo": 1410.0, "margin": 30.0, "games": 40, "version": 1,
                     "role": "champion",
                 }
             ]
@@ -168,8 +167,8 @@ def test_a_list_is_made_once_a_second():
 
 
 def test_a_halt_is_why_a_job_waits():
-    loop = Loop()
-    job = loop.queue_training()
+    loop = alone()
+    job = loop.queued_training()
     loop.do(HaltAll(by="admin", reason="the fan is loud"))
 
     async def use(client: Client) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from managers.pipeline import Pipeline
-from tests.unit.managers.verdicts import GAME
+from tests.commanded import GAME
 from tests.unit.p2p.api.test_promotion_api import Client, asked, get, post
 from tests.unit.registry.nets import SavedNet, family
 

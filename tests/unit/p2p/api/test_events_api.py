@@ -15,9 +15,8 @@ from p2p.net.connection_limits import limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.credentials import Credentials, Token
 from p2p.net.view_token import make_view_token
-from tests.commanded import Commanded
+from tests.commanded import NODE, Commanded
 from tests.http_door import Client, FakeDoor, answering, ask
-from tests.loop_states import NODE
 from tests.unit.managers.events.test_event_journal import read_back
 
 STREAM = {"Accept": "text/event-stream"}
@@ -208,9 +207,9 @@ def test_streams_are_few():
 
 def test_people_who_may_only_look_leave_streams_for_others():
     cluster, found = Commanded(), answering(with_events())
-    record, token = make_view_token(until=cluster.at + 60)
+    record, token = make_view_token(until=cluster.now + 60)
     cluster.do(record)
-    tokens = ClusterTokens(None, NODE, lambda: cluster.state, lambda: cluster.at)
+    tokens = ClusterTokens(None, NODE, lambda: cluster.state, lambda: cluster.now)
     found = replace(found, gate=replace(found.gate, cluster=tokens))
     looks = {**STREAM, "Authorization": f"Bearer {token}"}
 

@@ -13,13 +13,13 @@ from managers.state.commands import Assign, Complete, Fail, Join, Start
 from managers.state.tasks import TrainingOutcome
 from p2p.api import jobs_api
 from p2p.net.node_calls import CallRefused
+from tests.commanded import NODE, Commanded, alone, digest
 from tests.http_door import Client, FakeDoor, answering, ask
-from tests.loop_states import NODE, Loop, digest
 
 STREAM = {"Accept": "text/event-stream"}
 
 
-def run_on(loop: Loop, node: str, job: str) -> int:
+def run_on(loop: Commanded, node: str, job: str) -> int:
     """Another node begins a queued job."""
     if node not in loop.state.members:
         loop.do(Join(node=node, session=1, cores=2))
@@ -42,9 +42,9 @@ async def message(client: Client, path: str, status: int) -> str:
 
 
 def test_the_log_of_a_job_here_is_read_page_by_page_and_ends_with_the_job(tmp_path: Path):
-    loop = Loop()
-    job = loop.queue_training()
-    fence = loop.begin(job)
+    loop = alone()
+    job = loop.queued_training()
+    fence = loop.running(job)
     door = FakeDoor(loop, folder=tmp_path)
     door.running.add(job)
     log_of(door, job).write(b"one\ntwo\nhalf")
@@ -64,8 +64,8 @@ def test_the_log_of_a_job_here_is_read_page_by_page_and_ends_with_the_job(tmp_pa
 
 
 def test_the_log_of_a_job_elsewhere_comes_from_its_node():
-    loop = Loop()
-    job = loop.queue_training()
+    loop = alone()
+    job = loop.queued_training()
     run_on(loop, "b", job)
     door, page = FakeDoor(loop), {"lines": ["x"], "next": 2, "ended": False, "node": "b", "mood": "of a newer version"}
     door.elsewhere["b", f"/jobs/{job}/log?from=7"] = page
@@ -85,10 +85,10 @@ def test_the_log_of_a_job_elsewhere_comes_from_its_node():
 
 
 def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
-    loop = Loop()
+    loop = alone()
     door = FakeDoor(loop)
     door.journal = EventJournal()
-    job = loop.queue_training()
+    job = loop.queued_training()
 
     async def use(client: Client) -> None:
         assert "has not started yet" in await message(client, f"/jobs/{job}/log", 404)
@@ -111,9 +111,9 @@ def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
 
 def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(jobs_api, "FOLLOW_S", 0.01)
-    loop = Loop()
-    job = loop.queue_training()
-    fence = loop.begin(job)
+    loop = alone()
+    job = loop.queued_training()
+    fence = loop.running(job)
     door = FakeDoor(loop, folder=tmp_path)
     door.running.add(job)
     log_of(door, job).write(b"one\n")
@@ -147,9 +147,9 @@ def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path,
 
 
 def test_the_curve_of_a_training_is_thinned_out_and_ends_with_its_validation(tmp_path: Path):
-    loop = Loop()
-    job = loop.queue_training()
-    fence = loop.begin(job)
+    loop = alone()
+    job = loop.queued_training()
+    fence = loop.running(job)
     door = FakeDoor(loop, folder=tmp_path)
     door.work = {job: JobActivity(report={"steps": 90})}
 
@@ -176,7 +176,7 @@ def test_the_curve_of_a_training_is_thinned_out_and_ends_with_its_validation(tmp
         )
         loop.do(Complete(job=job, fence=fence, outcome=outcome))
         assert (await (await client.get(path)).json())["steps"] == 80
-        other = loop.selfplay()
+        other = loop.running_selfplay()
         assert "is not a training job" in await message(client, f"/jobs/{other}/curve", 404)
 
     ask(answering(door), use)
@@ -186,8 +186,8 @@ def test_the_curve_of_a_training_is_thinned_out_and_ends_with_its_validation(tmp
 
 
 def test_a_cancelled_job_says_what_is_kept_and_what_comes_next():
-    loop = Loop()
-    job = loop.selfplay()
+    loop = alone()
+    job = loop.running_selfplay()
 
     async def use(client: Client) -> None:
         path = f"/admin/jobs/{job}/cancel"

@@ -12,7 +12,7 @@ from managers.runtime.service import ServiceStatus, State
 from managers.state.commands import Drain, Join, Promote
 from p2p.api.metrics import ENDS, GAMES, TRIGGERS, TROUBLES, metrics_text
 from p2p.api.request_metrics import RequestCounts
-from tests.loop_states import GAME, NODE, Loop, digest
+from tests.commanded import GAME, NODE, Commanded, alone, digest, rollback
 from tests.prepared_status import board, machine, status
 from tests.unit.managers.report.test_advice import daemon, everything
 
@@ -58,12 +58,12 @@ DOCUMENTED = {
 }
 
 
-def scraped(loop: Loop) -> dict[tuple[str, Labels], float]:
+def scraped(loop: Commanded) -> dict[tuple[str, Labels], float]:
     sight = Sight(loop.state, SETTINGS, loop.now, (GAME,), games_per_h={GAME: 900.0}, uptime_s=12.0)
     return samples(status_of(sight), loop)
 
 
-def samples(status: Status, loop: Loop) -> dict[tuple[str, Labels], float]:
+def samples(status: Status, loop: Commanded) -> dict[tuple[str, Labels], float]:
     text = metrics_text(status, loop.state).decode()
     return {
         (sample.name, frozenset(sample.labels.items())): sample.value
@@ -77,9 +77,9 @@ def value(found: dict[tuple[str, Labels], float], name: str, **labels: str) -> f
 
 
 def test_every_documented_name_is_there_with_its_type_and_labels():
-    loop = Loop()
-    loop.count(100, 1000)
-    loop.crown(1)
+    loop = alone()
+    loop.counted(100, 1000)
+    loop.crowned(digest(1), elo=1400)
     sight = Sight(
         loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0}
     )
@@ -89,7 +89,7 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
 
 
 def test_counters_are_there_with_0_before_anything_has_happened():
-    found = scraped(Loop())
+    found = scraped(alone())
     for game in GAMES:
         assert all(value(found, "model_rollbacks_total", model_id=game, trigger=it) == 0 for it in TRIGGERS)
         assert all(value(found, "training_runs_total", config=game, status=it) == 0 for it in ENDS)
@@ -99,19 +99,19 @@ def test_counters_are_there_with_0_before_anything_has_happened():
 
 
 def test_gauges_of_what_is_not_known_are_not_there():
-    found = scraped(Loop())
+    found = scraped(alone())
     assert value(found, "production_model_elo", model_id=GAME) is None
     assert value(found, "training_loss", config=GAME) is None
     assert value(found, "data_freshness_hours", config=GAME) is None
 
 
 def test_what_happened_is_counted():
-    loop = Loop()
-    loop.count(70, 700)
-    loop.crown(1, elo=1410.0)
-    loop.crown(2, elo=1450.0)
-    loop.judge(loop.train(3), 3, "failed")
-    loop.roll_back(2, to=1)
+    loop = alone()
+    loop.counted(70, 700)
+    loop.crowned(digest(1), elo=1410.0)
+    loop.crowned(digest(2), elo=1450.0)
+    loop.judged(digest(3), "failed", elo=1400)
+    loop.do(rollback(expected=digest(2), to=digest(1)))
     loop.do(Promote(game=GAME, candidate=digest(3), expected=digest(1), how="manual", reason="a person"))
     found = scraped(loop)
     assert value(found, "games_synced_total", host=NODE) == 70
@@ -125,8 +125,8 @@ def test_what_happened_is_counted():
 
 
 def test_the_elo_of_the_champion_stands_beside_the_one_it_began_with():
-    loop = Loop()
-    loop.crown(1, elo=1410.0)
+    loop = alone()
+    loop.crowned(digest(1), elo=1410.0)
     loop.state = loop.state.model_copy(
         update={
             "learners": {
@@ -145,25 +145,25 @@ def test_the_elo_of_the_champion_stands_beside_the_one_it_began_with():
 
 
 def test_the_reign_of_a_champion_has_its_beginning_and_how_it_began():
-    loop = Loop()
-    loop.crown(1)
-    loop.crown(2)
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
+    loop.crowned(digest(2), elo=1400)
     began = loop.now
     found = scraped(loop)
     assert value(found, "production_model_since_seconds", model_id=GAME, version="v2", how="gate") == began
-    loop.roll_back(2, to=1)
+    loop.do(rollback(expected=digest(2), to=digest(1)))
     found = scraped(loop)
     assert value(found, "production_model_since_seconds", model_id=GAME, version="v1", how="rollback") == loop.now
 
 
-def ratings(loop: Loop):
+def ratings(loop: Commanded):
     return loop.state.learner(GAME).ratings
 
 
 def test_jobs_are_counted_by_what_they_do_now():
-    loop = Loop()
-    loop.selfplay()
-    loop.queue_training()
+    loop = alone()
+    loop.running_selfplay()
+    loop.queued_training()
     found = scraped(loop)
     assert value(found, "jobs", kind="selfplay", stage="running") == 1
     assert value(found, "jobs", kind="selfplay", stage="waiting") == 0
@@ -177,7 +177,7 @@ def test_jobs_are_counted_by_what_they_do_now():
 
 
 def test_machines_are_silent_or_without_jobs_unless_their_owners_want_it():
-    loop = Loop()
+    loop = alone()
     for name in ("b", "c", "d", "e"):
         loop.do(Join(node=name, session=1, cores=2))
     loop.do(Drain(node="d"))
@@ -194,7 +194,7 @@ def test_machines_are_silent_or_without_jobs_unless_their_owners_want_it():
 
 
 def test_every_trouble_that_the_advice_knows_is_counted_by_its_kind():
-    found = samples(everything(), Loop())
+    found = samples(everything(), alone())
     counts = {kind: value(found, "troubles", kind=kind) for kind in TROUBLES}
     assert sum(it or 0 for it in counts.values()) == len(troubles_of(everything()))
     assert (counts["majority"], counts["no games"], counts["halted"]) == (1, 1, 0)
@@ -202,7 +202,7 @@ def test_every_trouble_that_the_advice_knows_is_counted_by_its_kind():
 
 def test_only_voters_judge_the_majority_and_a_node_that_is_alone_has_one():
     def majority(voters: tuple[str, ...], *missing: str) -> float | None:
-        return value(samples(status(node_id="a", voters=voters, missing_voters=missing), Loop()), "majority")
+        return value(samples(status(node_id="a", voters=voters, missing_voters=missing), alone()), "majority")
 
     assert majority(()) == 1
     assert majority(("a", "b", "c"), "b") == 1
@@ -211,7 +211,7 @@ def test_only_voters_judge_the_majority_and_a_node_that_is_alone_has_one():
 
 
 def test_a_node_says_which_parts_of_it_do_not_work():
-    found = samples(everything().model_copy(update={"daemons": {"A": daemon("running"), "B": daemon()}}), Loop())
+    found = samples(everything().model_copy(update={"daemons": {"A": daemon("running"), "B": daemon()}}), alone())
     assert value(found, "service_up", host="gpu-1", service="A") == 1
     assert value(found, "service_up", host="gpu-1", service="B") == 0
     assert value(found, "canonical_wrong", host="gpu-1", config=GAME) == 1

@@ -5,9 +5,9 @@ from pathlib import Path
 from managers.state.jobs import Jobs
 from ringrift_core.evaluation.gauntlet_result import write_gauntlet
 from ringrift_core.registry.admission import admit
+from tests.commanded import GAME, HEURISTIC, KEY, NETS, alone, digest, rollback
 from tests.http_door import Client, FakeDoor, answering, ask
-from tests.loop_states import GAME, Loop, digest
-from tests.unit.managers.verdicts import KEY, NETS, WEAK, World
+from tests.unit.managers.verdicts import WEAK, Gated
 from tests.unit.registry.nets import NOW, family
 
 
@@ -19,10 +19,10 @@ async def read(client: Client, path: str, status: int = 200) -> dict[str, object
 
 
 def test_reigns_follow_each_other_and_the_last_one_is_open():
-    loop = Loop()
+    loop = alone()
     for number in (1, 2):
-        loop.crown(number)
-    loop.roll_back(2, to=1)
+        loop.crowned(digest(number), elo=1400)
+    loop.do(rollback(expected=digest(2), to=digest(1)))
     first, second, third = (reign.at for reign in loop.state.learner(GAME).reigns)
 
     async def use(client: Client) -> None:
@@ -34,18 +34,18 @@ def test_reigns_follow_each_other_and_the_last_one_is_open():
 
 
 def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
-    loop = Loop()
-    loop.crown(1)
-    loop.judge(loop.train(2), 2, "failed")
-    waiting = loop.train(3)
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
+    loop.judged(digest(2), "failed", elo=1400)
+    waiting = loop.candidate(digest(3))
 
     async def use(client: Client) -> None:
         found = await read(client, f"/models/{digest(2)}/gate")
         assert (found["sha256"], found["game"], found["version"], found["outcome"]) == (digest(2), GAME, 2, "failed")
         assert found["rows"] == [
             {
-                "opponent": "random", "sha256": digest(900), "games": 50, "wins": 48, "share": 0.96, "low": 0.88,
-                "high": 0.99, "threshold": 0.85, "outcome": "passed",
+                "opponent": "heuristic", "sha256": HEURISTIC, "games": 40, "wins": 30, "share": 0.75, "low": 0.6,
+                "high": 0.9, "threshold": 0.6, "outcome": "passed",
             }
         ]  # fmt: skip
         assert waiting in loop.state.jobs.active
@@ -56,13 +56,13 @@ def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
 
 
 def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_elsewhere(tmp_path: Path):
-    world = World()
-    stem = world.judged(NETS[0], WEAK)
+    world = Gated()
+    stem = world.examined(NETS[0], WEAK)
     stored = write_gauntlet(tmp_path / "data" / "results" / GAME, world.stored[stem])
-    learner = world.learner
+    learner = world.learner()
     net = learner.nets[NETS[0]].model_copy(update={"gauntlet": stored.stem})
     forgetful = {"jobs": Jobs(), "learners": {GAME: learner.model_copy(update={"nets": {net.sha256: net}})}}
-    path, loop = f"/models/{NETS[0]}/gate", Loop()
+    path, loop = f"/models/{NETS[0]}/gate", alone()
     loop.state = world.state
     here, empty = FakeDoor(loop, folder=tmp_path), FakeDoor(loop)
     reports = list[dict[str, object]]()
@@ -91,8 +91,8 @@ def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_els
 
 def test_a_lineage_goes_through_checkpoints_here_and_elsewhere_and_through_the_state(tmp_path: Path):
     nets = family(tmp_path / "nets", 3)
-    loop = Loop()
-    loop.crown(1)
+    loop = alone()
+    loop.crowned(digest(1), elo=1400)
     door = FakeDoor(loop, tmp_path / "models")
     admit(tmp_path / "models", nets[2].path, KEY, NOW)
 

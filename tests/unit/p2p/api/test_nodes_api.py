@@ -13,14 +13,14 @@ from managers.state.commands import Drain, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.api.nodes_api import NodeTable, seen_by
 from p2p.net.node_calls import CallRefused
+from tests.commanded import NODE, alone
 from tests.http_door import Client, FakeDoor, answering, ask
-from tests.loop_states import NODE, Loop
 
 HOT = MachineReport(lacks=(Lack(kind="heat", text="91 °C", value=91),))
 
 
 def door_of(*nodes: str, leader: str = "") -> FakeDoor:
-    loop = Loop()
+    loop = alone()
     for node in nodes:
         loop.do(Join(node=node, session=1, cores=4))
     if leader:
@@ -115,7 +115,7 @@ def test_the_rows_are_made_once_a_second_but_at_once_when_a_member_changes():
 
     async def run() -> None:
         first = await table.rows()
-        door.loop.selfplay()
+        door.loop.running_selfplay()
         assert await table.rows() is first
         door.loop.do(Drain(node="a"))
         second = await table.rows()

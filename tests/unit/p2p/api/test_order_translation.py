@@ -21,7 +21,7 @@ from p2p.exchange.catalogue import Catalogue
 from p2p.net.errors import RequestError
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
-from tests.unit.managers.verdicts import GAME
+from tests.commanded import GAME
 from tests.unit.p2p.api.test_promotion_api import HEX8, Client, asked
 from tests.unit.registry.nets import SavedNet, family
 

@@ -29,8 +29,8 @@ from p2p.net.errors import errors_as_answers
 from ringrift_core.players.names import expert_net
 from ringrift_core.registry.admission import admit
 from ringrift_core.registry.model_files import digest_of
+from tests.commanded import GAME, KEY, START, added
 from tests.lone_node import lone_pipeline
-from tests.unit.managers.verdicts import BEGAN, GAME, KEY, added
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 HEX8 = {"board_type": "hex8", "num_players": 2}
@@ -53,18 +53,18 @@ def asked(
     async def main() -> Any:
         async with LocalConsensus(StateMachine(), None) as consensus:
             launcher = LocalLauncher(folder.jobs, folder.logs)
-            router = EventRouter("n", "1", lambda: BEGAN)
+            router = EventRouter("n", "1", lambda: START)
             pipeline = lone_pipeline(
                 Settings(),
                 folder,
-                NodeRun(OwnRecord(session=1), lambda: BEGAN, router),
+                NodeRun(OwnRecord(session=1), lambda: START, router),
                 consensus,
                 launcher,
                 duty=REQUESTS,
             )
             installer = pipeline.node.installer
-            consensus.on_applied(lambda _before, after, _result: void(installer.install(after, BEGAN)))
-            proposer = Proposer(consensus, "test", lambda: BEGAN)
+            consensus.on_applied(lambda _before, after, _result: void(installer.install(after, START)))
+            proposer = Proposer(consensus, "test", lambda: START)
             for version, net in enumerate(nets[:-1], 1):
                 expected = consensus.state.learner(GAME).champion
                 await proposer.propose(added(net.sha256, version))

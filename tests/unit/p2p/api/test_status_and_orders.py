@@ -13,8 +13,8 @@ from managers.state.commands import Join
 from p2p.api.routes import BODY_BYTES_MAX
 from p2p.net.errors import RequestError
 from ringrift_core.errors import RulesError, StorageError
+from tests.commanded import NODE, alone
 from tests.http_door import Client, FakeDoor, answering, ask
-from tests.loop_states import NODE, Loop
 
 
 def test_health_status_and_metrics_are_served():
@@ -54,7 +54,7 @@ def test_only_a_node_that_fails_is_unavailable(status: str, code: int):
 
 
 def test_more_peers_than_a_status_shows_are_shown_when_all_are_asked_for():
-    loop = Loop()
+    loop = alone()
     for number in range(PEERS_MAX + 5):
         loop.do(Join(node=f"other-{number}", session=1, cores=2))
     door = FakeDoor(loop)
@@ -70,7 +70,7 @@ def test_more_peers_than_a_status_shows_are_shown_when_all_are_asked_for():
 
 
 def test_a_silent_peer_is_shown_as_silent_also_where_a_status_has_no_room_for_it():
-    loop = Loop()
+    loop = alone()
     for number in range(PEERS_MAX + 5):
         loop.do(Join(node=f"other-{number}", session=1, cores=2))
     door = FakeDoor(loop)

@@ -36,7 +36,7 @@ def role_of(cluster: Commanded) -> ClusterRole:
     async def write(body):
         return cluster.ask(body, client="a/1/X")
 
-    return ClusterRole(EXTERNAL_SYNC_LEADER, "a", 1, cluster, write, lambda: cluster.at)
+    return ClusterRole(EXTERNAL_SYNC_LEADER, "a", 1, cluster, write, lambda: cluster.now)
 
 
 def one_look(sync: ExternalSync) -> None:
@@ -104,7 +104,7 @@ def test_nodes_with_the_same_folder_write_one_after_the_other(tmp_path: Path):
     cluster.do(TakeRole(role=EXTERNAL_SYNC_LEADER, node="b", session=1, lease_s=100.0))
     one_look(sync)
     assert not (target / "backup.json").exists()
-    cluster.at += 101
+    cluster.now += 101
     one_look(sync)
     assert (target / "backup.json").exists()
     assert EXTERNAL_SYNC_LEADER not in cluster.state.roles, "another one may write at once"

@@ -17,8 +17,8 @@ from p2p.client.daemons import get_daemon_manager
 from p2p.client.health import get_health_check_orchestrator
 from p2p.client.node_http import node_http
 from ringrift_core.errors import RulesError
+from tests.commanded import NODE
 from tests.http_door import FakeDoor, answering
-from tests.loop_states import NODE
 
 
 def inside(test: Callable[[FakeDoor], Awaitable[None]], folder: Path) -> None:

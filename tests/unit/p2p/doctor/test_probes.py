@@ -65,8 +65,7 @@ from p2p.net.http_client import HttpClient
 from p2p.net.tls import client_context
 from p2p.node.data_folder import opened_state
 from tests.certificates import write_certificate
-from tests.commanded import Commanded
-from tests.loop_states import Loop
+from tests.commanded import Commanded, alone
 from tests.recorded_node import RecordedNode
 from tests.unit.managers.fake_nvml import FakeNvml
 from tests.unit.managers.report.test_status import sight
@@ -234,7 +233,7 @@ def test_a_node_that_does_not_say_where_it_listens_is_in_trouble(tmp_path: Path)
 
 def test_what_gpus_do_is_read_from_the_status_of_the_node():
     devices = Gpus((Gpu(0, "H100", "GPU-0", 80 * 10**9, 20 * 10**9, 37.0), Gpu(1, "MIG 1g")))
-    found = status_of(sight(Loop(), resources=Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
+    found = status_of(sight(alone(), resources=Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
     told = gpu_use(json.loads(found.model_dump_json()))
     words = (
         "GPU 0 H100: 37 % busy, 60.0 of 80.0 GB in use, no job",

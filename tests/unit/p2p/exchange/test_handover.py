@@ -11,7 +11,7 @@ from p2p.exchange.download import FetchError
 from p2p.exchange.handover import Handover, is_expected
 from p2p.exchange.refs import Kind, Ref
 from p2p.exchange.replicas import LivingNodes
-from tests.unit.managers.deciding import Cluster
+from tests.commanded import Commanded
 from tests.virtual_time import run_virtual
 
 ALL = frozenset("abc")
@@ -107,9 +107,9 @@ def test_what_only_one_node_has_is_found():
 
 @pytest.mark.parametrize(("guest", "copied"), [("guest.00123456", "1"), ("guest.12345678", "134")])
 def test_a_guest_hands_over_only_what_its_jobs_can_have_made(guest: str, copied: str):
-    cluster = Cluster()
-    cluster.node()
-    cluster.candidate("1" * 64)
+    cluster = Commanded("a")
+    cluster.join()
+    cluster.trained("1" * 64)
     alive = LivingNodes("b", frozenset({"b", guest}), spot=frozenset({guest}), guests=frozenset({guest}))
     files = Files(alive, **{guest: [ref("1"), ref("2"), ref("3", "match"), ref("4", "gauntlet")]})
     files.handover = Handover(files, files, files, lambda: alive, tuple, partial(is_expected, cluster.state, Trust()))

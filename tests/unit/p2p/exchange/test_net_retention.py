@@ -15,26 +15,26 @@ from p2p.exchange import net_retention
 from p2p.exchange.net_retention import NetRetention, unneeded_nets
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
+from tests.commanded import GAME, Commanded, alone, digest
 from tests.exchange_files import version_of
-from tests.loop_states import GAME, Loop, digest
 
 MB = 1_000_000
 
 
 @pytest.fixture
-def loop(monkeypatch: pytest.MonkeyPatch) -> Loop:
+def loop(monkeypatch: pytest.MonkeyPatch) -> Commanded:
     """Nets 1 to 8: 2 was champion, 4 is, 7 and 8 are the newest."""
     monkeypatch.setattr(net_retention, "NEWEST", 2)
-    loop = Loop()
+    loop = alone()
     for number in range(1, 9):
         if number in {2, 4}:
-            loop.crown(number)
+            loop.crowned(digest(number), elo=1400)
         else:
-            loop.judge(loop.train(number), number, "failed")
+            loop.judged(digest(number), "failed", elo=1400)
     return loop
 
 
-def test_nets_stay_that_were_champion_play_are_new_or_belong_to_a_job(loop: Loop):
+def test_nets_stay_that_were_champion_play_are_new_or_belong_to_a_job(loop: Commanded):
     assert unneeded_nets(loop.state) == {digest(number) for number in (1, 3, 5, 6)}
     loop.do(Enqueue(task=SelfplayTask(game=GAME, model=digest(3), sims=16), priority=50))
     assert unneeded_nets(loop.state) == {digest(number) for number in (1, 5, 6)}
@@ -44,7 +44,7 @@ def test_nets_stay_that_were_champion_play_are_new_or_belong_to_a_job(loop: Loop
     ("quota_mb", "free_gb", "left"), [(3, 5.0, 8), (1, 5.0, 6), (0, 5.0, 5), (3, 4.9, 5)]
 )  # fmt: skip
 def test_the_oldest_are_deleted_beyond_the_quota_and_all_when_the_disk_is_nearly_full(
-    tmp_path: Path, loop: Loop, quota_mb: int, free_gb: float, left: int
+    tmp_path: Path, loop: Commanded, quota_mb: int, free_gb: float, left: int
 ):
     folder = NodeFolder(tmp_path)
     registry = ModelRegistry(folder.models)

@@ -24,11 +24,11 @@ class Cluster(Commanded):
 
     def tokens(self, node: str, own: str | None) -> ClusterTokens:
         credentials = Credentials(None if own is None else Token(own, "a test"))
-        return ClusterTokens(credentials, node, lambda: self.state, lambda: self.at)
+        return ClusterTokens(credentials, node, lambda: self.state, lambda: self.now)
 
     async def check(self, node: str, own: str | None) -> None:
         async def write(body):
-            self.at += 2
+            self.now += 2
             return self.ask(body, client=node)
 
         leads = lambda: self.leader == node  # noqa: E731

@@ -22,10 +22,10 @@ CONTACT = Contact(node="a", address="198.51.100.7:8770")
 def test_a_token_is_good_for_one_member(tmp_path: Path):
     cluster = Commanded()
     cluster.do(Found(cluster_id=ID))
-    record, token = invite(cluster.state, [CONTACT], until=cluster.at + 60)
+    record, token = invite(cluster.state, [CONTACT], until=cluster.now + 60)
     cluster.do(record)
     assert [(it.node, it.until, it.token) for it in invitations(cluster.state).tokens] == [
-        (record.node, cluster.at + 60, "")
+        (record.node, cluster.now + 60, "")
     ]
 
     assert accept(tmp_path, f" {token}\n") == record.node

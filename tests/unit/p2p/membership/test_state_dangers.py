@@ -8,12 +8,12 @@ from managers.state.members import LEADER
 from p2p.membership import state_dangers as state_dangers_module
 from p2p.membership.state_dangers import near_limits, state_dangers
 from p2p.net.view_token import make_view_token
-from tests.unit.managers.deciding import GAME, Cluster
+from tests.commanded import GAME, Commanded
 
 
-def cluster_of(nodes: str, *, voters: str = "", spot: str = "", hidden: str = "") -> Cluster:
+def cluster_of(nodes: str, *, voters: str = "", spot: str = "", hidden: str = "") -> Commanded:
     """A cluster led by its first node."""
-    cluster = Cluster()
+    cluster = Commanded("a")
     for node in nodes:
         addresses = () if node in hidden else (f"{node}:1",)
         raft = "".join(addresses)
@@ -24,7 +24,7 @@ def cluster_of(nodes: str, *, voters: str = "", spot: str = "", hidden: str = ""
     return cluster
 
 
-def with_lies() -> Cluster:
+def with_lies() -> Commanded:
     """One whose member b has counted 2^60 games."""
     cluster = cluster_of("ab")
     cluster.do(CountData(game=GAME, node="b", count=DataCount(games=1 << 60)))
@@ -49,7 +49,7 @@ def with_lies() -> Cluster:
     ],
 )
 def test_the_leader_says_what_endangers_the_state_and_what_to_do(
-    cluster: Cluster, copies: str, peers: tuple[str, ...], found: list[str]
+    cluster: Commanded, copies: str, peers: tuple[str, ...], found: list[str]
 ):
     cluster.do(make_view_token(until=2e9)[0])  # a member of the state, and no node
     texts = [it.sentence for it in state_dangers(cluster.state, "a", {*copies}, peers)]

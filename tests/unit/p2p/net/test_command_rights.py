@@ -112,7 +112,7 @@ def test_the_node_that_rents_invites_drains_and_removes_guests():
     voter = INVITATION.model_copy(update={"raft_address": "h:1"})
     others = (Drain(node="o"), Leave(node="o"), Join(node="o", session=2000, cores=0), started, voter)
     assert {refused(body, cluster) for body in others} == {"not_allowed"}
-    cluster.at += 61
+    cluster.now += 61
     cluster.do(HaltAll(by="a", reason="time passes"))
     assert {refused(body, cluster) for body in orders} == {"not_allowed"}
 

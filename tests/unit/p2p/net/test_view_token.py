@@ -18,12 +18,12 @@ FAR = {"Via": "1.1 x"}  # as from another machine
 
 def test_the_state_knows_a_token_without_its_secret():
     cluster = Commanded()
-    record, token = make_view_token(until=cluster.at + 60)
-    _, other = make_view_token(until=cluster.at + 60)
-    assert not may_view(cluster.state, token, cluster.at)
+    record, token = make_view_token(until=cluster.now + 60)
+    _, other = make_view_token(until=cluster.now + 60)
+    assert not may_view(cluster.state, token, cluster.now)
     cluster.do(record)
-    assert may_view(cluster.state, token, cluster.at + 59)
-    assert not may_view(cluster.state, token, cluster.at + 61)
+    assert may_view(cluster.state, token, cluster.now + 59)
+    assert not may_view(cluster.state, token, cluster.now + 61)
     name = token.removeprefix(HEAD).partition(".")[0]
     for wrong in (
         other,
@@ -36,18 +36,18 @@ def test_the_state_knows_a_token_without_its_secret():
         record.public_key,
         f"{HEAD}\ud800",
     ):
-        assert not may_view(cluster.state, wrong, cluster.at), wrong
+        assert not may_view(cluster.state, wrong, cluster.now), wrong
     assert token not in cluster.state.model_dump_json()
     assert is_invitation(cluster.state.members[record.node]), "voters of earlier versions forget it in time"
 
 
 def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
     cluster = Commanded()
-    record, token = make_view_token(until=cluster.at + 60)
+    record, token = make_view_token(until=cluster.now + 60)
     cluster.do(record)
 
     async def run() -> None:
-        known = ClusterTokens(tokens(), "a", lambda: cluster.state, lambda: cluster.at)
+        known = ClusterTokens(tokens(), "a", lambda: cluster.state, lambda: cluster.now)
         async with guarded_node(cluster=known, limits=ConnectionLimits(headers_s=600)) as node:
             begun = await node.ask("POST", "/session", body=json.dumps({"token": token}).encode())
             session = {"Cookie": begun.headers["Set-Cookie"].partition(";")[0]}

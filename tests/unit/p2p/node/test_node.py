@@ -18,7 +18,7 @@ from managers.state.commands import Promote
 from managers.state.tally import promotions_of
 from p2p.node.running import log, running_node
 from p2p.node.stop import Stop, notices
-from tests.loop_states import GAME, Loop, digest
+from tests.commanded import GAME, alone, digest, rollback
 
 
 class FakeScreen:
@@ -75,12 +75,12 @@ def test_some_signals_announce_that_the_machine_is_taken_away(number: signal.Sig
 
 
 def test_champions_are_counted_however_they_became_it_and_also_when_they_were_taken_back():
-    loop = Loop()
+    loop = alone()
     assert promotions_of(loop.state.learner(GAME)) == 0
-    loop.crown(1)
-    loop.crown(2)
-    loop.roll_back(2, to=1)
-    loop.judge(loop.train(3), 3, "failed")
+    loop.crowned(digest(1), elo=1400)
+    loop.crowned(digest(2), elo=1400)
+    loop.do(rollback(expected=digest(2), to=digest(1)))
+    loop.judged(digest(3), "failed", elo=1400)
     loop.do(Promote(game=GAME, candidate=digest(3), expected=digest(1), how="manual", reason="a person"))
     assert promotions_of(loop.state.learner(GAME)) == 3
 

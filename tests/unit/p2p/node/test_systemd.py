@@ -11,7 +11,7 @@ from config.schema import Settings
 from managers.report.status import Sight, status_of
 from p2p.node.screen import NoScreen
 from p2p.node.systemd import reporting
-from tests.loop_states import GAME, Loop
+from tests.commanded import GAME, alone
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def test_systemd_hears_that_the_node_is_ready_works_and_stops(waiting: socket.so
             assert heard(waiting) == "READY=1"
             screen.show_message("waits for\nits cluster")
             assert heard(waiting) == "STATUS=waits for its cluster"
-            screen.show(status_of(Sight(Loop().state, Settings(), 1.0, (GAME,))))
+            screen.show(status_of(Sight(alone().state, Settings(), 1.0, (GAME,))))
             assert heard(waiting).startswith("STATUS=")
             for _ in range(2):  # three times as often as the watchdog wants
                 await asyncio.sleep(0.1)

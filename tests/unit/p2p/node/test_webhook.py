@@ -12,7 +12,7 @@ from aiohttp import web
 from managers.report.status_records import Status
 from p2p.node import webhook
 from p2p.node.webhook import Webhook
-from tests.loop_states import digest
+from tests.commanded import digest
 from tests.prepared_status import NOW, board, champion, status
 
 SECRET = "a-secret-path"

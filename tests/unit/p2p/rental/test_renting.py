@@ -64,15 +64,15 @@ def test_one_node_rents_and_the_next_one_goes_on_with_a_copy_of_its_ledger(tmp_p
         await a.keep_role()
         assert a.renter is None  # there is nothing to rent
         await a.obey(BudgetForm(budget_dollars=7.0))
-        assert a.renter.ledger.trusted_from == nodes.cluster.at
+        assert a.renter.ledger.trusted_from == nodes.cluster.now
         await b.keep_role()
         assert (b.other, b.renter, b.ledger.plan.budget_dollars) == ("a", None, 7.0)
         await nodes.stop("a")
-        nodes.cluster.at += LEASE_S + 1
+        nodes.cluster.now += LEASE_S + 1
         await b.obey(BudgetForm())
         assert nodes.cluster.state.roles[RENTER].node == "b"
         assert b.renter.ledger.plan.budget_dollars == 7.0
-        assert b.renter.ledger.trusted_from == nodes.cluster.at + 300  # its copy may lack the latest machines
+        assert b.renter.ledger.trusted_from == nodes.cluster.now + 300  # its copy may lack the latest machines
         await nodes.stop("b")
 
     asyncio.run(run())
@@ -84,15 +84,15 @@ def test_a_node_that_returns_does_not_trust_its_old_ledger(tmp_path):
         a = await nodes.start("a")
         await a.obey(BudgetForm(budget_dollars=7.0))
         await nodes.stop("a")
-        nodes.cluster.at += LEASE_S + 1
+        nodes.cluster.now += LEASE_S + 1
         b = await nodes.start("b")
         await b.obey(BudgetForm(budget_dollars=8.0))
-        assert b.renter.ledger.trusted_from == nodes.cluster.at + 300  # it has never seen that of a
+        assert b.renter.ledger.trusted_from == nodes.cluster.now + 300  # it has never seen that of a
         await nodes.stop("b")
-        nodes.cluster.at += LEASE_S + 1
+        nodes.cluster.now += LEASE_S + 1
         a = await nodes.start("a")
         await a.obey(BudgetForm())
-        assert a.renter.ledger.trusted_from == nodes.cluster.at + 300
+        assert a.renter.ledger.trusted_from == nodes.cluster.now + 300
         await nodes.stop("a")
 
     asyncio.run(run())

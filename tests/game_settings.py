@@ -1,0 +1,11 @@
+"""Settings for a test, written as plain data."""
+
+from collections.abc import Mapping
+
+from config.schema import Settings
+from tests.commanded import GAME
+
+
+def settings_of(*games: str, **sections: Mapping[str, object]) -> Settings:
+    """Settings of some games, sections as plain data."""
+    return Settings.model_validate({"games": games or (GAME,), **sections})
