@@ -10,6 +10,8 @@ from pathlib import Path
 
 from aiohttp import web
 
+from managers.files.ref import Ref
+from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.arriving import ArrivingFiles
 from p2p.exchange.blob_api import blob_handlers
@@ -17,7 +19,6 @@ from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import HolderLimits
 from p2p.exchange.download_installer import Admit, DownloadInstaller
 from p2p.exchange.fetcher import Fetcher
-from p2p.exchange.refs import Ref
 from p2p.exchange.send_speed import SendSpeed
 from p2p.net.errors import Handler
 from p2p.net.node_calls import NodeCalls
@@ -72,7 +73,7 @@ class Holder:
 
     def __post_init__(self) -> None:
         self.folder = NodeFolder(self.root)
-        self.catalogue = Catalogue(self.folder, fresh())
+        self.catalogue = catalogue_of(self.folder, fresh())
 
     def handlers(self) -> dict[str, Handler]:
         """The real handlers; what a mischief does is done to blobs only."""
@@ -106,7 +107,7 @@ class Holder:
 
         def path_of(request: web.Request) -> Path:
             asked = request.match_info["sha256"]
-            return self.catalogue.read_contents().paths[self.pretend.get(asked, asked)]
+            return self.catalogue.path(self.pretend.get(asked, asked))
 
         async def chunks(request: web.Request) -> web.StreamResponse:
             blob, digests = chunk_digests(path_of(request))
@@ -137,6 +138,11 @@ def fresh() -> Callable[[], float]:
         return state[0]
 
     return tick
+
+
+def catalogue_of(folder: NodeFolder, monotonic: Callable[[], float]) -> Catalogue:
+    """A catalogue with a table of shards of its own."""
+    return Catalogue(folder, ShardTable(folder, monotonic), monotonic)
 
 
 def fetcher_of(calls: NodeCalls, root: Path, patience: HolderLimits = SOON) -> Fetcher:

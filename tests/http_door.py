@@ -16,6 +16,7 @@ from managers.deciders.decision import Wait
 from managers.deciders.room import NodeCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
+from managers.files.ref import Kind, Ref
 from managers.report.status import JobActivity, Sight, status_of
 from managers.report.status_records import Status, encode_status
 from managers.runtime.health import Health
@@ -39,7 +40,6 @@ from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerParts
 from p2p.api.session_api import session_handlers
 from p2p.api.status_api import status_handlers
-from p2p.exchange.refs import Kind, Ref
 from p2p.net.credentials import Credentials
 from p2p.net.json_answer import Handlers
 from p2p.net.node_calls import CallRefused, Unreachable

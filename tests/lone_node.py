@@ -4,6 +4,7 @@ from typing import Any
 
 from config.schema import Settings
 from managers.cluster.silence import NoGossip
+from managers.files.shard_table import ShardTable
 from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode, NodeRun
 from managers.pipeline import EVERYTHING, Pipeline
@@ -17,7 +18,7 @@ class NoSharedFiles:
     """The SharedFiles of a node that has all files, and knows of no other node's."""
 
     def __init__(self, node: LocalNode) -> None:
-        self.inputs, self.counter = NO_INPUTS, DataCounter(node.settings, node.folder)
+        self.inputs, self.counter = NO_INPUTS, DataCounter(node.settings, node.folder, ShardTable(node.folder))
         self.accused, self.champions, self.all_awaited, self.lost = {}, {}, {}, frozenset[str]()
 
     def withdrawn_since(self) -> dict[str, float]:

@@ -19,7 +19,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.signal_computer import UnifiedSignalComputer
 from managers.events.event_journal import Entry
 from managers.events.outcomes import OutcomeLine
-from managers.jobs.data_counter import MissingShards
+from managers.files.shard_table import MissingShards
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.promotion_result import opponent_results

@@ -195,7 +195,7 @@ class StatusBoard:
             missing_voters=missing_voters,
             addresses=self.addresses,
             notes=(*self._remarks(), *self._notes),
-            missing=pipeline.files.counter.missing(),
+            missing=pipeline.files.counter.shards.missing,
         )
 
     def _count(self, now: float) -> None:

@@ -12,7 +12,7 @@ from managers.cluster.net_reports import AwaitedNet
 from managers.deciders.decision import Wait
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import OutcomeLine
-from managers.jobs.data_counter import MissingShards
+from managers.files.shard_table import MissingShards
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Ticket
 from managers.report.cause import Cause

@@ -84,7 +84,7 @@ class NodeFolder:
 
     @property
     def announced(self) -> Path:
-        """The list of shards that were made here and are stored on enough nodes."""
+        """Where earlier releases list the shards that were made here and are stored on enough nodes."""
         return self.root / "data" / "announced.txt"
 
     @property
@@ -109,7 +109,7 @@ class NodeFolder:
 
     @property
     def shard_index(self) -> Path:
-        """The index of every shard that was ever on this node."""
+        """The index of the shards that were made here and count, deleted ones included."""
         return self.root / "data" / "shards.sqlite"
 
     @property

@@ -10,6 +10,7 @@ from typing import Protocol
 
 from aiohttp import web
 
+from managers.files.ref import Kind, Ref
 from managers.report.model_history import Ancestor, GateReport, gate_of_file, gate_of_state, lineage
 from managers.report.model_rows import ModelRow, model_rows
 from managers.state.learners import NetStatus
@@ -18,7 +19,6 @@ from p2p.api.cluster_api import ResultCache, digits_of, game_of, in_thread, made
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.exchange.refs import Kind, Ref
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, json_answer
 from ringrift_core.errors import StorageError

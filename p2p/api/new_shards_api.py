@@ -2,8 +2,8 @@
 
 from aiohttp import web
 
+from managers.files.ref import Ref
 from p2p.api.guard import SENDER
-from p2p.exchange.refs import Ref
 from p2p.exchange.shard_keeper import ShardKeeper
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers

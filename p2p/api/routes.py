@@ -12,6 +12,7 @@ from functools import cache, lru_cache
 from pydantic import BaseModel
 
 from managers.cluster.sightings import NodeReport
+from managers.files.ref import Ref
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_ticket import Ticket
 from managers.rental.costs import BudgetForm, Costs
@@ -25,7 +26,7 @@ from p2p.api import answers, forms
 from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.consensus.following import Proposed
-from p2p.exchange.refs import ChunkList, ManifestPage, Ref, RunRef
+from p2p.exchange.refs import ChunkList, ManifestPage, RunRef
 from p2p.exchange.spread_plans import ParentAnswer, ParentForm
 from p2p.membership.admission import Admitted, JoinForm
 from p2p.membership.bootstrap import Adoption, Card

@@ -14,10 +14,11 @@ from time import monotonic
 from aiohttp import web
 
 from managers.cluster.net_reports import AwaitedNet
+from managers.files.ref import KINDS, Kind
 from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
 from p2p.exchange.byte_range import Unsatisfiable, range_of
 from p2p.exchange.catalogue import Catalogue
-from p2p.exchange.refs import CHUNK_LEAST, KINDS, ChunkList, Kind, ManifestPage, Withdrawal, page_of
+from p2p.exchange.refs import CHUNK_LEAST, ChunkList, ManifestPage, Withdrawal, page_of
 from p2p.exchange.send_speed import SendSpeed
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, number_of, serialized_answer

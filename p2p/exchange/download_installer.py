@@ -5,17 +5,18 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from managers.files.ref import Kind
+from managers.files.shard_table import remove_shard, shard_path
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.download import FetchError
 from p2p.exchange.partial_file import PartialFile
-from p2p.exchange.refs import Kind
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.admission import AdmittedNet
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM_DIGITS, Manifest
+from ringrift_core.selfplay.manifest import MANIFEST, STEM_DIGITS, Manifest
 from ringrift_core.storage import make_folder, move_whole, sync_folder, write_whole
 from ringrift_core.training.run_copy import read_run_copy
 
@@ -81,7 +82,7 @@ class DownloadInstaller:
             await read(aside, manifest)
             await asyncio.to_thread(put_in_place)
         finally:
-            await asyncio.to_thread(_remove_shard, aside)
+            await asyncio.to_thread(remove_shard, aside)
         return target
 
     def _put(self, file: PartialFile, sha256: str, kind: Kind, game: str, manifest: bytes | None) -> Path:
@@ -114,8 +115,7 @@ def target_of(folder: NodeFolder, sha256: str, kind: Kind, game: str) -> Path:
         case "net":
             return folder.net(sha256)
         case "shard":
-            own = folder.shards(game) / f"{stem}{ARRAYS}"
-            return own if own.with_suffix(MANIFEST).exists() else folder.fetched_shards(game) / f"{stem}{ARRAYS}"
+            return shard_path(folder, game, stem)
         case "match":
             return folder.results(game) / f"{stem}.json"
         case "part":
@@ -157,11 +157,6 @@ def check_manifest(content: bytes, sha256: str, game: str) -> None:
                 f"its games were played under rules {manifest.rules_digest[:16]}, but this version uses rules "
                 f"{RULES_DIGEST[:16]}"
             )
-
-
-def _remove_shard(arrays: Path) -> None:
-    for path in (arrays.with_suffix(MANIFEST), arrays):
-        path.unlink(missing_ok=True)
 
 
 @contextmanager

@@ -6,6 +6,8 @@ from collections.abc import Callable, Mapping, Set
 from managers.cluster.net_reports import AwaitedNet
 from managers.cluster.size import is_large
 from managers.deciders.trust import Trust
+from managers.files.ref import Ref
+from managers.files.shard_table import ShardTable
 from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode
 from managers.runtime.service import Service
@@ -15,7 +17,6 @@ from p2p.exchange.blob_api import blob_handlers
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download_installer import Admit, DownloadInstaller
 from p2p.exchange.fetcher import Fetcher
-from p2p.exchange.guest_games import GuestGames
 from p2p.exchange.handover import Handover, is_expected
 from p2p.exchange.job_inputs import ExchangeInputs
 from p2p.exchange.merged_parts import MergedParts
@@ -24,7 +25,6 @@ from p2p.exchange.net_retention import NetRetention, unneeded_nets
 from p2p.exchange.new_shards import NewShards
 from p2p.exchange.part_keeper import PartKeeper
 from p2p.exchange.peer_manifests import PeerManifests
-from p2p.exchange.refs import Ref
 from p2p.exchange.replicas import LivingNodes
 from p2p.exchange.retention import Retention
 from p2p.exchange.run_copies import RunCopies
@@ -51,9 +51,10 @@ class Exchange:
         folder, state = node.folder, self._state
         self._node = node
         self.calls = calls
-        games = GuestGames(folder.guest_games)
+        self.table = table = ShardTable(folder, monotonic)
+        games = table.guests
         self.withdrawn = WithdrawnGuests(folder.withdrawn, node.clock, lambda: state().members)
-        self.catalogue = Catalogue(folder, monotonic, games.maker_of)
+        self.catalogue = Catalogue(folder, table, monotonic)
         self.peers = PeerManifests(
             calls, self.others, node.membership.files_of, lambda: champions_of(state()), self.withdrawn.take
         )
@@ -69,8 +70,7 @@ class Exchange:
         )
         self.shards = ShardKeeper(
             node.settings,
-            folder,
-            self.catalogue,
+            table,
             self.peers,
             source,
             self.alive,
@@ -78,17 +78,16 @@ class Exchange:
             self._is_training,
         )
         self.shards.on_copied = node.events.publish_copied
-        self.new_shards = NewShards(folder, self.catalogue, calls, self.alive)
-        parts = MergedParts(folder, source, self.reader)
-        self.merger = ShardMerger(folder, self.catalogue, self.peers, self.alive, node.clock, state, parts)
-        self.counter = DataCounter(node.settings, folder, self.shards.announced, lambda: self.shards.missing, games.of)
+        self.new_shards = NewShards(table, calls, self.alive)
+        parts = MergedParts(folder, table, source, self.reader)
+        self.merger = ShardMerger(folder, table, self.peers, self.alive, node.clock, state, parts)
+        self.counter = DataCounter(node.settings, folder, table)
         self._retention = Retention(
             node.settings,
             folder,
-            self.catalogue,
+            table,
             self.peers,
             lambda game: state().learner(game).total.rows,
-            self.shards.deleted_until,
         )
         self.models = ModelKeeper(node.name, folder, self.peers, self.fetcher, state, self.others)
         self.parts = PartKeeper(node.name, folder, self.fetcher, state, self.others)
@@ -98,7 +97,7 @@ class Exchange:
         )
         self.runs = RunCopies(folder, self.catalogue, calls, self.fetcher, state, self.alive, self.shards.pace)
         mover = RunMover(folder, calls, self.fetcher, self.runs, self.others)
-        self.inputs = ExchangeInputs(folder, self.catalogue, self.peers, self.fetcher, state, self.others, mover)
+        self.inputs = ExchangeInputs(folder, table, self.peers, self.fetcher, state, self.others, mover)
         self.unfinished = UnfinishedGames(folder.unfinished, self.catalogue, calls)
 
     async def _fetch_net(self, game: str, sha256: str) -> None:

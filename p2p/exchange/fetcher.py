@@ -23,12 +23,13 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from managers.files.ref import SIZE_MAX, Kind, Ref
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.arriving import ArrivingFiles
 from p2p.exchange.download import Download, FetchError, HolderLimits, Throttle, unpaced
 from p2p.exchange.download_installer import DownloadInstaller, ReadFirst, check_manifest, local_path
 from p2p.exchange.partial_file import PartialFile
-from p2p.exchange.refs import CHUNKS_MAX, NET_CHUNK_BYTES, SIZE_MAX, ChunkList, Kind, Ref
+from p2p.exchange.refs import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkList
 from p2p.exchange.spread_download import SpreadDownload
 from p2p.exchange.spread_plans import SpreadPlans
 from p2p.exchange.transfer_slots import TransferSlots

@@ -10,16 +10,16 @@ import logging
 from collections.abc import Callable, Collection, Iterator
 
 from managers.deciders.trust import Trust
+from managers.files.ref import KINDS, Ref
+from managers.files.scanned_folder import SCAN_S
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.members import is_guest
-from p2p.exchange.catalogue import SCAN_S as CATALOGUE_S
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import FetchError
 from p2p.exchange.fetcher import Fetcher
 from p2p.exchange.peer_manifests import PeerManifests
-from p2p.exchange.refs import KINDS, Ref
 from p2p.exchange.replicas import LivingNodes, wanted_here
 from ringrift_core.errors import StorageError
 
@@ -79,7 +79,7 @@ class Handover:
     async def only_at(self, node: str) -> tuple[Ref, ...] | None:
         """The files of a node of which no other node has a lasting copy; None if their list is not known."""
         found: tuple[Ref, ...] = ()
-        for pause_s in (0.0, CATALOGUE_S):  # a manifest may be that old: then the next one has a file that is new
+        for pause_s in (0.0, SCAN_S):  # a manifest may be that old: then the next one has a file that is new
             await asyncio.sleep(pause_s)
             await self._peers.refresh()
             alive = self._alive()

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from managers.cluster.size import is_large
 from managers.deciders.trust import maker_of
+from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
@@ -23,7 +24,6 @@ from managers.state.tasks import (
     TrainingTask,
     nets_of,
 )
-from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
 from p2p.exchange.fetcher import Fetcher
@@ -48,7 +48,7 @@ class ExchangeInputs:
     def __init__(
         self,
         folder: NodeFolder,
-        catalogue: Catalogue,
+        table: ShardTable,
         peers: PeerManifests,
         fetcher: Fetcher,
         state: Callable[[], ClusterState],
@@ -57,7 +57,7 @@ class ExchangeInputs:
     ) -> None:
         """`others` gives the nodes that are alive, without this one."""
         self._folder = folder
-        self._catalogue = catalogue
+        self._table = table
         self._peers = peers
         self._fetcher = fetcher
         self._state = state
@@ -128,11 +128,10 @@ class ExchangeInputs:
     async def _choose_shards(self, task: TrainingTask) -> None:
         """Fetch the shards that a new training will choose and that are not here."""
         await self._refresh()
-        contents = await self._catalogue.contents()
         listed = self._peers.holders_by_digest("shard", task.game)
         # Those that only guests hold have not been read yet.
         places = {sha256: found for sha256, found in listed.items() if not is_guest(found[0][0])}
-        mine = {ref.sha256: ref for ref in contents.of("shard", task.game)}
+        mine = {ref.sha256: ref for ref in await self._table.refs() if ref.game == task.game}
         known = {**{sha256: found[0][1] for sha256, found in places.items()}, **mine}
         choice = ShardChoice.of(task)
         chosen = await asyncio.to_thread(lambda: choice.choose(choice.in_order(known.values())))  # of 100,000 or more

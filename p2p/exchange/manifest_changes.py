@@ -4,7 +4,8 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from p2p.exchange.refs import PAGE_MAX, Ref
+from managers.files.ref import Ref
+from p2p.exchange.refs import PAGE_MAX
 
 CHANGES_MAX = 256  # that are remembered: most come a second after the other
 

@@ -9,11 +9,11 @@ import logging
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
+from managers.files.ref import Ref
+from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
-from p2p.exchange.deletion import delete_shards
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
-from p2p.exchange.refs import Ref
 from p2p.exchange.shard_reader import ShardReader
 from p2p.exchange.shard_source import ShardSource
 from ringrift_core.errors import StorageError
@@ -28,11 +28,12 @@ logger = logging.getLogger(__name__)
 class MergedParts:
     """Compares merged shards with their parts."""
 
-    def __init__(self, folder: NodeFolder, source: ShardSource, reader: ShardReader) -> None:
+    def __init__(self, folder: NodeFolder, table: ShardTable, source: ShardSource, reader: ShardReader) -> None:
         self._folder = folder
         self._source = source
         self._reader = reader
-        self.false = source.false_merges
+        self._table = table
+        self.false = table.false_merges
 
     async def found(self, mine: Collection[Ref], merged: Sequence[tuple[Ref, list[str]]]) -> list[Ref]:
         """Return the shards of this node whose games are in one of these merged shards, given with their holders."""
@@ -57,7 +58,7 @@ class MergedParts:
             logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
             return ()
         if not is_here:
-            await asyncio.to_thread(delete_shards, self._folder, [merged])
+            await asyncio.to_thread(self._table.delete, [merged])
         found = [part for part in parts if part.stem in answer.found]
         if len(found) < len(parts):
             if len(self.false) < FALSE_MAX:

@@ -2,8 +2,8 @@
 
 from collections.abc import Collection, Mapping
 
-from managers.jobs.data_counter import MissingShards
-from p2p.exchange.refs import Ref
+from managers.files.ref import Ref
+from managers.files.shard_table import MissingShards
 
 ROWS_MAX = 50
 

@@ -20,6 +20,7 @@ from managers.cluster.net_reports import AwaitedNet
 from managers.cluster.size import is_large
 from managers.deciders.promotion_controller import promotable
 from managers.deciders.trust import maker_of
+from managers.files.ref import Kind
 from managers.runtime.every import every
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
@@ -33,7 +34,6 @@ from p2p.exchange.fetcher import Fetcher
 from p2p.exchange.pass_tracker import PassTracker
 from p2p.exchange.peer_manifests import PeerManifests
 from p2p.exchange.planned_file import PlannedFile
-from p2p.exchange.refs import Kind
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 

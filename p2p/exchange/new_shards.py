@@ -8,16 +8,15 @@ import logging
 from collections.abc import Callable
 from functools import partial
 
+from managers.files.ref import Ref
+from managers.files.shard_table import ShardTable
 from managers.runtime.every import every
-from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.state.jobs import Job
 from managers.state.ports import Report
-from p2p.exchange.catalogue import Catalogue, shard_ref
-from p2p.exchange.refs import Ref
 from p2p.exchange.replicas import LivingNodes, takers
 from p2p.net.node_calls import CallError, NodeCalls
-from ringrift_core.selfplay.manifest import MANIFEST
+from ringrift_core.selfplay.manifest import ARRAYS
 
 IDLE_S = 60.0
 STEP_S = 60.0  # for all shards that wait
@@ -31,14 +30,11 @@ logger = logging.getLogger(__name__)
 class NewShards:
     """The shards of this node that no other node knows yet."""
 
-    def __init__(
-        self, folder: NodeFolder, catalogue: Catalogue, calls: NodeCalls, alive: Callable[[], LivingNodes]
-    ) -> None:
-        self._folder = folder
-        self._catalogue = catalogue
+    def __init__(self, table: ShardTable, calls: NodeCalls, alive: Callable[[], LivingNodes]) -> None:
+        self._table = table
         self._calls = calls
         self._alive = alive
-        self._waiting: list[tuple[str, str]] = []  # configuration and file name
+        self._waiting: list[str] = []  # names of shards
         self._wake = asyncio.Event()
 
     @property
@@ -46,35 +42,24 @@ class NewShards:
         """The service that offers a shard whenever one was added."""
         return Service(name="NEW_SHARDS", run=self._run, progress_s=IDLE_S + 2 * STEP_S)
 
-    def on_report(self, job: Job, report: Report) -> None:
+    def on_report(self, _job: Job, report: Report) -> None:
         """Offer the shard that a job reports, if it does."""
         if report.get("event") == "shard":
-            self._waiting = [*self._waiting, (job.game, str(report.get("name")))][-WAITING_MAX:]
+            self._waiting = [*self._waiting, str(report.get("name")).removesuffix(ARRAYS)][-WAITING_MAX:]
             self._wake.set()
 
     async def offer(self) -> None:
         """Have the nodes that should keep the waiting shards copy them now."""
-        waiting, self._waiting = self._waiting, []
+        waiting, self._waiting = set(self._waiting), []
+        refs = await self._table.refs(at_once=True) if waiting else ()
+        alive = self._alive()
         async with asyncio.TaskGroup() as group:
-            for game, name in waiting:
-                if (ref := await asyncio.to_thread(self._read, game, name)) is None:
-                    continue
-                alive = self._alive()
+            for ref in (it for it in refs if it.stem in waiting):
                 for node in {*takers(ref, [(alive.me, ref)], alive)} - {alive.me}:
                     group.create_task(self._offer(ref, node))
 
     async def _run(self, beat: Beat) -> None:
         await every(IDLE_S, self.offer, timeout_s=STEP_S, wake=self._wake, beat=beat)
-
-    def _read(self, game: str, name: str) -> Ref | None:
-        """Read what a shard is, and serve it before the catalogue lists it."""
-        arrays = self._folder.shards(game) / name
-        manifest = arrays.with_suffix(MANIFEST)
-        ref = shard_ref(manifest, game, own=True)
-        if ref is not None and ref.manifest is not None:
-            self._catalogue.serve_unlisted(ref.sha256, arrays)
-            self._catalogue.serve_unlisted(ref.manifest, manifest)
-        return ref
 
     async def _offer(self, ref: Ref, node: str) -> None:
         ask = partial(self._calls.ask, timeout_s=OFFER_S, bytes_max=ANSWER_BYTES_MAX)

@@ -19,8 +19,9 @@ from dataclasses import dataclass, field, replace
 from pydantic import ValidationError
 
 from managers.cluster.net_reports import AwaitedNet
+from managers.files.ref import Kind, Ref
 from managers.state.members import is_guest
-from p2p.exchange.refs import PAGE_MAX, Kind, ManifestPage, Ref, Withdrawal, root_of
+from p2p.exchange.refs import PAGE_MAX, ManifestPage, Withdrawal, root_of
 from p2p.net.node_calls import CallError, NodeCalls
 
 ASK_S = 10.0  # for a page

@@ -1,67 +1,29 @@
-"""References to the files that a node holds, pages of them, and the digest over all of them. Pure.
+"""What nodes tell each other of their files: pages of references, the digest over all of them, chunk lists. Pure.
 
-`Ref` and `ManifestPage` travel between nodes. Their types check what another node reports; beyond that it is not
-trusted, and whoever fetches a file verifies it.
+The types check what another node reports; beyond that it is not trusted, and whoever fetches a file verifies it.
 """
 
 import hashlib
 import re
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
-from typing import Annotated, Literal
+from typing import Annotated
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field
+from pydantic import AfterValidator, Field
 
 from managers.cluster.net_reports import AwaitedNet
+from managers.files.ref import SIZE_MAX, PeerMessage, Ref
 from managers.state.line import Line
-from managers.state.members import GUEST, is_guest
-from managers.state.record import Digest, Game, Stem, Time
+from managers.state.members import is_guest
+from managers.state.record import Digest, Game, Time
 from ringrift_core.blob import CHUNK_BYTES
-from ringrift_core.selfplay.manifest import PARTS_MAX, STEM_DIGITS
 
-SIZE_MAX = 1 << 30  # of a file that can be fetched
 NET_CHUNK_BYTES = 1 << 17  # chunks of nets: small, because each node passes them on to the next
 CHUNK_LEAST = 1 << 16  # bytes of the smallest chunks that a node can ask for
 CHUNKS_MAX = SIZE_MAX // CHUNK_LEAST
 PAGE_MAX = 500  # references in a page
 WITHDRAWALS_MAX = 1000  # guests of which a node remembers it, the latest
 CURSOR = re.compile(r"(\d{1,12})-([0-9a-f]{64})")
-Guest = Annotated[str, Field(pattern=f"^{GUEST.pattern}$")]
-Kind = Literal["net", "shard", "match", "gauntlet", "part", "run"]  # the last two are never listed
-KINDS: tuple[Kind, ...] = ("net", "shard", "match", "gauntlet")
-
-
-class PeerMessage(BaseModel):
-    """A message from another node; fields that a later version adds are ignored."""
-
-    model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
-
-
-class Ref(PeerMessage):
-    """A file that a node holds."""
-
-    kind: Kind
-    game: Game
-    sha256: Digest
-    size_bytes: Annotated[int, Field(ge=1, le=SIZE_MAX)]
-    chunks: Digest  # digest over the digests of its chunks: those in which such a file is fetched
-    at: Annotated[int, Field(ge=0, lt=10**12)]  # unix seconds: when a shard was made, when another file came
-    own: bool  # made here, not fetched
-    rows: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # of a shard
-    games: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # of a shard
-    manifest: Digest | None = None  # of a shard: the digest of its manifest, a blob of its own
-    parts: Annotated[tuple[Stem, ...], Field(max_length=PARTS_MAX)] = ()  # of a merged shard: the shards it replaces
-    guest: Guest | None = None  # that made a shard, as the node knows that holds a copy
-
-    @property
-    def stem(self) -> str:
-        """The name of a shard."""
-        return self.sha256[:STEM_DIGITS]
-
-    @property
-    def order(self) -> tuple[int, str]:
-        """The sort key for newest first."""
-        return -self.at, self.sha256
 
 
 class RunRef(PeerMessage):

@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from p2p.exchange.refs import Ref
+from managers.files.ref import Ref
 from p2p.exchange.ring import Ring
 
 REPLICAS = 2

@@ -10,14 +10,13 @@ import shutil
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 from config.schema import Settings
+from managers.files.ref import Ref
+from managers.files.shard_table import ShardTable
 from managers.runtime.every import every
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.state.members import is_guest
-from p2p.exchange.catalogue import Catalogue
-from p2p.exchange.deletion import delete_shards
 from p2p.exchange.peer_manifests import PeerManifests
-from p2p.exchange.refs import Ref
 from ringrift_core.training.window_size import window_rows
 
 LOOK_S = 60.0
@@ -37,23 +36,20 @@ class Retention:
         self,
         settings: Settings,
         folder: NodeFolder,
-        catalogue: Catalogue,
+        table: ShardTable,
         peers: PeerManifests,
         rows_made: Callable[[str], int],
-        deleted_until: dict[str, int],
         free: Callable[[], int] | None = None,
     ) -> None:
         """`rows_made` gives the rows of a configuration that the whole cluster has ever made.
 
-        `deleted_until` gets the time of the newest shard that was deleted, so that none is fetched back. `free` gives
-        the free bytes of the disk.
+        `free` gives the free bytes of the disk.
         """
         self._wanted = lowest_free_bytes(settings)
-        self._folder = folder
-        self._catalogue = catalogue
+        self._table = table
         self._peers = peers
         self._rows_made = rows_made
-        self._deleted_until = deleted_until
+        self._deleted_until = table.deleted_until  # so that none is fetched back
         self._free = free or (lambda: free_bytes(folder))
 
     @property
@@ -66,7 +62,7 @@ class Retention:
         free = await asyncio.to_thread(self._free)
         if free >= self._wanted:
             return
-        mine = (await self._catalogue.contents()).of("shard", None)
+        mine = await self._table.refs()
         listed = self._peers.holders_by_digest("shard")
         elsewhere = {sha256 for sha256, found in listed.items() if not is_guest(found[0][0])}
         chosen, missing = list[Ref](), self._wanted + FREED_GB * GB - free
@@ -77,7 +73,7 @@ class Retention:
             missing -= ref.size_bytes
             self._deleted_until[ref.game] = max(ref.at, self._deleted_until.get(ref.game, 0))
         if chosen:
-            freed = await asyncio.to_thread(delete_shards, self._folder, chosen)
+            freed = await asyncio.to_thread(self._table.delete, chosen)
             logger.info("SHARD_RETENTION: the disk is nearly full; deleted %.1f GB of old games", freed / GB)
 
     async def _run(self, beat: Beat) -> None:

@@ -5,11 +5,12 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
+from managers.files.ref import SIZE_MAX
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from p2p.exchange.download_installer import RUN_COPY, target_of
-from p2p.exchange.refs import SIZE_MAX, RunRef
+from p2p.exchange.refs import RunRef
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMPORARY, make_folder, move_whole
 from ringrift_core.training.run_copy import RunCopy, copied_bytes, pack_run, read_run_copy

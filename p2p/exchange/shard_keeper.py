@@ -7,28 +7,22 @@ shard that was announced once stays so. Shards that only guests hold are read fi
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable, Iterator, Set
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from config.schema import Settings
-from managers.jobs.data_counter import MissingShards
+from managers.files.ref import Ref
+from managers.files.shard_table import ShardTable
 from managers.runtime.every import every
-from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
-from p2p.exchange.announced import Announced
-from p2p.exchange.catalogue import Catalogue
-from p2p.exchange.deletion import delete_shards
 from p2p.exchange.download import FetchError
-from p2p.exchange.download_installer import target_of
 from p2p.exchange.missing import missing_of
 from p2p.exchange.pass_tracker import PassTracker
 from p2p.exchange.peer_manifests import PeerManifests
 from p2p.exchange.planned_file import PlannedFile
 from p2p.exchange.rate_limiter import RateLimiter
-from p2p.exchange.refs import Ref
 from p2p.exchange.replicas import Holders, LivingNodes, affordable, replaced, takers, wanted_here
 from p2p.exchange.shard_source import ShardSource
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import MANIFEST, STEM_DIGITS
 
 MBIT_BYTES = 125_000
 GB = 1_000_000_000
@@ -51,8 +45,7 @@ class ShardKeeper:
     def __init__(
         self,
         settings: Settings,
-        folder: NodeFolder,
-        catalogue: Catalogue,
+        table: ShardTable,
         peers: PeerManifests,
         source: ShardSource,
         alive: Callable[[], LivingNodes],
@@ -60,23 +53,18 @@ class ShardKeeper:
         reading: Callable[[], bool],
     ) -> None:
         """`reading` returns whether a job reads the fetched shards, so that none may be removed."""
-        self._folder = folder
-        self._catalogue = catalogue
+        self._table = table
         self._peers = peers
         self._source = source
         self._replaced = frozenset[str]()  # shards whose games are in merged ones, as of the last pass
         self._alive = alive
         self._members = members
-        self.missing: tuple[MissingShards, ...] = ()  # shards that no living node holds
         self._reading = reading
-        self.deleted_until: dict[str, int] = {}  # `at` of the newest shard that retention has deleted, by configuration
         # called after a pass with each configuration of which it has fetched shards, and the number of their games
         self.on_copied: Callable[[str, int], None] = lambda _game, _games: None
-        self._games = settings.games
         self._interval_s = settings.exchange.interval_seconds
         self._quota = int(settings.exchange.shards_gb * GB)
         self.pace = RateLimiter(settings.exchange.bandwidth_mbit * MBIT_BYTES)
-        self._announced = Announced(folder.announced)
         self._paused: dict[str, int] = {}  # passes before a shard is tried again, by digest
         self._settled: tuple[object, ...] | None = None  # what a pass saw that found nothing to do
         self.passes = PassTracker()
@@ -86,11 +74,6 @@ class ShardKeeper:
         """The service that looks for new shards periodically."""
         return Service(name="SHARD_SYNC", run=self._run, progress_s=PASS_MAX_S)
 
-    def announced(self, game: str) -> Set[str] | None:
-        """Return the names of the own shards that are stored on enough nodes; None for a node alone in its cluster."""
-        alone = len(self._alive().nodes) == 1
-        return None if alone and not self._announced.begun else self._announced.of(game)
-
     async def fetch_missing(self) -> int:
         """Compare manifests with the other nodes and fetch shards, once; return how many came."""
         self.passes.begin()
@@ -98,28 +81,26 @@ class ShardKeeper:
 
     async def _fetch_missing(self) -> int:
         alive = self._alive()
-        if len(alive.nodes) == 1 and not await asyncio.to_thread(lambda: self._announced.begun):
-            return 0
         await self._peers.follow(alive.neighbours)
         await asyncio.to_thread(self._source.withdrawn.restore)
-        contents, withdrawn = await self._catalogue.contents(), self._source.withdrawn
-        seen = contents, self._peers.version, alive, frozenset(self._members()), withdrawn.known
+        here, withdrawn = await self._table.refs(), self._source.withdrawn
+        seen = here, self._peers.version, alive, frozenset(self._members()), withdrawn.known
         if seen == self._settled:
             return 0
-        if unused := [ref for ref in contents.of("shard", None) if ref.guest in withdrawn]:
+        if unused := [ref for ref in here if ref.guest in withdrawn]:
             logger.warning("SHARD_SYNC: deleting %d shards from guest nodes whose games were withdrawn", len(unused))
-            await asyncio.to_thread(delete_shards, self._folder, unused)
-        mine = [ref for ref in contents.of("shard", None) if ref.guest not in withdrawn]
+            await asyncio.to_thread(self._table.delete, unused)
+        mine = [ref for ref in here if ref.guest not in withdrawn]
         holders = await asyncio.to_thread(self._holders, alive)
-        await asyncio.to_thread(self._note_announced, mine, holders, alive)
+        await asyncio.to_thread(self._announce, mine, holders, alive)
         there = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in mine)}
         silent, self._replaced = self._peers.files_of_silent(self._members()), self._merged(mine, holders, alive)
         silent = {node: files for node, files in silent.items() if node not in withdrawn}
-        self.missing = await asyncio.to_thread(missing_of, silent, there, self._replaced)
+        self._table.missing = await asyncio.to_thread(missing_of, silent, there, self._replaced)
         wanted = [ref for ref in self._wanted(mine, holders, alive) if not self._is_paused(ref.sha256)]
         fetch, drop = self._affordable(mine, wanted, holders, alive)
         if drop and not self._reading():
-            await asyncio.to_thread(self._drop, drop)
+            await asyncio.to_thread(self._table.delete, drop)
         elif drop:
             fetch = []  # there is room again once nobody reads them
         self._settled = None if fetch or drop or unused or self._paused or self._source.left_alone else seen
@@ -139,7 +120,7 @@ class ShardKeeper:
     def planned(self) -> Iterator[PlannedFile]:
         """Yield the shards that the next passes will fetch, as of the last look at other nodes."""
         alive = self._alive()
-        mine, holders = self._catalogue.read_contents().of("shard", None), self._holders(alive)
+        mine, holders = self._table.read_refs(), self._holders(alive)
         fetch, _ = self._affordable(mine, self._wanted(mine, holders, alive), holders, alive)
         for ref in fetch:
             nodes = tuple(node for node, _ in holders[ref.sha256])
@@ -160,13 +141,13 @@ class ShardKeeper:
         return {sha256: places for sha256, places in believed if places}
 
     def _merged(self, mine: Collection[Ref], holders: Holders, alive: LivingNodes) -> frozenset[str]:
-        return replaced(mine, holders, alive, self._source.false_merges)
+        return replaced(mine, holders, alive, self._table.false_merges)
 
     def _wanted(self, mine: Collection[Ref], holders: Holders, alive: LivingNodes) -> list[Ref]:
         merged = self._merged(mine, holders, alive)
         wanted, believed = wanted_here(holders, {ref.sha256 for ref in mine}, alive), self._believed(holders)
         wanted = [ref for ref in wanted if ref.stem not in merged and ref.sha256 in believed]
-        return [ref for ref in wanted if ref.at > self.deleted_until.get(ref.game, -1)]
+        return [ref for ref in wanted if ref.at > self._table.deleted_until.get(ref.game, -1)]
 
     def _affordable(
         self, mine: Iterable[Ref], wanted: Iterable[Ref], holders: Holders, alive: LivingNodes
@@ -181,7 +162,7 @@ class ShardKeeper:
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
             await self.fetch_missing()
-            is_new = self.passes.started < SOON_PASSES and not any(map(self._announced.of, self._games))
+            is_new = self.passes.started < SOON_PASSES and not self._table.announced
             if is_new and self._alive().ring is None:
                 asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
 
@@ -189,14 +170,10 @@ class ShardKeeper:
             self._interval_s, run_pass, timeout_s=PASS_MAX_S, wake=self.passes.wake, min_interval_s=0.2, beat=beat
         )
 
-    def _note_announced(self, mine: Iterable[Ref], holders: Holders, alive: LivingNodes) -> None:
-        """Record own shards that enough nodes hold; when the first other node joins, all of them: they have counted."""
-        self._announced.load()
-        first, found = not self._announced.begun, dict[str, list[str]]()
-        for ref in mine:
-            if ref.own and (first or alive.safe([alive.me, *(node for node, _ in holders.get(ref.sha256, ()))])):
-                found.setdefault(ref.game, []).append(ref.sha256[:STEM_DIGITS])
-        self._announced.add(found)
+    def _announce(self, mine: Iterable[Ref], holders: Holders, alive: LivingNodes) -> None:
+        """Announce the own shards that enough nodes hold."""
+        pending = (ref for ref in mine if ref.own and ref.stem not in self._table.announced)
+        self._table.announce(it.stem for it in pending if alive.safe([alive.me, *_nodes(holders.get(it.sha256, ()))]))
 
     async def _fetch_all(self, refs: Iterable[Ref], holders: Holders) -> int:
         gate, fetched = asyncio.Semaphore(FETCHED_AT_ONCE), list[Ref]()
@@ -228,15 +205,6 @@ class ShardKeeper:
         if left > 1:
             self._paused[sha256] = left - 1
         return left > 0
-
-    def _drop(self, refs: Iterable[Ref]) -> None:
-        """Remove fetched shards to make room for newer ones."""
-        for ref in refs:
-            path = target_of(self._folder, ref.sha256, "shard", ref.game)
-            if path.parent != self._folder.fetched_shards(ref.game):
-                continue
-            for each in (path.with_suffix(MANIFEST), path):
-                each.unlink(missing_ok=True)
 
 
 def _nodes(places: Iterable[tuple[str, Ref]]) -> list[str]:

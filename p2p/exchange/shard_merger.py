@@ -14,13 +14,12 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from math import inf
 
+from managers.files.shard_table import ShardTable
 from managers.runtime.every import every
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.proposer import Clock
-from p2p.exchange.catalogue import Catalogue
-from p2p.exchange.deletion import delete_shards
 from p2p.exchange.merged_parts import MergedParts
 from p2p.exchange.peer_manifests import PeerManifests
 from p2p.exchange.replicas import LivingNodes, merged_shards
@@ -42,7 +41,7 @@ class ShardMerger:
     def __init__(
         self,
         folder: NodeFolder,
-        catalogue: Catalogue,
+        table: ShardTable,
         peers: PeerManifests,
         alive: Callable[[], LivingNodes],
         clock: Clock,
@@ -52,7 +51,7 @@ class ShardMerger:
     ) -> None:
         """`command` starts the child process, with its arguments appended."""
         self._folder = folder
-        self._catalogue = catalogue
+        self._table = table
         self._peers = peers
         self._alive = alive
         self._clock = clock
@@ -69,7 +68,7 @@ class ShardMerger:
 
     async def merge_old(self) -> None:
         """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""
-        mine = (await self._catalogue.contents()).of("shard", None)
+        mine = await self._table.refs()
         before = self._clock() - AGE_S
         alive = self._alive()
         merged = merged_shards(mine, self._peers.holders_by_digest("shard", among=alive.neighbours), alive)
@@ -84,7 +83,7 @@ class ShardMerger:
         now = self._clock()
         self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in there}
         useless = [ref for ref in mine if self._replaced_at.get(ref.stem, inf) < self._oldest_training(ref.game)]
-        await asyncio.to_thread(delete_shards, self._folder, await self._parts.found(useless, merged))
+        await asyncio.to_thread(self._table.delete, await self._parts.found(useless, merged))
 
     def _oldest_training(self, game: str) -> float:
         """When the oldest training that has not ended was queued; infinity if there is none."""

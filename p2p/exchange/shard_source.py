@@ -17,6 +17,8 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
+from managers.files.guest_games import GuestGames
+from managers.files.ref import Ref
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import DataCount
@@ -25,8 +27,6 @@ from managers.state.proposer import Clock
 from p2p.exchange.download import FetchError, Throttle, unpaced
 from p2p.exchange.download_installer import local_path
 from p2p.exchange.fetcher import Fetcher
-from p2p.exchange.guest_games import GuestGames
-from p2p.exchange.refs import Ref
 from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_reader import ShardReader
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
@@ -68,7 +68,6 @@ class ShardSource:
         self._counted_until: dict[str, dict[str, float]] = {}  # by guest and configuration; see `without_counted`
         self._games = games
         self.withdrawn = withdrawn
-        self.false_merges: set[str] = set()  # merged shards that lack games of shards that they name
 
     @property
     def left_alone(self) -> frozenset[str]:

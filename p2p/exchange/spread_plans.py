@@ -10,10 +10,11 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
+from managers.files.ref import PeerMessage
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from managers.state.record import Name
-from p2p.exchange.refs import CHUNKS_MAX, PeerMessage
+from p2p.exchange.refs import CHUNKS_MAX
 from p2p.exchange.send_speed import SendSpeed
 from p2p.exchange.spread import ORDINARY_MBIT, Spread
 from p2p.net.node_calls import CallError, NodeCalls

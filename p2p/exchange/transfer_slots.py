@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from p2p.exchange.refs import Kind
+from managers.files.ref import Kind
 
 URGENCY: dict[Kind, int] = {"net": 0, "gauntlet": 1, "part": 1, "match": 2, "shard": 3, "run": 3}  # the lowest first
 GIVES_WAY_S = 0.5  # longest pause after each piece of data, while a more urgent file is fetched

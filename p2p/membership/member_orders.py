@@ -14,12 +14,12 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.deciders.voter_policy import is_able
+from managers.files.ref import Ref
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Drain, Leave, SetVoters
 from managers.state.members import LEADER, Member, is_guest
 from managers.state.record import Name, StateRecord, Text
 from p2p.consensus.following import Calls
-from p2p.exchange.refs import Ref
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefused
 

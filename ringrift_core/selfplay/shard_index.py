@@ -9,11 +9,10 @@ from its folder still counts, unless it is in the folder's quarantine. A shard i
 index is lost, the next scan makes a new one from the folders; it then lacks the shards that were deleted before.
 """
 
-import json
 import os
 import sqlite3
 from collections.abc import Iterator, Mapping, Set
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
 from pathlib import Path
@@ -124,17 +123,19 @@ class ShardIndex:
     def __init__(self, path: Path) -> None:
         self._database = Database(path, FORM)
 
-    def scan(self, folder: Path, most: int | None = None) -> Scan:
+    def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> Scan:
         """Update the index from a folder; StorageError when the folder cannot be listed or the index is damaged.
 
-        It adds at most `most` shards, by default all that are new.
+        It adds at most `most` shards, by default all that are new. With `names` the folder is not listed, but taken to
+        hold these shards.
 
         A scan is one transaction: after a kill the index is unchanged, and the next scan finds the same differences.
         """
         place = self._relative_path(folder)
         with self._database.read() as connection:
             known = _known(connection, place)
-        change = _changes(folder, known, most)  # only after `known` was read, so that a concurrent scan loses nothing
+        there = set(_stems(folder)) if names is None else names  # after `known`, so a concurrent scan loses nothing
+        change = _changes(folder, there, known, most)
         if not (change.found or change.gone or change.refused != known.refused) and self._database.path.exists():
             with self._database.read() as connection:
                 totals = _totals(connection)
@@ -145,14 +146,10 @@ class ShardIndex:
         refused = tuple(RefusedShard(f"{stem}{MANIFEST}", change.refused[stem][1]) for stem in sorted(change.refused))
         return Scan(totals, len(change.found), len(change.gone), refused, whole=len(change.found) != most)
 
-    def totals(self, key: ConfigKey, without: Set[str] = frozenset()) -> ShardTotals:
-        """The totals of a configuration in all scanned folders, leaving out the shards named in `without`.
-
-        `newest_at` is still that of all shards.
-        """
+    def totals(self, key: ConfigKey) -> ShardTotals:
+        """The totals of a configuration in all scanned folders."""
         with self._database.read() as connection:
-            total = _totals(connection, key).get(str(key), ShardTotals())
-            return total if not without else _less(connection, total, without)
+            return _totals(connection, key).get(str(key), ShardTotals())
 
     def names_in(self, folder: Path) -> frozenset[str]:
         """The names of the shards that were in a folder at its last scan."""
@@ -170,9 +167,8 @@ def _known(connection: sqlite3.Connection, place: str) -> _Known:
     return _Known({stem for (stem,) in stems}, {stem: (version, reason) for stem, version, reason in refused})
 
 
-def _changes(folder: Path, known: _Known, most: int | None) -> _Change:
+def _changes(folder: Path, there: Set[str], known: _Known, most: int | None) -> _Change:
     """Compare a folder with its entries in the index; reads only the manifests that are new, `most` valid ones."""
-    there = set(_stems(folder))
     found, refused = list[Manifest](), dict[str, tuple[str, str]]()
     for stem in sorted(there - known.stems):
         if len(found) == most:
@@ -279,24 +275,6 @@ def _entry(manifest: Manifest, stem: str, made: tuple[int, int, int], state: Sha
     created_at = manifest.head.created_at.astimezone(UTC).strftime(TIME_FORM)
     judged = evaluations if manifest.searched_by_net else 0
     return stem, str(manifest.head.config_key), games, samples, judged, created_at, state
-
-
-def _less(connection: sqlite3.Connection, total: ShardTotals, stems: Set[str]) -> ShardTotals:
-    """Subtract some shards from the totals of a configuration."""
-    games, rows, evaluations, count, kept = connection.execute(
-        "SELECT ifnull(sum(games), 0), ifnull(sum(samples), 0), ifnull(sum(evaluations), 0), count(*), "
-        "ifnull(sum(state = 'kept'), 0) FROM shards WHERE state != 'quarantined' "
-        "AND stem IN (SELECT value FROM json_each(?))",
-        (json.dumps(sorted(stems)),),
-    ).fetchone()
-    return replace(
-        total,
-        games=total.games - games,
-        rows=total.rows - rows,
-        evaluations=total.evaluations - evaluations,
-        shards=total.shards - count,
-        shards_kept=total.shards_kept - kept,
-    )
 
 
 def _totals(connection: sqlite3.Connection, key: ConfigKey | None = None) -> dict[str, ShardTotals]:

@@ -11,7 +11,6 @@ from typing import Any
 
 from config.schema import Settings
 from config.sections import ExchangeSettings, NodeSettings
-from managers.jobs.data_counter import DataCounter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import CountData
 from p2p.api.new_shards_api import new_shards_handlers
@@ -36,11 +35,10 @@ class Node:
 
     def __post_init__(self) -> None:
         self.folder = NodeFolder(self.settings.node.data_dir)
-        self.counter = DataCounter(self.settings, self.folder)
 
     def serve(self, exchange: Exchange) -> None:
         self.exchange = exchange
-        self.counter.announced, self.counter.guests = exchange.counter.announced, exchange.counter.guests
+        self.counter = exchange.counter
 
     @property
     def handlers(self) -> Handlers:

@@ -119,7 +119,7 @@ def test_what_is_announced_stays_so_after_a_restart_without_the_others(tmp_path:
         assert world.count("n1") == 2
         world["n1"].make(2)
         for name in ("n2", "n3"):
-            shutil.rmtree(world[name].folder.root / "data")
+            shutil.rmtree(world[name].folder.root / "data", ignore_errors=True)
         async with world.running("n1"):
             await world.look("n1")
             assert world.count("n1") == 2
@@ -132,7 +132,6 @@ def test_alone_every_shard_counts_and_goes_on_to_when_others_come(tmp_path: Path
         world["n1"].make(1)
         await world.look("n1")
         assert world.count("n1") == 2
-        assert not world["n1"].folder.announced.exists()
         world.join("n2")
         async with world.running("n1", "n2"):
             await world.look("n1")
@@ -334,16 +333,16 @@ def test_games_that_only_silent_nodes_held_are_said_to_be_missing_until_one_is_b
             world["n1"].make(number)
         for name in ("n2", "n3"):
             await world[name].exchange.peers.refresh()
-            assert world[name].exchange.shards.missing == ()
+            assert world[name].exchange.table.missing == ()
         world.silent = {"n1"}
         await world.look("n2", "n3")
-        (told,) = world["n2"].exchange.shards.missing
+        (told,) = world["n2"].exchange.table.missing
         assert (told.game, told.nodes, told.shards, told.games) == (GAME, ("n1",), 2, 4)
-        assert world["n3"].exchange.shards.missing == (told,)
+        assert world["n3"].exchange.table.missing == (told,)
         assert shared in world["n2"].shards() | world["n3"].shards()
         world.silent = set()
         await world.look("n2", "n3")
-        assert world["n2"].exchange.shards.missing == ()
+        assert world["n2"].exchange.table.missing == ()
 
     run(tmp_path, test)
 

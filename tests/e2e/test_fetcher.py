@@ -8,10 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from managers.files.ref import Ref
 from p2p.exchange import fetcher as module
 from p2p.exchange.download import FetchError
 from p2p.exchange.fetcher import SMALL_S, Fetcher
-from p2p.exchange.refs import Ref
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import StorageError
 from tests.exchange_files import GAME, Holder, Mischief, breaking, content_of, fetcher_of, late, lying, put_shard, stuck

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from managers.files.ref import Ref
 from managers.state.commands import CountData
 from managers.state.members import is_guest
 from p2p.exchange import replicas
-from p2p.exchange.refs import Ref
 from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_keeper import REFUSED_PASSES
 from p2p.exchange.shard_source import ShardSource

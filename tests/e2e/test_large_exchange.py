@@ -39,7 +39,7 @@ def test_every_shard_gets_two_copies_also_after_a_loss_though_each_node_reads_th
         for _ in range(2):
             await world.look(*NAMES[1:])
         assert copies(world) == made
-        assert not any(world[name].exchange.shards.missing for name in NAMES)
+        assert not any(world[name].exchange.table.missing for name in NAMES)
 
     run(tmp_path, test, NAMES)
 

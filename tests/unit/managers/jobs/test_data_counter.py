@@ -1,21 +1,22 @@
 """Games and rows of a node's folders, counted; unfinished files beside them, removed."""
 
 import os
-import time
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from config.schema import Settings
+from managers.files.guest_games import GuestGames
+from managers.files.shard_table import ShardTable
 from managers.jobs import data_counter
 from managers.jobs.data_counter import INCOMING_AGE_S, DataCounter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import CountData
 from managers.state.learners import DataCount
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
-from ringrift_core.selfplay.shard_index import ShardIndex
 from tests.commanded import GAME, START, Commanded
-from tests.exchange_files import put_shard
+from tests.exchange_files import fresh, put_shard
 from tests.game_settings import settings_of
 
 
@@ -27,10 +28,17 @@ def folder(tmp_path: Path) -> NodeFolder:
     return made
 
 
+def counter_of(settings: Settings, folder: NodeFolder) -> DataCounter:
+    """A counter of a node that has started without shards."""
+    table = ShardTable(folder, fresh())
+    table.read_refs()
+    return DataCounter(settings, folder, table)
+
+
 def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeFolder):
     """Or nobody knows why new games do not count."""
     settings, cluster = settings_of(GAME), Commanded("a")
-    counter = DataCounter(settings, folder)
+    counter = counter_of(settings, folder)
     assert counter.decide(cluster.state).waits == ()
     cluster.join(settings.node.node_id)
     cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
@@ -49,68 +57,32 @@ def test_files_of_killed_writers_are_removed_an_hour_after_their_last_change(fol
     for path, at in (*((path, old) for path in (*dead, alone, finished)), (kept, new)):
         path.touch()
         os.utime(path, (at, at))
-    assert DataCounter(settings_of(GAME), folder).discard_leftovers(START) == 4
+    assert counter_of(settings_of(GAME), folder).discard_leftovers(START) == 4
     assert [path for path in (*dead, alone, kept, finished) if path.exists()] == [kept, finished]
 
 
 def test_only_announced_shards_count_and_fetched_ones_never(folder: NodeFolder):
     settings, cluster = settings_of(GAME), Commanded("a")
-    counter = DataCounter(settings, folder)
+    counter = counter_of(settings, folder)
     first, second = (put_shard(folder.shards(GAME), bytes([number]), rows=10 * (number + 1)) for number in range(2))
     put_shard(folder.fetched_shards(GAME), b"of another node", rows=1000)
-    counter.announced = lambda _game: frozenset({second.stem})
+    cluster.join("n1")
+    cluster.join("n2")
+    counter.shards.announce([second.stem])
     (body,) = counter.decide(cluster.state).bodies
     assert isinstance(body, CountData)
     assert (body.count.games, body.count.rows) == (2, 20)
-    counter.announced = lambda _game: frozenset({first.stem, second.stem})
+    counter.shards.announce([first.stem])
     (body,) = counter.decide(cluster.state).bodies
     assert isinstance(body, CountData)
     assert (body.count.games, body.count.rows) == (4, 30)
 
 
-def test_very_many_new_shards_are_counted_in_several_passes(folder: NodeFolder, monkeypatch: pytest.MonkeyPatch):
-    """A pass that takes minutes would be taken for one that hangs."""
-    monkeypatch.setattr(data_counter, "SCANNED_MAX", 2)
-    settings, cluster = settings_of(GAME), Commanded("a")
-    counter = DataCounter(settings, folder)
-    for number in range(5):
-        put_shard(folder.shards(GAME), bytes([number]))
-    os.utime(folder.shards(GAME), (START, START))
-    counts = [sum(body.count.games for body in counter.decide(cluster.state).bodies) for _ in range(4)]
-    assert counts == [4, 8, 10, 10]
-
-
-def test_a_folder_is_listed_again_only_when_it_has_changed(folder: NodeFolder, monkeypatch: pytest.MonkeyPatch):
-    """It may hold 100,000 shards, and is looked at every second."""
-    scans, announced = [], frozenset[str]()
-    scan = ShardIndex.scan
-    monkeypatch.setattr(ShardIndex, "scan", lambda index, path, most: scans.append(path) or scan(index, path, most))
-    cluster, counter = Commanded("a"), DataCounter(settings_of(GAME), folder, lambda _game: announced)
-
-    def count() -> int:
-        before = len(scans)
-        counter.decide(cluster.state)
-        return len(scans) - before
-
-    def settle(minute: int) -> None:
-        os.utime(folder.shards(GAME), (START, START + 60 * minute))
-
-    assert (count(), count()) == (1, 1), "it has just changed: a shard may still come without a new time"
-    settle(1)
-    assert (count(), count()) == (1, 0)
-    put_shard(folder.shards(GAME), b"new")
-    assert count() == 1
-    settle(2)
-    assert (count(), count()) == (1, 0)
-    announced = frozenset({"0" * 16})
-    assert (count(), count()) == (1, 0)
-
-
 def test_shards_that_wait_for_a_copy_are_told(folder: NodeFolder):
     settings, cluster = settings_of(GAME), Commanded("a")
-    counter = DataCounter(settings, folder)
+    counter = counter_of(settings, folder)
     put_shard(folder.shards(GAME), b"games")
-    counter.announced = lambda _game: frozenset()
+    cluster.join("another")
     cluster.join(settings.node.node_id)
     cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
     assert (
@@ -119,7 +91,7 @@ def test_shards_that_wait_for_a_copy_are_told(folder: NodeFolder):
 
 
 def test_what_was_begun_to_be_fetched_goes_after_a_day(folder: NodeFolder):
-    counter = DataCounter(settings_of(GAME), folder)
+    counter = counter_of(settings_of(GAME), folder)
     for room in (folder.incoming, folder.incoming_nets):
         room.mkdir(parents=True)
         for name, age_s in (("old.part", INCOMING_AGE_S), ("new.part", INCOMING_AGE_S - 1)):
@@ -129,19 +101,20 @@ def test_what_was_begun_to_be_fetched_goes_after_a_day(folder: NodeFolder):
     assert [path.name for path in folder.incoming.iterdir()] == ["new.part"]
 
 
-def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder):
+def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder, monkeypatch: pytest.MonkeyPatch):
     """Voters refuse the reports of guests, except those of earlier releases."""
     settings, cluster, guest = settings_of(GAME), Commanded("a"), "guest.0123abcd"
     cluster.join(guest)
     made = {guest: DataCount(games=5, rows=50), "guest.ffffffff": DataCount(games=7, rows=70)}
-    counter = DataCounter(settings, folder, guests=lambda _game: made)
+    monkeypatch.setattr(GuestGames, "of", lambda _games, _game: made)
+    counter = counter_of(settings, folder)
     assert counter.decide(cluster.state).bodies == (CountData(game=GAME, node=guest, count=made[guest]),)
     cluster.do(CountData(game=GAME, node=guest, count=made[guest]))
     assert counter.decide(cluster.state).bodies == ()
 
     put_shard(folder.shards(GAME), b"games")
     node = settings.node.model_copy(update={"node_id": guest})
-    own = DataCounter(settings.model_copy(update={"node": node}), folder, guests=lambda _game: made)
+    own = counter_of(settings.model_copy(update={"node": node}), folder)
     cluster.join("guest.ffffffff")
     cluster.do(CountData(game=GAME, node="guest.ffffffff", count=DataCount(games=1)))
     assert [len(own.decide(Commanded("a").state).bodies) for _ in range(3)] == [1, 0, 0]
@@ -152,13 +125,13 @@ def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
     folder: NodeFolder, monkeypatch: pytest.MonkeyPatch, members: int, is_paced: bool
 ):
     settings, cluster, now = settings_of(GAME), Commanded("a"), [1000.0]
-    monkeypatch.setattr(data_counter, "time", SimpleNamespace(monotonic=lambda: now[0], time_ns=time.time_ns))
+    monkeypatch.setattr(data_counter, "time", SimpleNamespace(monotonic=lambda: now[0]))
     for name in (settings.node.node_id, *(f"n{number}" for number in range(1, members))):
         cluster.join(name)
-    counter = DataCounter(settings, folder)
-    put_shard(folder.shards(GAME), b"one")
+    counter = counter_of(settings, folder)
+    counter.shards.announce([put_shard(folder.shards(GAME), b"one").stem])
     cluster.do(*counter.decide(cluster.state).bodies)
-    put_shard(folder.shards(GAME), b"two")
+    counter.shards.announce([put_shard(folder.shards(GAME), b"two").stem])
     assert bool(counter.decide(cluster.state).bodies) != is_paced
     now[0] += 2 * members / data_counter.COUNTS_PER_S_MAX
     assert counter.decide(cluster.state).bodies

@@ -2,7 +2,7 @@
 
 from managers.deciders.decision import Wait
 from managers.deciders.signal_computer import CANDIDATES_STUCK
-from managers.jobs.data_counter import MissingShards
+from managers.files.shard_table import MissingShards
 from managers.report.advice import ADVICE_MAX, advice, troubles_of
 from managers.report.advice_records import AdviceLine
 from managers.report.status_records import DaemonRow, Status

@@ -10,9 +10,9 @@ from typing import Any
 
 from aiohttp import ClientSession
 
+from managers.files.ref import Ref
 from managers.jobs.play_process import PlayAnswer
 from p2p.api.games_api import Games
-from p2p.exchange.refs import Ref
 from p2p.net.node_calls import NodeCalls
 from ringrift_core.game import Game
 from ringrift_core.play.__main__ import RequestHandler

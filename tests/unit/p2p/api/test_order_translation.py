@@ -41,7 +41,7 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def follower(pipeline: Pipeline) -> tuple[Catalogue, Mapping[str, Translation]]:
     """What a node has for others to fetch, and its translations."""
-    catalogue = Catalogue(pipeline.node.folder, time.monotonic)
+    catalogue = Catalogue(pipeline.node.folder, pipeline.files.counter.shards, time.monotonic)
     return catalogue, OrderTranslation(pipeline, catalogue).by_route
 
 

@@ -8,10 +8,9 @@ from pathlib import Path
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
-from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.refs import root_of
 from ringrift_core.blob import CHUNK_BYTES, BlobRef, chunk_digests
-from tests.exchange_files import GAME, Holder, content_of, fresh, put_shard
+from tests.exchange_files import GAME, Holder, catalogue_of, content_of, fresh, put_shard
 
 
 @pytest.fixture
@@ -60,8 +59,8 @@ def test_the_manifest_of_a_shard_is_a_blob_of_its_own(holder: Holder):
     contents = holder.catalogue.read_contents()
     (ref,) = contents.refs
     assert ref.manifest == hashlib.sha256(manifest.dump()).hexdigest()
-    assert contents.path(ref.manifest).read_bytes() == manifest.dump()
-    assert contents.paths[ref.sha256].read_bytes() == b"games"
+    assert holder.catalogue.path(ref.manifest).read_bytes() == manifest.dump()
+    assert holder.catalogue.path(ref.sha256).read_bytes() == b"games"
 
 
 def test_what_is_not_what_its_name_says_is_not_held(holder: Holder):
@@ -106,7 +105,7 @@ def test_what_comes_and_goes_is_noticed(holder: Holder):
 def test_a_look_is_at_most_one_a_second(tmp_path: Path):
     now = [0.0]
     holder = Holder(tmp_path)
-    catalogue = Catalogue(holder.folder, lambda: now[0])
+    catalogue = catalogue_of(holder.folder, lambda: now[0])
     assert catalogue.read_contents().refs == ()
     put_shard(holder.folder.shards(GAME), b"games")
     assert catalogue.read_contents().refs == ()
@@ -125,7 +124,7 @@ def test_a_damaged_file_has_no_chunks(holder: Holder):
 def test_an_own_shard_comes_before_a_fetched_copy_of_it(holder: Holder):
     put_shard(holder.folder.fetched_shards(GAME), b"games")
     put_shard(holder.folder.shards(GAME), b"games")
-    (ref,) = Catalogue(holder.folder, fresh()).read_contents().refs
+    (ref,) = catalogue_of(holder.folder, fresh()).read_contents().refs
     assert ref.own
 
 

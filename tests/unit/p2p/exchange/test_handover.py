@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from managers.deciders.trust import Trust
+from managers.files.ref import Kind, Ref
 from p2p.exchange.download import FetchError
 from p2p.exchange.handover import Handover, is_expected
-from p2p.exchange.refs import Kind, Ref
 from p2p.exchange.replicas import LivingNodes
 from tests.commanded import Commanded
 from tests.virtual_time import run_virtual

@@ -2,9 +2,10 @@
 
 import random
 
+from managers.files.ref import Ref
 from p2p.exchange.manifest_changes import CHANGES_MAX, ManifestChanges
 from p2p.exchange.peer_manifests import PeerManifest
-from p2p.exchange.refs import PAGE_MAX, ManifestPage, Ref, root_of
+from p2p.exchange.refs import PAGE_MAX, ManifestPage, root_of
 from tests.unit.p2p.exchange.test_peer_manifests import ref
 
 

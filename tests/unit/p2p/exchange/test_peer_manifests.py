@@ -8,9 +8,10 @@ from dataclasses import replace
 import pytest
 from pydantic import ValidationError
 
+from managers.files.ref import Ref
 from p2p.exchange import peer_manifests
 from p2p.exchange.peer_manifests import MISFITS_MAX, ListBounds, PeerManifest, PeerManifests
-from p2p.exchange.refs import PAGE_MAX, ChunkList, ManifestPage, Ref, page_of, root_of
+from p2p.exchange.refs import PAGE_MAX, ChunkList, ManifestPage, page_of, root_of
 from ringrift_core.blob import CHUNK_BYTES, BlobRef
 
 

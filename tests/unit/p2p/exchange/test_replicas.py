@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from p2p.exchange.refs import Ref
+from managers.files.ref import Ref
 from p2p.exchange.replicas import LivingNodes, affordable, keepers, wanted_here
 
 NODES = frozenset("abcdefgh")

@@ -7,12 +7,12 @@ import pytest
 
 from config.schema import Settings
 from config.sections import NodeSettings
+from managers.files.ref import Ref
+from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange import retention
-from p2p.exchange.catalogue import Catalogue
-from p2p.exchange.refs import Ref
 from p2p.exchange.retention import Retention, unneeded
-from tests.exchange_files import GAME, content_of, fresh, put_shard
+from tests.exchange_files import GAME, content_of, put_shard
 
 ROWS = 100_000  # of a shard; a window has 250,000 at least
 
@@ -26,7 +26,7 @@ class Peers:
 
 
 def refs_in(folder: NodeFolder) -> list[Ref]:
-    return list(Catalogue(folder, fresh()).read_contents().of("shard", None))
+    return list(ShardTable(folder).read_refs())
 
 
 def test_games_within_two_windows_stay_and_those_that_others_have_go_first(tmp_path: Path):
@@ -45,13 +45,12 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free_gb: float, left: int
 ):
     monkeypatch.setattr(retention, "FREED_GB", 0.0)
-    folder, deleted = NodeFolder(tmp_path), dict[str, int]()
+    folder = NodeFolder(tmp_path)
     for it in range(8):
         put_shard(folder.shards(GAME), content_of(0.1, seed=it), hour=it, rows=ROWS)
     settings = Settings(node=NodeSettings(data_dir=tmp_path, disk_floor_gb=2))
-    kept = Retention(
-        settings, folder, Catalogue(folder, fresh()), Peers(), lambda _: 250_000, deleted, lambda: int(free_gb * 1e9)
-    )
+    table = ShardTable(folder)
+    kept = Retention(settings, folder, table, Peers(), lambda _: 250_000, lambda: int(free_gb * 1e9))
     asyncio.run(kept.delete_old())
     assert len(refs_in(folder)) == left
-    assert bool(deleted) == (left < 8)
+    assert bool(table.deleted_until) == (left < 8)

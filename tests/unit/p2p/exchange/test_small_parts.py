@@ -1,4 +1,4 @@
-"""Announced shards in their file, bytes a second, looks that are asked for, and which nets a job names."""
+"""Bytes a second, looks that are asked for, and which nets a job names."""
 
 import asyncio
 from pathlib import Path
@@ -15,7 +15,6 @@ from managers.state.tasks import (
     TrainingTask,
     nets_of,
 )
-from p2p.exchange.announced import Announced
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.pass_tracker import PassTracker
 from p2p.exchange.rate_limiter import RateLimiter
@@ -24,36 +23,6 @@ from ringrift_core.blob import BlobRef
 
 GAME = "hex8_2p"
 A, B, C, D = (letter * 64 for letter in "abcd")
-
-
-def test_what_was_announced_is_known_after_a_restart(tmp_path: Path):
-    path = tmp_path / "data" / "announced.txt"
-    announced = Announced(path)
-    announced.add({GAME: ["1" * 16, "2" * 16]})
-    announced.add({GAME: ["2" * 16], "square8_2p": ["3" * 16]})
-    again = Announced(path)
-    assert again.begun
-    again.load()
-    assert again.of(GAME) == {"1" * 16, "2" * 16}
-    assert again.of("square8_2p") == {"3" * 16}
-    assert len(path.read_text().splitlines()) == 3
-
-
-def test_a_line_that_was_cut_is_written_again(tmp_path: Path):
-    path = tmp_path / "announced.txt"
-    path.write_text(f"{GAME} {'1' * 16}\n{GAME} {'2' * 9}")
-    announced = Announced(path)
-    announced.add({GAME: ["2" * 16]})
-    again = Announced(path)
-    again.load()
-    assert again.of(GAME) == {"1" * 16, "2" * 16}
-
-
-def test_nothing_announced_begins_the_file(tmp_path: Path):
-    announced = Announced(tmp_path / "announced.txt")
-    assert not announced.begun
-    announced.add({})
-    assert announced.begun
 
 
 def test_bytes_are_paced_together_with_a_second_in_advance():

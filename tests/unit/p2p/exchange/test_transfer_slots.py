@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from managers.files.ref import Kind
 from p2p.exchange import transfer_slots as module
-from p2p.exchange.refs import Kind
 from p2p.exchange.transfer_slots import TransferSlots
 from tests.virtual_time import run_virtual
 

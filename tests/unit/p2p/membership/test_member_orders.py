@@ -8,11 +8,11 @@ from typing import TypeVar
 import pytest
 
 from managers.deciders.voter_policy import choose
+from managers.files.ref import Ref
 from managers.state.cluster_state import Result
 from managers.state.commands import Body, Complete, CountData, SetVoters, TakeRole
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
-from p2p.exchange.refs import Ref
 from p2p.membership.member_orders import LeaderTools, MemberAnswer, MemberOrders
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallRefused, Unreachable

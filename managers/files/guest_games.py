@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from threading import Lock
 
+from managers.files.ref import Ref
 from managers.state.learners import DataCount
 from managers.state.members import GUEST
-from p2p.exchange.refs import Ref
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import STEM
 from ringrift_core.storage import make_folder, write_whole

@@ -1,0 +1,47 @@
+"""Ref: describes a file that a node holds, to this node and to others. Pure."""
+
+from typing import Annotated, Literal
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from managers.state.members import GUEST
+from managers.state.record import Digest, Game, Stem
+from ringrift_core.selfplay.manifest import PARTS_MAX, STEM_DIGITS
+
+SIZE_MAX = 1 << 30  # of a file that can be fetched
+Guest = Annotated[str, Field(pattern=f"^{GUEST.pattern}$")]
+Kind = Literal["net", "shard", "match", "gauntlet", "part", "run"]  # the last two are never listed
+KINDS: tuple[Kind, ...] = ("net", "shard", "match", "gauntlet")
+
+
+class PeerMessage(BaseModel):
+    """A message from another node; fields that a later version adds are ignored."""
+
+    model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
+
+
+class Ref(PeerMessage):
+    """A file that a node holds."""
+
+    kind: Kind
+    game: Game
+    sha256: Digest
+    size_bytes: Annotated[int, Field(ge=1, le=SIZE_MAX)]
+    chunks: Digest  # digest over the digests of its chunks: those in which such a file is fetched
+    at: Annotated[int, Field(ge=0, lt=10**12)]  # unix seconds: when a shard was made, when another file came
+    own: bool  # made here, not fetched
+    rows: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # of a shard
+    games: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # of a shard
+    manifest: Digest | None = None  # of a shard: the digest of its manifest, a blob of its own
+    parts: Annotated[tuple[Stem, ...], Field(max_length=PARTS_MAX)] = ()  # of a merged shard: the shards it replaces
+    guest: Guest | None = None  # that made a shard, as the node knows that holds a copy
+
+    @property
+    def stem(self) -> str:
+        """The name of a shard."""
+        return self.sha256[:STEM_DIGITS]
+
+    @property
+    def order(self) -> tuple[int, str]:
+        """The sort key for newest first."""
+        return -self.at, self.sha256

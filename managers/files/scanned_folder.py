@@ -1,0 +1,73 @@
+"""ScannedFolder: the files of one folder, each read once. For one thread at a time, not the event loop's.
+
+The folder is listed again only when its time has changed, and a file is read again only when its size, time or inode
+has changed.
+"""
+
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from managers.files.ref import Ref
+
+SCAN_S = 1.0  # between two scans of a folder; also the coarsest clock of a file system that is expected
+Stamp = tuple[int, int, int]  # size, mtime_ns, inode
+
+
+@dataclass(slots=True)
+class ScannedFolder:
+    """A folder and the files found in it."""
+
+    folder: Path
+    read: Callable[[Path], Ref | None]  # None for a file that is invalid
+    suffix: str  # of the files that `read` takes
+    # Whether its files also need an entry in the registry, so that one may become valid without a change here.
+    is_index: bool = False
+    never_change: bool = False  # valid files are not even looked at again
+    problem: str = ""  # why the folder, which exists, cannot be listed
+    _changed: tuple[int, float] = (-1, 0.0)  # the time of the folder, and when a scan first saw it
+    _settled: bool = False  # listed SCAN_S after that: any later change gives it a new time
+    _found: dict[str, tuple[Stamp, Ref | None]] = field(default_factory=dict)  # by file name
+
+    def __iter__(self) -> Iterator[tuple[str, Ref]]:
+        """The valid files with their names, as of the last scan."""
+        return ((name, ref) for name, (_, ref) in self._found.items() if ref is not None)
+
+    def scan(self, now: float) -> bool:
+        """Look for changes, and return whether there are any; `now` is in monotonic seconds."""
+        try:
+            changed_ns = self.folder.stat().st_mtime_ns
+            if changed_ns != self._changed[0]:
+                self._changed = changed_ns, now
+            elif self._settled:
+                return False
+            names, self.problem = os.listdir(self.folder), ""
+        except OSError as error:
+            names, self._changed = [], (-1, now)
+            is_missing = isinstance(error, FileNotFoundError)
+            self.problem = "" if is_missing else f"{self.folder}: cannot be listed: {error.strerror}"
+        self._settled = now - self._changed[1] >= SCAN_S and not self.is_index
+        found = {name: entry for name in names if name.endswith(self.suffix) and (entry := self._entry(name))}
+        changed, self._found = found != self._found, found
+        return changed
+
+    def _entry(self, name: str) -> tuple[Stamp, Ref | None] | None:
+        known = self._found.get(name)
+        if self.never_change and known is not None and known[1] is not None:
+            return known
+        stamp = stamp_of(path := self.folder / name)
+        if stamp is None:
+            return None
+        if known is None or known[0] != stamp or (known[1] is None and self.is_index):
+            return stamp, self.read(path)
+        return known
+
+
+def stamp_of(path: Path) -> Stamp | None:
+    """What changes when a file does; None if it is missing."""
+    try:
+        state = path.stat()
+    except OSError:
+        return None
+    return state.st_size, state.st_mtime_ns, state.st_ino

@@ -1,0 +1,205 @@
+"""ShardTable: all that a node knows of its shards. The exchange, the count of games and a training's inputs read it.
+
+It has a row, a `Ref`, for each shard in the node's folders, and nothing else on the node scans them. An own shard is
+*announced* once enough nodes hold it. Then it enters the index, which remembers it after a restart and after it is
+deleted. Only what is in the index counts, so a kill at any moment neither loses a count nor repeats one.
+
+Methods that are not async may be called by any thread; those that say so block on the disk.
+"""
+
+import asyncio
+import hashlib
+import re
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from threading import Lock
+
+from managers.files.guest_games import GuestGames
+from managers.files.ref import Ref
+from managers.files.scanned_folder import SCAN_S, ScannedFolder, stamp_of
+from managers.runtime.node_folder import NodeFolder
+from managers.state.record import StateRecord
+from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, STEM, STEM_DIGITS, Manifest
+from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
+from ringrift_core.storage import read_bounded
+
+# Both keep a count short: one that takes minutes would be taken for one that hangs.
+INDEXED_MAX = 1000  # shards that enter the index in one count
+WAIT_S = 10.0  # for a scan; the first one reads every manifest
+WINDOW_STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{STEM_DIGITS}}})')  # in the file of a window
+
+
+class MissingShards(StateRecord):
+    """Shards that no living node holds, as far as this node knows what the others had."""
+
+    game: str
+    nodes: tuple[str, ...]  # silent ones that held them last
+    shards: int
+    games: int
+    rows: int
+
+
+@dataclass(frozen=True, slots=True)
+class Counted:
+    """The own shards of a configuration."""
+
+    total: ShardTotals  # of those that were ever announced
+    pending: int  # shards that are not announced yet
+
+
+class ShardTable:
+    """The shards of one node."""
+
+    def __init__(self, folder: NodeFolder, monotonic: Callable[[], float] = time.monotonic) -> None:
+        self._folder = folder
+        self._monotonic = monotonic
+        self._index = ShardIndex(folder.shard_index)
+        self._own = {game: self._scanned(game, own=True) for game in map(str, CONFIG_KEYS)}
+        self._copied = [self._scanned(game, own=False) for game in self._own]
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="shards")  # those who wait for a scan take no other
+        self._scanned_at: float | None = None
+        self._refs: tuple[Ref, ...] = ()
+        self._by_digest: dict[str, Ref] = {}  # also by the digests of the manifests
+        self._lock = Lock()  # for changes of `announced`
+        self._counted: dict[str, tuple[object, Counted]] = {}  # by configuration, with what was counted
+        self.announced = frozenset[str]()  # names of own shards
+        self.guests = GuestGames(folder.guest_games)
+        self.false_merges: set[str] = set()  # merged shards that lack games of shards that they name
+        self.deleted_until: dict[str, int] = {}  # `at` of the newest shard that retention has deleted, by configuration
+        self.missing: tuple[MissingShards, ...] = ()
+
+    async def refs(self, *, at_once: bool = False) -> tuple[Ref, ...]:
+        """The shards that are here, newest first; the same object until they change.
+
+        They are as of a scan at most SCAN_S old, or with `at_once` a new one. Invalid shards are left out.
+        """
+        return await asyncio.wrap_future(self._thread.submit(self._scan, at_once=at_once))
+
+    def read_refs(self) -> tuple[Ref, ...]:
+        """As `refs`; blocks."""
+        return self._thread.submit(self._scan).result()
+
+    def path(self, sha256: str) -> Path | None:
+        """The path of a shard, or of a manifest, as of the last scan; None when it is not here."""
+        ref = self._by_digest.get(sha256)
+        if ref is None:
+            return None
+        return self._place(ref.game, own=ref.own) / f"{ref.stem}{ARRAYS if sha256 == ref.sha256 else MANIFEST}"
+
+    def announce(self, stems: Iterable[str]) -> None:
+        """Let the games of own shards count, for good."""
+        new = frozenset(stems)
+        with self._lock:
+            if not new <= self.announced:  # else it stays the same object, which is quick to compare
+                self.announced |= new
+
+    def count(self, game: str, *, is_alone: bool) -> Counted | None:
+        """Add announced shards to the index, and count it; None during a long scan. Blocks; for one thread at a time.
+
+        A node that `is_alone` announces all. StorageError or OSError when the folder or the index cannot be used.
+        """
+        scan, place = self._thread.submit(self._scan, at_once=True), self._folder.shards(game)
+        if not wait([scan], WAIT_S).done:
+            return None
+        refs, known = scan.result(), self._counted.get(game)
+        if self._own[game].problem:
+            raise StorageError(self._own[game].problem)
+        if known is None:
+            self.announce(self._index.names_in(place))
+            # Earlier releases list their announced shards there. They would trust an outdated list, but make a new one.
+            self._folder.announced.unlink(missing_ok=True)
+        elif known[0] == (refs, self.announced, is_alone):
+            return known[1]
+        here = {ref.stem for ref in refs if ref.own and ref.game == game}
+        self.announce(here if is_alone else ())
+        announced = self.announced
+        found = self._index.scan(place, INDEXED_MAX, here & announced)
+        counted = Counted(found.of(ConfigKey.parse(game)), len(here - announced))
+        self._counted[game] = (refs, announced, is_alone) if found.whole else None, counted
+        return counted
+
+    def delete(self, refs: Iterable[Ref]) -> int:
+        """Delete shards, and return the number of bytes that this frees; blocks.
+
+        Those in the window of a training run stay, even if the run was stopped: it continues from its last saved state.
+        """
+        used, freed = set[str](), 0
+        for path in self._folder.jobs.glob("*/run/**/window.json"):
+            with suppress(OSError):
+                used.update(WINDOW_STEMS.findall(path.read_text("utf-8", "replace")))
+        for ref in refs:
+            if ref.stem not in used:
+                with suppress(OSError):  # a later pass tries again
+                    remove_shard(shard_path(self._folder, ref.game, ref.stem))
+                    freed += ref.size_bytes
+        return freed
+
+    def _scan(self, *, at_once: bool = False) -> tuple[Ref, ...]:
+        now, is_first = self._monotonic(), self._scanned_at is None
+        if self._scanned_at is not None and now - self._scanned_at < SCAN_S and not at_once:
+            return self._refs
+        folders = [*self._copied, *self._own.values()]  # the last wins: an own shard rather than a copy of it
+        changed = [scanned.scan(now) for scanned in folders]
+        if any(changed) or is_first:
+            found = {ref.sha256: ref for scanned in folders for _, ref in scanned}
+            self._by_digest = found | {ref.manifest: ref for ref in found.values() if ref.manifest}
+            self._refs = tuple(sorted(found.values(), key=lambda ref: ref.order))
+        if is_first and not self._folder.shard_index.exists():  # it is lost, and old shards may have no copies any more
+            self.announce(ref.stem for ref in self._refs if ref.own)
+        self._scanned_at = self._monotonic()
+        return self._refs
+
+    def _place(self, game: str, *, own: bool) -> Path:
+        return self._folder.shards(game) if own else self._folder.fetched_shards(game)
+
+    def _scanned(self, game: str, *, own: bool) -> ScannedFolder:
+        read = partial(self._read, game, own=own)
+        return ScannedFolder(self._place(game, own=own), read, MANIFEST, never_change=True)
+
+    def _read(self, game: str, path: Path, *, own: bool) -> Ref | None:
+        """A shard as its manifest at `path` describes it; None when it is invalid."""
+        if not STEM.fullmatch(path.stem):
+            return None
+        try:
+            content = read_bounded(path, MANIFEST_BYTES_MAX)
+            manifest = Manifest.parse(content)
+        except StorageError:
+            return None
+        blob, stamp = manifest.blob, stamp_of(path.with_suffix(ARRAYS))
+        right = (manifest.stem, str(manifest.head.config_key), manifest.rules_digest) == (path.stem, game, RULES_DIGEST)
+        if not right or stamp is None or stamp[0] != blob.size_bytes:
+            return None
+        return Ref(
+            kind="shard",
+            game=game,
+            sha256=blob.sha256,
+            size_bytes=blob.size_bytes,
+            chunks=blob.chunks,
+            at=max(0, int(manifest.head.created_at.timestamp())),
+            own=own,
+            rows=manifest.counts.samples,
+            games=manifest.counts.games,
+            manifest=hashlib.sha256(content).hexdigest(),
+            parts=tuple(part.stem for part in manifest.parts),
+            guest=None if own else self.guests.maker_of(game, path.stem),
+        )
+
+
+def shard_path(folder: NodeFolder, game: str, stem: str) -> Path:
+    """Where the arrays of a shard are, or belong if it is not here; blocks."""
+    own = folder.shards(game) / f"{stem}{ARRAYS}"
+    return own if own.with_suffix(MANIFEST).exists() else folder.fetched_shards(game) / own.name
+
+
+def remove_shard(arrays: Path) -> None:
+    """Remove both files of a shard, the manifest first: without it the rest is no longer a shard."""
+    for path in (arrays.with_suffix(MANIFEST), arrays):
+        path.unlink(missing_ok=True)
