@@ -71,6 +71,7 @@ class Exchange:
         self.shards = ShardKeeper(
             node.settings,
             table,
+            self.catalogue,
             self.peers,
             source,
             self.alive,

@@ -14,6 +14,7 @@ from managers.files.ref import Ref
 from managers.files.shard_table import ShardTable
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
+from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import FetchError
 from p2p.exchange.missing import missing_of
 from p2p.exchange.pass_tracker import PassTracker
@@ -46,6 +47,7 @@ class ShardKeeper:
         self,
         settings: Settings,
         table: ShardTable,
+        catalogue: Catalogue,
         peers: PeerManifests,
         source: ShardSource,
         alive: Callable[[], LivingNodes],
@@ -54,6 +56,7 @@ class ShardKeeper:
     ) -> None:
         """`reading` returns whether a job reads the fetched shards, so that none may be removed."""
         self._table = table
+        self._catalogue = catalogue
         self._peers = peers
         self._source = source
         self._replaced = frozenset[str]()  # shards whose games are in merged ones, as of the last pass
@@ -81,6 +84,8 @@ class ShardKeeper:
 
     async def _fetch_missing(self) -> int:
         alive = self._alive()
+        if alive.neighbours:
+            await self._catalogue.contents()  # others ask for this list when gossip reports that it has changed
         await self._peers.follow(alive.neighbours)
         await asyncio.to_thread(self._source.withdrawn.restore)
         here, withdrawn = await self._table.refs(), self._source.withdrawn

@@ -49,6 +49,17 @@ def test_a_shard_counts_once_another_node_has_verified_it(tmp_path: Path):
     run(tmp_path, test)
 
 
+def test_a_pass_renews_the_digest_by_which_gossip_tells_others_of_new_files(tmp_path: Path):
+    async def test(world: World) -> None:
+        await world.look("n1")
+        before = world["n1"].exchange.root
+        world["n1"].make(1)
+        await world.look("n1")
+        assert world["n1"].exchange.root != before
+
+    run(tmp_path, test)
+
+
 def test_a_shard_that_is_offered_at_once_is_copied_without_a_pass(tmp_path: Path):
     async def test(world: World) -> None:
         new, cluster = world["n1"].exchange.new_shards, world.mesh.cluster
