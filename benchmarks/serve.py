@@ -116,7 +116,7 @@ def match_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening]) -
 
 
 def matches_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening], matches: int) -> dict[str, float]:
-    """The openings divided among matches that run at once; each counts with its own speed, so none waits for another."""
+    """Divide the openings among matches that run at once, and add up their speeds."""
     with ProcessPoolExecutor(matches, get_context("spawn")) as pool:
         speeds = list(pool.map(partial(match_speed, key, net, sims), (openings[i::matches] for i in range(matches))))
     total = {name: round(sum(it[name] for it in speeds), 1) for name in ("moves", "per_s")}

@@ -2,9 +2,9 @@
 
 python -m benchmarks.versions OTHER_CHECKOUT [--runs 10]
 
-OTHER_CHECKOUT has an environment in `.venv`. For engine, search, selfplay and the start of a node, one line of JSON says
-how many times as fast this version is: the geometric mean of all pairs of runs, and its 95 % interval. Each version
-compiles its kernels first, into a folder of its own.
+OTHER_CHECKOUT has an environment in `.venv`. For engine, search, selfplay and the start of a node, one line of JSON
+says how many times as fast this version is: the geometric mean of all pairs of runs, and its 95 % interval. Each
+version compiles its kernels first, into a folder of its own.
 """
 
 import argparse
