@@ -1,7 +1,6 @@
 """`ringrift loop`: runs selfplay, training, gauntlets and promotion on this machine; shows, halts and resumes them."""
 
 import gc
-import sys
 from collections.abc import Callable, Coroutine, Mapping
 from contextlib import ExitStack
 from pathlib import Path
@@ -20,7 +19,6 @@ if TYPE_CHECKING:
     from managers.state.cluster_state import Result
     from managers.state.commands import HaltAll, ResumeAll
     from p2p.node.running import NodeWish
-    from p2p.node.screen import NodeScreen
 
 ORDER = {"halt": "halted", "resume": "resumed"}
 T = TypeVar("T")
@@ -131,6 +129,8 @@ def run(
     from managers.runtime.node_folder import NodeFolder
     from managers.runtime.resource_watch import memory_refusal
     from managers.runtime.supervisor import ServiceFailedError
+    from p2p.cli.loop_screen import JsonScreen, screen_of
+    from p2p.cli.loop_view import LOOP
     from p2p.net.credentials import load_credentials
     from p2p.node.coordination_log import logging_to
     from p2p.node.running import run_node
@@ -145,7 +145,7 @@ def run(
     try:
         with ExitStack() as stack:
             stack.enter_context(logging_to(logs, debug=settings.monitoring.debug, secrets=secrets))
-            screen = screen_of(stack, plain=plain, as_json=as_json)
+            screen = screen_of(stack, LOOP, JsonScreen if as_json else None, plain=plain)
             screen.show_message(
                 f"training {', '.join(settings.games)} in {settings.node.data_dir.absolute()}; press Ctrl-C to stop"
             )
@@ -157,21 +157,6 @@ def run(
     except ServiceFailedError as error:
         typer.echo(f"error: {error}; see {logs / 'coordination.log'}", err=True)
         return 1
-
-
-def screen_of(stack: ExitStack, *, plain: bool, as_json: bool) -> "NodeScreen":
-    """Choose the display: a live one in a terminal, else lines."""
-    from rich.console import Console
-
-    from p2p.cli.loop_screen import JsonScreen, LiveScreen, PlainScreen, ScreenWriter
-
-    writer = stack.enter_context(ScreenWriter())
-    if as_json:
-        return JsonScreen(writer, sys.stdout)
-    console = Console()
-    if plain or not console.is_terminal:
-        return PlainScreen(writer, sys.stdout)
-    return stack.enter_context(LiveScreen(writer, console))
 
 
 def refuse_second(settings: "Settings") -> None:

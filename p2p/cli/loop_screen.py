@@ -1,31 +1,31 @@
-"""Shows a running loop: as a live display, as plain lines, or as JSON lines.
+"""Shows a running node or local cluster: as a live display, as plain lines, or as JSON lines.
 
 A separate thread writes to the terminal, so that a slow or stopped reader never blocks the loop; output that it cannot
 write in time is dropped.
 """
 
+import math
 import os
 import queue
 import sys
 import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from datetime import UTC, datetime
 from types import TracebackType
-from typing import Generic, Self, TextIO, TypeVar
+from typing import Generic, Self, TextIO
 
 from rich.console import Console, RenderableType
 from rich.live import Live
 from rich.text import Text
 
 from managers.events.outcomes import OutcomeLine
-from managers.report.status_records import Status
 from managers.state.line import one_line
-from p2p.cli.loop_view import clock_line, summary_line, view_of
+from managers.state.record import StateRecord
+from p2p.cli.loop_view import Display, Shown, clock_line
 
 WAITING_MAX = 256  # pieces of output in the queue
 CLOSE_S = 2.0  # to write the last of them
-SUMMARY_S = 60.0  # between two plain lines on each configuration
-Shown = TypeVar("Shown")
 
 
 class ScreenWriter:
@@ -74,66 +74,68 @@ class ScreenWriter:
                 silence(sys.stdout)
 
 
-class PlainScreen:
-    """Prints outcomes as lines, and a summary every minute."""
+class PlainScreen(Generic[Shown]):
+    """Prints outcomes and messages as lines, and a summary now and then."""
 
     live = False
 
-    def __init__(self, writer: ScreenWriter, out: TextIO) -> None:
+    def __init__(self, writer: ScreenWriter, out: TextIO, display: Display[Shown]) -> None:
         self._writer = writer
         self._out = out
-        self._summed_at: float | None = None
+        self._display: Display[Shown] = display
+        self._summed_at = -math.inf
 
     def show_outcome(self, outcome: OutcomeLine) -> None:
         """Print an outcome, unless it is only a step."""
         if outcome.weight != "step":
-            self._print(clock_line(outcome))
+            self.show_message(clock_line(outcome))
 
-    def show(self, status: Status) -> None:
-        """Print a summary, if the last one is SUMMARY_S ago."""
-        if self._summed_at is None or status.uptime_s - self._summed_at >= SUMMARY_S:
-            self._summed_at = status.uptime_s
-            for game in status.games:
-                self._print(one_line(summary_line(game)))
+    def show(self, shown: Shown, /) -> None:
+        """Print a summary, if it is time for one."""
+        if shown.uptime_s - self._summed_at >= self._display.summary_s:
+            self._summed_at = shown.uptime_s
+            for line in self._display.summary(shown):
+                self.show_message(line)
 
     def show_message(self, text: str) -> None:
         """Print a message as a line."""
-        self._print(one_line(text))
-
-    def _print(self, line: str) -> None:
-        self._writer.put(lambda: print(line, file=self._out, flush=True))
+        self._writer.put(lambda: print(one_line(text), file=self._out, flush=True))
 
 
-class JsonScreen:
+class JsonScreen(Generic[Shown]):
     """Prints every outcome as a JSON object on its own line."""
 
     live = False
 
-    def __init__(self, writer: ScreenWriter, out: TextIO) -> None:
+    def __init__(self, writer: ScreenWriter, out: TextIO, wall: Callable[[], float]) -> None:
         self._writer = writer
         self._out = out
-        self._at = 0.0
+        self._wall = wall
 
     def show_outcome(self, outcome: OutcomeLine) -> None:
         """Print an outcome."""
-        self._at = max(self._at, outcome.at)
-        line = outcome.model_dump_json()
-        self._writer.put(lambda: print(line, file=self._out, flush=True))
+        self._print(outcome)
 
-    def show(self, _status: Status) -> None:
+    def show(self, _shown: Shown, /) -> None:
         """Print nothing: `ringrift loop --status --json` prints the status."""
 
     def show_message(self, text: str) -> None:
         """Print a message as an outcome with the event `said`."""
-        self.show_outcome(OutcomeLine(at=self._at, event="said", weight="step", text=text))
+        self._print(OutcomeLine(at=self._wall(), event="said", weight="step", text=text))
+
+    def _print(self, record: StateRecord) -> None:
+        line = record.model_dump_json()
+        self._writer.put(lambda: print(line, file=self._out, flush=True))
 
 
-class LiveDisplay(Generic[Shown]):
+class LiveScreen(Generic[Shown]):
     """A live display that is redrawn in place, with messages above it."""
+
+    live = True
 
     def __init__(self, writer: ScreenWriter, console: Console, view: Callable[[Shown], RenderableType]) -> None:
         self._writer = writer
-        self._view = view
+        self._view: Callable[[Shown], RenderableType] = view
         self._live = Live(Text("starting"), console=console, auto_refresh=False, transient=True)
         self._last: Shown | None = None
 
@@ -146,7 +148,10 @@ class LiveDisplay(Generic[Shown]):
     ) -> None:
         self._writer.put(self._end)
 
-    def show(self, shown: Shown) -> None:
+    def show_outcome(self, _outcome: OutcomeLine) -> None:
+        """Do nothing: the status that is shown next contains the outcome."""
+
+    def show(self, shown: Shown, /) -> None:
         """Redraw the display."""
         self._last = shown
         self._writer.put(lambda: self._live.update(self._view(shown), refresh=True))
@@ -162,16 +167,16 @@ class LiveDisplay(Generic[Shown]):
             self._live.console.print(self._view(self._last))
 
 
-class LiveScreen(LiveDisplay[Status]):
-    """The live display of a loop."""
-
-    live = True
-
-    def __init__(self, writer: ScreenWriter, console: Console) -> None:
-        super().__init__(writer, console, view_of)
-
-    def show_outcome(self, _outcome: OutcomeLine) -> None:
-        """Do nothing: the status that is shown next contains the outcome."""
+def screen_of(
+    stack: ExitStack, display: Display[Shown], json: type[JsonScreen[Shown]] | None, *, plain: bool
+) -> LiveScreen[Shown] | PlainScreen[Shown] | JsonScreen[Shown]:
+    """Choose the screen: the one for `json` if it is given, a live one in a terminal, else plain lines."""
+    writer, console = stack.enter_context(ScreenWriter()), Console()
+    if json is not None:
+        return json(writer, sys.stdout, lambda: datetime.now(UTC).timestamp())
+    if plain or not console.is_terminal:
+        return PlainScreen(writer, sys.stdout, display)
+    return stack.enter_context(LiveScreen(writer, console, display.view))
 
 
 def silence(out: TextIO) -> None:

@@ -1,7 +1,9 @@
 """Renders a status for a terminal: headline, champions, forecasts, waits, jobs and events."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import Generic, TypeVar
 
 from rich.console import Group, RenderableType
 from rich.table import Table as Grid
@@ -13,6 +15,7 @@ from managers.report.milestones import span
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, Status
 from managers.state.line import one_line
 from p2p.cli.table import NOTHING, Table
+from p2p.local_cluster.cluster_view import LocalClusterView
 
 RECENT_MAX = 8  # outcomes that are shown
 JOBS_SHOWN_MAX = 20
@@ -20,6 +23,16 @@ WAITS_SHOWN_MAX = 12
 ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
 MIB = 1 << 20
+Shown = TypeVar("Shown", Status, LocalClusterView)
+
+
+@dataclass(frozen=True, slots=True)
+class Display(Generic[Shown]):
+    """How the state of a node or of a local cluster is shown to people."""
+
+    view: Callable[[Shown], RenderableType]  # in a terminal
+    summary: Callable[[Shown], Iterable[str]]  # in plain lines
+    summary_s: float  # between two summaries
 
 
 def view_of(status: Status) -> RenderableType:
@@ -47,8 +60,12 @@ def clock_line(outcome: OutcomeLine) -> str:
     return f"{at} {subject}{outcome.text}"
 
 
-def summary_line(game: GameStatus) -> str:
-    """Summarise a configuration in one line."""
+def summary_lines(status: Status) -> list[str]:
+    """Summarise each configuration in one line."""
+    return [_summary(game) for game in status.games]
+
+
+def _summary(game: GameStatus) -> str:
     champion = "no champion yet"
     if game.champion is not None:
         champion = f"champion {short(game.champion.sha256)} Elo {elo_text(game.champion)}"
@@ -160,3 +177,6 @@ def _job(job: JobStatusRow) -> tuple[str, ...]:
     cpu = NOTHING if job.cpu_s is None else f"{job.cpu_s:.0f}"
     memory = NOTHING if job.rss_bytes is None else f"{job.rss_bytes / MIB:.0f}"
     return job.id, job.status, job.progress or job.reason, cpu, memory
+
+
+LOOP = Display(view_of, summary_lines, summary_s=60.0)

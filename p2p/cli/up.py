@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from config.loading import Loaded
     from config.sections import NodeSettings
     from config.yaml_file import Plain
-    from p2p.local_cluster.nodes import ClusterOrder, ClusterResult, ClusterScreen
+    from p2p.local_cluster.nodes import ClusterOrder, ClusterResult
     from p2p.local_cluster.plan import NodePlan, SharedOptions
 
 FOLDER = Path("out/cluster")
@@ -202,13 +202,15 @@ def run(order: "ClusterOrder", folder: Path, *, plain: bool, as_json: bool) -> i
     import asyncio
     import resource
 
-    from p2p.cli.up_screen import EndLine
+    from p2p.cli.loop_screen import screen_of
+    from p2p.cli.up_screen import EndLine, JsonClusterScreen
+    from p2p.cli.up_view import CLUSTER
     from p2p.local_cluster.nodes import run_cluster
     from p2p.node.coordination_log import logging_to
 
     with ExitStack() as stack:
         stack.enter_context(logging_to(folder / "logs", debug=False))
-        screen = screen_of(stack, plain=plain, as_json=as_json)
+        screen = screen_of(stack, CLUSTER, JsonClusterScreen if as_json else None, plain=plain)
         screen.show_message(f"dashboard: {order.plans[0].url}/dashboard (available as soon as the nodes have started)")
         screen.show_message(
             f"{len(order.plans)} nodes are training {', '.join(order.games)} in {folder}; press Ctrl-C to stop"
@@ -225,23 +227,6 @@ def run(order: "ClusterOrder", folder: Path, *, plain: bool, as_json: bool) -> i
     else:
         typer.echo("\n".join(last_words(ending, cpu_s, files)))
     return ending.code
-
-
-def screen_of(stack: ExitStack, *, plain: bool, as_json: bool) -> "ClusterScreen":
-    """Choose the display: a live one in a terminal, else lines."""
-    from rich.console import Console
-
-    from p2p.cli.loop_screen import LiveDisplay, ScreenWriter
-    from p2p.cli.up_screen import JsonClusterScreen, PlainClusterScreen, wall
-    from p2p.cli.up_view import view_of
-
-    writer = stack.enter_context(ScreenWriter())
-    if as_json:
-        return JsonClusterScreen(writer, sys.stdout, wall)
-    console = Console()
-    if plain or not console.is_terminal:
-        return PlainClusterScreen(writer, sys.stdout)
-    return stack.enter_context(LiveDisplay(writer, console, view_of))
 
 
 def canonical_files(order: "ClusterOrder", ending: "ClusterResult") -> dict[str, tuple[str, ...]]:

@@ -1,19 +1,13 @@
-"""Shows a local cluster as plain lines or JSON lines; the live display is Picture in loop_screen.py."""
+"""Shows a local cluster as JSON lines; plain lines and the live display are those of loop_screen.py."""
 
-from collections.abc import Callable, Iterator
-from datetime import UTC, datetime
+from collections.abc import Callable
 from typing import TextIO
 
-from managers.events.outcomes import OutcomeLine
-from managers.report.status_records import Status
-from managers.state.line import one_line
 from managers.state.record import StateRecord
-from p2p.cli.loop_screen import ScreenWriter
-from p2p.cli.loop_view import clock_line
-from p2p.cli.up_view import alive_text, lines_of
+from p2p.cli.loop_screen import JsonScreen, ScreenWriter
+from p2p.cli.up_view import alive_text
 from p2p.local_cluster.cluster_view import LocalClusterView, installed, missing_champions, own_jobs
 
-SUMMARY_S = 30.0  # between two summaries in plain lines
 PICTURE_S = 5.0  # between two JSON lines on the cluster when nothing changes
 
 
@@ -49,72 +43,21 @@ class ClusterLine(StateRecord):
     nodes: tuple[NodeLine, ...]
 
 
-class NewOutcomes:
-    """Picks the new outcomes out of the leader's statuses, so that each is shown once, even when the leader changes."""
-
-    def __init__(self) -> None:
-        self._shown: set[tuple[float, str, str]] = set()
-
-    def of(self, status: Status | None) -> Iterator[OutcomeLine]:
-        """The outcomes that are new since the last status."""
-        recent = () if status is None else status.recent
-        keys = {(it.at, it.event, it.text) for it in recent}
-        yield from (it for it in recent if (it.at, it.event, it.text) not in self._shown)
-        self._shown = keys if status is not None else self._shown
-
-
-class PlainClusterScreen:
-    """Prints outcomes as lines, and a summary every SUMMARY_S."""
-
-    def __init__(self, writer: ScreenWriter, out: TextIO) -> None:
-        self._writer = writer
-        self._out = out
-        self._news = NewOutcomes()
-        self._summed_at: float | None = None
-
-    def show(self, view: LocalClusterView) -> None:
-        """Print new outcomes, and a summary if it is time for one."""
-        for outcome in self._news.of(view.leading):
-            self.show_message(clock_line(outcome))
-        if self._summed_at is None or view.uptime_s - self._summed_at >= SUMMARY_S:
-            self._summed_at = view.uptime_s
-            for line in lines_of(view):
-                self.show_message(line)
-
-    def show_message(self, text: str) -> None:
-        """Print a message as a line."""
-        line = one_line(text)
-        self._writer.put(lambda: print(line, file=self._out, flush=True))
-
-
-class JsonClusterScreen:
-    """Prints outcomes, messages and the state of the cluster as JSON objects, one per line."""
+class JsonClusterScreen(JsonScreen[LocalClusterView]):
+    """Prints the state of the cluster between the outcomes and messages."""
 
     def __init__(self, writer: ScreenWriter, out: TextIO, wall: Callable[[], float]) -> None:
-        self._writer = writer
-        self._out = out
-        self._wall = wall
-        self._news = NewOutcomes()
+        super().__init__(writer, out, wall)
         self._shown: tuple[object, ...] = ()
         self._shown_at = 0.0
 
-    def show(self, view: LocalClusterView) -> None:
-        """Print new outcomes, and the cluster if a node's state has changed or PICTURE_S have passed."""
-        for outcome in self._news.of(view.leading):
-            self._print(outcome)
+    def show(self, view: LocalClusterView, /) -> None:
+        """Print the cluster if a node's state has changed or PICTURE_S have passed."""
         line = cluster_line(view, self._wall())
         standing = (line.leader_id, line.missing, *((it.pid, it.process, it.alive, it.role) for it in line.nodes))
         if standing != self._shown or view.uptime_s - self._shown_at >= PICTURE_S:
             self._shown, self._shown_at = standing, view.uptime_s
             self._print(line)
-
-    def show_message(self, text: str) -> None:
-        """Print a message as an outcome with the event `said`."""
-        self._print(OutcomeLine(at=self._wall(), event="said", weight="step", text=text))
-
-    def _print(self, record: StateRecord) -> None:
-        line = record.model_dump_json()
-        self._writer.put(lambda: print(line, file=self._out, flush=True))
 
 
 class EndLine(StateRecord):
@@ -151,15 +94,10 @@ def cluster_line(view: LocalClusterView, at: float) -> ClusterLine:
                 role=None if node.status is None else node.status.role,
                 cores=node.plan.cores,
                 jobs=len(own_jobs(node)),
-                games_per_h=node.games_per_h,
+                games_per_h=view.games_per_h(node),
                 installed={game: it for game in view.games if (it := installed(node, game)) is not None},
                 restarts=node.restarts,
             )
             for node in view.nodes
         ),
     )
-
-
-def wall() -> float:
-    """Unix seconds."""
-    return datetime.now(UTC).timestamp()

@@ -11,12 +11,13 @@ from managers.report.status_records import Status
 from managers.state.line import one_line
 from p2p.cli.loop_view import (
     RECENT_MAX,
+    Display,
     clock_line,
     expected_lines,
     games_table,
     section,
     sentences,
-    summary_line,
+    summary_lines,
     wait_lines,
 )
 from p2p.cli.table import NOTHING, Table
@@ -59,7 +60,7 @@ def lines_of(view: LocalClusterView) -> Iterator[str]:
     """Summarise the cluster in plain lines."""
     leading = view.leading
     if leading is not None:
-        yield from (summary_line(game) for game in leading.games)
+        yield from summary_lines(leading)
     alive = [node.plan.name for node in view.nodes if node.status is not None]
     rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
     yield f"{len(alive)} of {len(view.nodes)} nodes responding{rate}; leader: {leader_line(view)}"
@@ -115,13 +116,13 @@ def _waits(view: LocalClusterView, leading: Status | None) -> list[str]:
 def _nodes(view: LocalClusterView) -> Table:
     table = Table(*COLUMNS, right=NUMBERS)
     for node in view.nodes:
-        table.add(*_cells(node, view.games))
+        table.add(*_cells(view, node))
     return table
 
 
-def _cells(node: NodeView, games: tuple[str, ...]) -> tuple[str, ...]:
-    status = node.status
-    nets = [short(sha256) for game in games if (sha256 := installed(node, game)) is not None]
+def _cells(view: LocalClusterView, node: NodeView) -> tuple[str, ...]:
+    status, rate = node.status, view.games_per_h(node)
+    nets = [short(sha256) for game in view.games if (sha256 := installed(node, game)) is not None]
     return (
         node.plan.name,
         NOTHING if status is None else status.role,
@@ -129,7 +130,10 @@ def _cells(node: NodeView, games: tuple[str, ...]) -> tuple[str, ...]:
         _shown(node),
         f"{node.plan.cores}",
         f"{len(own_jobs(node))}",
-        NOTHING if node.games_per_h is None else f"{node.games_per_h:.0f}",
+        NOTHING if rate is None else f"{rate:.0f}",
         " ".join(nets) or NOTHING,
         f"{node.restarts}",
     )
+
+
+CLUSTER = Display(view_of, lines_of, summary_s=30.0)

@@ -1,18 +1,15 @@
-"""The state of a local cluster at one moment, and what can be derived from it. Pure.
+"""The state of a local cluster at one moment, and what can be derived from it. No I/O.
 
 Facts about the cluster come from the leader's status, or without a leader from any node that answers; facts about a
-node come from its own status.
+node come from its own status. Nothing is measured here.
 """
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from managers.events.outcomes import short
+from managers.events.outcomes import OutcomeLine, short
 from managers.report.status_records import JobStatusRow, Status
 from p2p.local_cluster.plan import NodePlan
-
-GAMES_LINE = re.compile(r'ringrift_games_synced_total\{host="([^"\\]*)"\} ([0-9.eE+]+)')
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +22,6 @@ class NodeView:
     restarts: int
     status: Status | None  # its latest response; None: it is not responding
     no_answer_reason: str = ""  # why it is not responding
-    games_per_h: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,8 +50,31 @@ class LocalClusterView:
     @property
     def games_per_s(self) -> float | None:
         """Selfplay games per second of all nodes together; None if not measured yet."""
-        rates = [node.games_per_h for node in self.nodes if node.games_per_h is not None]
+        games = () if self.leading is None else self.leading.games
+        rates = [it.games_per_h for it in games if it.games_per_h is not None]
         return sum(rates) / 3600 if rates else None
+
+    def games_per_h(self, node: NodeView) -> float | None:
+        """Selfplay games per hour of a node; None if not measured yet. Only the other nodes' statuses list a node."""
+        if len(self.nodes) == 1:
+            return None if self.games_per_s is None else 3600 * self.games_per_s
+        statuses = (self.leading, *(it.status for it in self.nodes))
+        rows = (row for status in statuses if status is not None for row in status.peers)
+        return next((row.games_per_h for row in rows if row.node_id == node.plan.name), None)
+
+
+class NewOutcomes:
+    """Picks the new outcomes out of the leader's statuses, so that each is shown once, even when the leader changes."""
+
+    def __init__(self) -> None:
+        self._shown: tuple[OutcomeLine, ...] = ()
+
+    def of(self, status: Status | None) -> list[OutcomeLine]:
+        """The outcomes that are new since the last status."""
+        if status is None:
+            return []
+        before, self._shown = self._shown, status.recent
+        return [it for it in status.recent if it not in before]
 
 
 def missing_champions(view: LocalClusterView) -> Iterator[str]:
@@ -88,12 +107,3 @@ def own_jobs(node: NodeView) -> Sequence[JobStatusRow]:
     """The jobs that run on a node, from its own status: only that has their latest progress."""
     status = node.status
     return () if status is None else [it for it in status.jobs if it.node == node.plan.name and it.status == "running"]
-
-
-def games_of(metrics: str, node: str) -> int | None:
-    """Read from a node's metrics how many games it has played; None if they do not say."""
-    for line in metrics.splitlines():
-        found = GAMES_LINE.fullmatch(line.strip())
-        if found is not None and found[1] == node:
-            return int(float(found[2]))
-    return None

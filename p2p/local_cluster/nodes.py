@@ -17,11 +17,12 @@ from typing import Protocol
 
 import numpy as np
 
+from managers.events.outcomes import OutcomeLine
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceStatus, State
 from managers.runtime.supervisor import Supervisor
 from p2p.local_cluster.child import ClusterProcess, EndedError, exit_text
-from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, missing_champions
+from p2p.local_cluster.cluster_view import LocalClusterView, NewOutcomes, NodeView, missing_champions
 from p2p.local_cluster.plan import NodePlan
 from p2p.local_cluster.status_poller import POLL_S, TIMEOUT_S, StatusPoller
 from p2p.net.http_client import HttpClient
@@ -48,7 +49,10 @@ WORDS = {  # values of `process` in the JSON output, which programs read
 class ClusterScreen(Protocol):
     """Shows people how a cluster works. No method may block, however slowly they read."""
 
-    def show(self, view: LocalClusterView) -> None:
+    def show_outcome(self, outcome: OutcomeLine) -> None:
+        """Show something that has happened."""
+
+    def show(self, view: LocalClusterView, /) -> None:
         """Show the present state of the cluster."""
 
     def show_message(self, text: str) -> None:
@@ -99,9 +103,10 @@ class LocalCluster:
         self._kill_now = asyncio.Event()
         self._reached = asyncio.Event()
         self._hopeless = asyncio.Event()
+        self._news = NewOutcomes()
         self._given_up: set[str] = set()
         self._supervisor: Supervisor | None = None
-        self._pollers = {plan.name: StatusPoller(plan, http, time.monotonic) for plan in order.plans}
+        self._pollers = {plan.name: StatusPoller(plan, http) for plan in order.plans}
         self._children = {plan.name: self._child(plan) for plan in order.plans}
         self._kernels = None if order.kernels_log is None else self._compiler(order.kernels_log)
 
@@ -174,6 +179,8 @@ class LocalCluster:
     async def _draw(self, beat: Beat) -> None:
         async def draw() -> None:
             view = self.view()
+            for outcome in self._news.of(view.leading):
+                self._screen.show_outcome(outcome)
             self._screen.show(view)
             if self._order.until_champion and next(missing_champions(view), None) is None:
                 self._reached.set()
@@ -221,7 +228,6 @@ class LocalCluster:
             restarts=0 if service is None else service.restarts,
             status=poller.status,
             no_answer_reason=poller.no_answer_reason,
-            games_per_h=poller.games_per_h,
         )
 
     def _on_status(self, status: ServiceStatus) -> None:

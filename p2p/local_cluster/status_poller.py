@@ -1,14 +1,11 @@
 """Polls the status of the nodes of a local cluster over HTTP, once a second; answers are bounded in time and size."""
 
 import asyncio
-from collections.abc import Callable
 
 import aiohttp
 from pydantic import ValidationError
 
-from managers.cluster.game_rate import GameRate
 from managers.report.status_records import Status
-from p2p.local_cluster.cluster_view import games_of
 from p2p.local_cluster.plan import NodePlan
 from p2p.net.http_client import HttpClient, TooLargeError
 from p2p.net.unreached import why_unreached
@@ -17,34 +14,23 @@ POLL_S = 1.0  # between two polls
 TIMEOUT_S = 2.0  # for an answer
 LIMITS = aiohttp.ClientTimeout(total=TIMEOUT_S)
 ANSWER_BYTES_MAX = 1 << 20
-COUNT_EVERY = 5  # polls between two readings of the number of games
 
 
 class StatusPoller:
     """Polls one node and keeps its latest status."""
 
-    def __init__(self, plan: NodePlan, http: HttpClient, monotonic: Callable[[], float]) -> None:
+    def __init__(self, plan: NodePlan, http: HttpClient) -> None:
         self._address = plan.address
         self._name = plan.name
         self._http = http
-        self._monotonic = monotonic
-        self._rate = GameRate()
-        self._polls = 0
         self.status: Status | None = None
         self.no_answer_reason = "not asked yet"
-
-    @property
-    def games_per_h(self) -> float | None:
-        """The node's recent rate of selfplay games; None if not measured yet."""
-        return self._rate.per_h(self._monotonic())
 
     async def poll(self) -> None:
         """Poll the node; a missing or bad answer is noted in `no_answer_reason` and raises nothing."""
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                status = Status.model_validate_json(await self._get("/status"))
-                if self._polls % COUNT_EVERY == 0:
-                    self._count((await self._get("/metrics")).decode("utf-8", "replace"))
+                status = Status.model_validate_json(await self._get())
         except TimeoutError:
             self.status, self.no_answer_reason = None, f"no answer in {TIMEOUT_S:g} s"
         except (aiohttp.ClientError, OSError) as error:
@@ -58,20 +44,14 @@ class StatusPoller:
             self.no_answer_reason = (
                 (f"a different node ({status.node_id}) is responding at this address") if stranger else ""
             )
-            self._polls += 1
 
     def forget(self, why: str) -> None:
         """Drop the status because the process does not run; `why` becomes the reason in `no_answer_reason`."""
         self.status, self.no_answer_reason = None, why
 
-    def _count(self, metrics: str) -> None:
-        games = games_of(metrics, self._name)
-        if games is not None:
-            self._rate.record(self._monotonic(), games)
-
-    async def _get(self, path: str) -> bytes:
+    async def _get(self) -> bytes:
         try:
-            answer = await self._http.ask("GET", self._address, path, limits=LIMITS, bytes_max=ANSWER_BYTES_MAX)
+            answer = await self._http.ask("GET", self._address, "/status", limits=LIMITS, bytes_max=ANSWER_BYTES_MAX)
         except TooLargeError:
             raise ValueError(f"more than {ANSWER_BYTES_MAX >> 20} MiB") from None
         if answer.status != 200:

@@ -17,7 +17,7 @@ from managers.runtime.finding import Finding
 from managers.state.commands import HaltAll
 from managers.state.ports import Usage
 from p2p.cli.loop_screen import WAITING_MAX, JsonScreen, LiveScreen, PlainScreen, ScreenWriter
-from p2p.cli.loop_view import view_of
+from p2p.cli.loop_view import LOOP, view_of
 from tests.commanded import GAME, Commanded, alone, digest
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
@@ -102,7 +102,7 @@ def outcome(text: str, weight: str = "outcome") -> OutcomeLine:
 def test_plain_lines_leave_out_steps_and_sum_up_now_and_then():
     out = io.StringIO()
     with ScreenWriter() as writer:
-        screen = PlainScreen(writer, out)
+        screen = PlainScreen(writer, out, LOOP)
         screen.show_outcome(outcome("a step", "step"))
         screen.show_outcome(outcome("a new champion"))
         for uptime_s in (0.0, 30.0, 61.0):
@@ -115,21 +115,21 @@ def test_plain_lines_leave_out_steps_and_sum_up_now_and_then():
 def test_json_lines_hold_everything_that_happened():
     out = io.StringIO()
     with ScreenWriter() as writer:
-        screen = JsonScreen(writer, out)
+        screen = JsonScreen(writer, out, lambda: 11.0)
         screen.show_outcome(outcome("a step", "step"))
         screen.show_message("a port is taken")
         screen.show(status(learning()))
     found = [json.loads(line) for line in out.getvalue().splitlines()]
     assert [(it["event"], it["text"], it["at"]) for it in found] == [
         ("e", "a step", 10.0),
-        ("said", "a port is taken", 10.0),
+        ("said", "a port is taken", 11.0),
     ]
 
 
 def test_the_last_live_picture_stays():
     out = io.StringIO()
     console = Console(file=out, width=120, force_terminal=True, color_system=None)
-    with ScreenWriter() as writer, LiveScreen(writer, console) as screen:
+    with ScreenWriter() as writer, LiveScreen(writer, console, LOOP.view) as screen:
         screen.show(status(learning()))
     assert "won against" in out.getvalue()
 
@@ -149,7 +149,7 @@ class Blocked(io.StringIO):
 def test_nobody_waits_for_a_reader_who_does_not_read():
     out = Blocked()
     with ScreenWriter() as writer:
-        screen = PlainScreen(writer, out)
+        screen = PlainScreen(writer, out, LOOP)
         for number in range(10 * WAITING_MAX):
             screen.show_message(str(number))
         out.go.set()
@@ -166,6 +166,6 @@ class Gone(io.StringIO):
 def test_the_loop_goes_on_when_its_reader_has_gone(monkeypatch):
     monkeypatch.setattr("p2p.cli.loop_screen.silence", lambda _out: None)
     with ScreenWriter() as writer:
-        screen = PlainScreen(writer, Gone())
+        screen = PlainScreen(writer, Gone(), LOOP)
         screen.show_message("one")
         screen.show_message("two")

@@ -2,19 +2,23 @@
 
 import io
 import json
+from dataclasses import replace
 from pathlib import Path
 
 from rich.console import Console
 
 from config.schema import Settings
 from config.sections import NodeSettings
+from managers.cluster.node_output import NodeOutput
+from managers.cluster.sightings import Seen
 from managers.events.outcomes import OutcomeLine
 from managers.report.status import Sight, status_of
 from managers.report.status_records import Distribution, JobStatusRow, Status
-from p2p.cli.loop_screen import ScreenWriter
-from p2p.cli.up_screen import JsonClusterScreen, PlainClusterScreen
-from p2p.cli.up_view import view_of
-from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, games_of, missing_champions
+from managers.state.commands import Join
+from p2p.cli.loop_screen import PlainScreen, ScreenWriter
+from p2p.cli.up_screen import JsonClusterScreen
+from p2p.cli.up_view import CLUSTER, view_of
+from p2p.local_cluster.cluster_view import LocalClusterView, NewOutcomes, NodeView, missing_champions
 from p2p.local_cluster.plan import plan_of
 from tests.commanded import GAME, alone, digest
 
@@ -28,7 +32,11 @@ def said(name: str, *, has: bool = True, **more: object) -> Status:
     loop.counted(1000, 12_800)
     loop.crowned(digest(1), elo=1410.0)
     settings = Settings(node=NodeSettings(node_id=name))
-    status = status_of(Sight(loop.state, settings, loop.now + 60, (GAME,), running=True, pid=7))
+    for plan in PLANS:
+        loop.do(Join(node=plan.name, session=1, cores=plan.cores))
+    seen = Seen(outputs={plan.name: NodeOutput(360.0) for plan in PLANS})
+    known = Sight(loop.state, settings, loop.now + 60, (GAME,), games_per_h={GAME: 1080.0}, known_nodes=seen)
+    status = status_of(replace(known, running=True, pid=7))
     where = Distribution(nodes=(name,) if has else (), missing=() if has else (name,))
     update = {"role": "follower", "leader_id": "node-2", "cluster_id": "ab" * 16, "epoch": 5}
     return status.model_copy(update={**update, "model_distribution": {CHAMPION: where}, **more})
@@ -43,9 +51,7 @@ def training(node: str, progress: str) -> JobStatusRow:
 
 def sight(*statuses: Status | None, aim: str = "a champion on every node", **more: object) -> LocalClusterView:
     nodes = tuple(
-        NodeView(
-            plan, "running" if status else "starts again", 7, 0 if status else 2, status, "no answer in 2 s", 360.0
-        )
+        NodeView(plan, "running" if status else "starts again", 7, 0 if status else 2, status, "no answer in 2 s")
         for plan, status in zip(PLANS, statuses, strict=True)
     )
     return LocalClusterView(nodes, (GAME,), 120.0, aim, **more)  # type: ignore[arg-type]
@@ -118,10 +124,12 @@ def test_plain_lines_tell_each_outcome_once_whoever_leads():
         return OutcomeLine(at=3.0, event="e", game=GAME, weight="outcome", text=text)
 
     first, second = said("node-1", recent=(told("one"),)), said("node-2", recent=(told("one"), told("two")))
-    out = io.StringIO()
+    out, news = io.StringIO(), NewOutcomes()
     with ScreenWriter() as writer:
-        screen = PlainClusterScreen(writer, out)
+        screen = PlainScreen(writer, out, CLUSTER)
         for found in (sight(first, None, None), sight(None, None, None), sight(None, second, None)):
+            for outcome in news.of(found.leading):
+                screen.show_outcome(outcome)
             screen.show(found)
     lines = out.getvalue().splitlines()
     assert [line[9:] for line in lines if line.endswith((": one", ": two"))] == [f"{GAME}: one", f"{GAME}: two"]
@@ -143,9 +151,13 @@ def test_json_lines_hold_the_cluster_when_it_has_changed():
     assert clusters[1]["nodes"][0]["alive"] == "starts again"
 
 
-def test_games_of_a_node_are_read_from_its_metrics():
-    text = 'ringrift_games_synced_total{host="node-1"} 1.2e+03\nringrift_games_synced_total{host="node-10"} 7.0\n'
-    assert (games_of(text, "node-1"), games_of(text, "node-10"), games_of(text, "node-2")) == (1200, 7, None)
+def test_the_rate_of_a_node_is_the_one_that_the_cluster_has_measured():
+    found = sight(said("node-1"), said("node-2", role="leader"), None)
+    assert [found.games_per_h(node) for node in found.nodes] == [360.0] * 3
+    alone = replace(found, nodes=found.nodes[:1])
+    assert alone.games_per_h(alone.nodes[0]) == 1080.0
+    nobody = sight(None, None, None)
+    assert (nobody.games_per_h(nobody.nodes[0]), nobody.games_per_s) == (None, None)
 
 
 def test_nothing_that_is_shown_steers_the_terminal():
