@@ -13,14 +13,14 @@ WAITING_MAX = 4096  # proposals without an answer
 WAITING_BYTES_MAX = 8 << 20
 OVERHEAD_BYTES = 8  # allowance per body for its encoding
 ENTRY_ROOM_BYTES = ENTRY_BYTES_MAX - 64
-REASONS: dict[int, tuple[str, bool]] = {
+REASONS: dict[int, tuple[str, bool]] = {  # why a proposal has failed, and whether it may be in the log nevertheless
     FAIL_REASON.QUEUE_FULL: ("too many commands are waiting at the leader; try again", False),
     FAIL_REASON.DISCARDED: ("the leader changed before the command was committed; try again", False),
     FAIL_REASON.NOT_LEADER: ("the leader changed; try again", False),
-    FAIL_REASON.LEADER_CHANGED: ("the leader stopped responding; the change may or may not have been saved", True),
-    FAIL_REASON.UNKNOWN_OUTCOME: ("the response came too late; the change may or may not have been saved", True),
+    FAIL_REASON.LEADER_CHANGED: ("the leader stopped responding", True),
+    FAIL_REASON.UNKNOWN_OUTCOME: ("the response came too late", True),
 }
-UNKNOWN = ("the change may or may not have been saved", True)
+UNKNOWN = ("the outcome is unknown", True)
 OnOutcome = Callable[[object, int], None]
 
 

@@ -104,9 +104,7 @@ class Requests(Generic[R]):
         """Handle a refused proposal: it is tried again, or fails if its outcome is unknown."""
         proposal = self._placed.get(refused.number)
         if proposal is not None and not proposal.result.done():
-            reason = refused.reason
-            maybe = reason if MAYBE in reason else f"{reason}; {MAYBE}"
-            error = StorageError(maybe) if refused.maybe else _NotPlacedError(reason)
+            error = StorageError(f"{refused.reason}; {MAYBE}") if refused.maybe else _NotPlacedError(refused.reason)
             proposal.result.set_exception(error)
 
     def answered(self, answered: Answered) -> None:

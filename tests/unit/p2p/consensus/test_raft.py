@@ -331,7 +331,7 @@ def test_a_leader_that_goes_leaves_it_open_what_became_of_a_command(end):
         hand.raft.disconnected("b")
         hand.tick()
     assert [(it.number, it.maybe) for it in hand.refused] == [(1, True)]
-    assert "may or may not have been saved" in hand.refused[0].reason
+    assert hand.refused[0].reason == "the leader stopped responding"
 
 
 def test_without_a_leader_a_proposal_is_refused_with_the_reason():
