@@ -6,13 +6,12 @@ It is built first, and starts nothing. The exchange of files, the pipeline and t
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from itertools import islice
 
 from config.schema import Settings
-from managers.cluster.machine_records import UNREACHED_MAX, MachineReport
 from managers.cluster.membership import Membership
 from managers.cluster.own_record import OwnRecord
-from managers.cluster.sightings import machine_of, short
+from managers.cluster.own_report import report_of
+from managers.cluster.sightings import NodeReport, capacities
 from managers.cluster.silence import GossipReports
 from managers.deciders.decision import Wait
 from managers.deciders.room import NodeCapacity
@@ -21,7 +20,7 @@ from managers.events.node_events import NodeEvents
 from managers.jobs.gpu_grants import GpuGrants
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
 from managers.promotion.model_installer import ModelInstaller
-from managers.runtime.circuit_breaker import Circuit, CircuitBreaker
+from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.finding import Finding
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.node_folder import NodeFolder
@@ -132,18 +131,20 @@ class LocalNode:
         return found | {self.name: own} if own else found
 
     @property
-    def machines(self) -> Mapping[str, NodeCapacity]:
-        """Free memory, GPUs and running jobs of this node and, while it leads, of the others."""
-        resources, gpus = short(self.machine.resources), self.membership.own_gpus(self.machine.resources)
-        own = {} if resources is None else {self.name: machine_of(resources, gpus, self.jobs.running)}
-        return {**self.membership.machines, **own}
+    def report(self) -> NodeReport:
+        """This node's machine, jobs and installed champions now."""
+        progress = self.membership.own_progress()
+        return report_of(self.session, self.machine, self.jobs, progress, self.installer.installed, self._breaker)
 
     @property
-    def own_machine(self) -> MachineReport:
-        """What this machine is and lacks, and which nodes it could not call several times in a row."""
-        failing = (it for it in self._breaker.status() if it.circuit is Circuit.OPEN)
-        unreached = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}
-        return self.membership.own_machine(self.machine.resources, self.machine.stored_lacks, unreached)
+    def reports(self) -> Mapping[str, NodeReport]:
+        """The report of this node and, while it leads, the latest of the others."""
+        return {**self.membership.reports, self.name: self.report}
+
+    @property
+    def machines(self) -> Mapping[str, NodeCapacity]:
+        """The free memory, GPUs and running jobs in those reports."""
+        return capacities(self.reports)
 
     @property
     def waits(self) -> tuple[Wait, ...]:

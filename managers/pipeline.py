@@ -181,7 +181,7 @@ class Pipeline:
     @property
     def net_reports(self) -> NetReports:
         """What all nodes report of the champions' nets."""
-        installed = {**self.files.champions, **self.node.membership.champions(self.node.state)}
+        installed = self.node.membership.champions(self.node.state, self.files.champions)
         own = {self.node.name: self.node.installer.installed}
         return NetReports(installed | own, self.files.all_awaited, self.node.silent)
 

@@ -7,28 +7,21 @@ replicated state says who the members are.
 
 import math
 from collections.abc import Mapping
-from dataclasses import asdict
 
 from config.schema import Settings
 from managers.cluster.leader_summary import LeaderSummary, summary_of
-from managers.cluster.machine_records import LACKS_MAX, MachineReport, NodeGpus
 from managers.cluster.observation import champions_digest
 from managers.cluster.reliance import Reliance
-from managers.cluster.sightings import NodeReport, Seen, Sightings, gpus_of
+from managers.cluster.sightings import NodeReport, Seen, Sightings
 from managers.cluster.silence import GossipReports, Silence
-from managers.cluster.size import is_large
 from managers.deciders.decision import Decision
 from managers.deciders.gauntlet_parts import Ahead
 from managers.deciders.job_reaper import expired_leases
-from managers.deciders.room import NodeCapacity
 from managers.jobs.job_manager import JobManager, NodeIdentity
 from managers.jobs.job_progress import JobProgress, progress_of
-from managers.runtime.machine_lacks import Lack
-from managers.runtime.resource_watch import Resources
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.leadership import Leadership
-from managers.state.line import one_line
 from managers.state.members import Member, nodes_in
 
 UNHEARD = "it has not sent a heartbeat yet"
@@ -126,21 +119,21 @@ class Membership:
         return found
 
     @property
-    def machines(self) -> Mapping[str, NodeCapacity]:
-        """Free memory, GPUs and running jobs of the others; only the leader knows them."""
-        return self.sightings.machines() if self._leadership.leads else {}
+    def reports(self) -> dict[str, NodeReport]:
+        """The latest report of each other node; only the leader has them."""
+        return {node: it.report for node, it in self.sightings.latest.items()} if self._leadership.leads else {}
 
-    def champions(self, state: ClusterState) -> Mapping[str, Mapping[str, str]]:
+    def champions(self, state: ClusterState, listed: Mapping[str, Mapping[str, str]]) -> dict[str, Mapping[str, str]]:
         """Digests of the champions that the others have installed, by node and configuration.
 
-        The leader knows them from heartbeats. Other nodes of a large cluster learn through gossip who has all current
-        ones.
+        Gossip tells who has all current ones. What the rest have is known from their heartbeats, or else from their
+        lists of files (`listed`).
         """
-        if self._leadership.leads:
-            return {node: it.report.champions for node, it in self.sightings.latest.items()}
         present = {it.game: it.champion for it in state.learners.values() if it.champion is not None}
-        digest, observed = champions_digest(present), self.gossip.observations() if is_large(state) else {}
-        return {node: present for node, it in observed.items() if it.champions == digest and node in state.members}
+        digest, observed = champions_digest(present), self.gossip.observations().items()
+        complete = (node for node, it in observed if it.champions == digest and is_session(state, node, it.session))
+        reported = {node: it.champions for node, it in self.reports.items()}
+        return {**listed, **reported, **dict.fromkeys(complete, present)}
 
     def files_of(self, node: str) -> str:
         """A digest that changes with the files and champions of another node; "" if gossip does not tell."""
@@ -156,14 +149,11 @@ class Membership:
     def seen(self, state: ClusterState, at: float) -> Seen:
         """All that is known of other nodes."""
         leads, others = self._leadership.leads, [it for it in state.members.values() if it.node != self._own.node]
-        latest = self.sightings.latest if leads else {}
         return Seen(
-            sightings=latest,
+            reports=self.reports,
             unfit=self._with_own(self._unfit_here(state, at) if leads else self._summary.unfit),
             heard_ago_s={it.node: self._silence.ago_s(it.node, it.session, at) for it in others},
             health={node: it.judgement for node, it in self.gossip.observations().items() if it.is_heard},
-            gpus={node: it.report.gpus for node, it in latest.items() if it.report.gpus is not None},
-            machines={node: it.report.machine for node, it in latest.items() if it.report.machine is not None},
         )
 
     def summary(self, state: ClusterState, at: float) -> LeaderSummary:
@@ -201,21 +191,6 @@ class Membership:
             name: progress_of(it.job.kind, it.progress, silent_s.get(name), self._hang_s, it.gauge)
             for name, it in self._jobs.running.items()
         }
-
-    def own_gpus(self, resources: Resources | None) -> NodeGpus:
-        """The GPUs of this node and the jobs that they were granted to."""
-        granted = {name: it.gpus for name, it in self._jobs.running.items()}
-        return gpus_of(resources, granted).model_copy(update={"astray": one_line(self._jobs.device_trouble)})
-
-    def own_machine(
-        self, resources: Resources | None, stored: tuple[Lack, ...], unreached: dict[str, str]
-    ) -> MachineReport:
-        """What this node's machine is and lacks, and which nodes it cannot call."""
-        if resources is None:
-            return MachineReport(unreached=unreached)
-        present = {it.kind for it in resources.lacks}
-        lacks = (*resources.lacks, *(it for it in stored if it.kind not in present))
-        return MachineReport(**asdict(resources.hardware), lacks=lacks[:LACKS_MAX], unreached=unreached)
 
 
 def is_session(state: ClusterState, node: str, session: int) -> bool:

@@ -1,25 +1,18 @@
 """Sightings: what the leader last heard from each node. Pure: times are arguments.
 
-A node reports its health with every heartbeat; only the latest report of its latest session counts. The leader's own
-report is not kept here.
+A node reports its machine and jobs with every heartbeat; only the latest report of its latest session counts. The
+leader's own report is not kept here.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
+from functools import cached_property
 from types import MappingProxyType
 from typing import Annotated
 
 from pydantic import Field
 
-from managers.cluster.machine_records import (
-    GPU_JOBS_MAX,
-    GPUS_MAX,
-    GpuRow,
-    MachineReport,
-    NodeGpus,
-    NodeResources,
-    Versions,
-)
+from managers.cluster.machine_records import MachineReport, NodeGpus, NodeResources, Versions
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.twins import Twins
 from managers.cluster.versions import PRESENT, PROTOCOL_OLDEST
@@ -27,14 +20,12 @@ from managers.deciders.gauntlet_parts import Ahead
 from managers.deciders.room import NodeCapacity
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.hindrance import Hindrance
-from managers.runtime.resource_watch import Resources
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
-from managers.state.line import Line, one_line
+from managers.state.line import Line
 from managers.state.members import MEMBERS_MAX, Member, is_guest, unreal_text
 from managers.state.record import Count, Digest, Game, Name, StateRecord
 
-WORDS_MAX = 200  # characters of what a node says
 JOBS_MAX = 256  # that a node tells of
 # Fields of a report that leaders may refuse: a node then leaves them out
 OPTIONAL = frozenset({"gpus", "machine", "accused"})
@@ -54,13 +45,13 @@ class RunningJob(StateRecord):
 
 
 class NodeReport(StateRecord):
-    """What a node tells the leader of itself."""
+    """The machine and the jobs of a node; own_report.py makes it."""
 
     session: Count
     versions: Versions
     resources: NodeResources | None = None  # None: not looked yet
     jobs: Annotated[tuple[RunningJob, ...], Field(max_length=JOBS_MAX)] = ()
-    manifest: Annotated[str, Field(max_length=128)] = ""  # root of what it holds
+    manifest: Annotated[str, Field(max_length=128)] = ""  # only older nodes send it, and nothing reads it
     champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)  # installed
     round_trip_s: Seconds | None = None  # of its heartbeat before
     clock_ahead_s: Seconds | None = None  # of its clock before the leader's, by that one
@@ -78,18 +69,26 @@ class Sighting:
     at: float
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Seen:
     """What is known of nodes at a moment, for rows of a status."""
 
-    sightings: Mapping[str, Sighting] = field(default_factory=dict)
+    reports: Mapping[str, NodeReport] = field(default_factory=dict)  # of this node and, while it leads, of the others
     unfit: Mapping[str, str] = field(default_factory=dict)
     heard_ago_s: Mapping[str, float] = field(default_factory=dict)  # seconds since each was heard
     health: Mapping[str, str] = field(default_factory=dict)  # as each judges itself
     outputs: Mapping[str, NodeOutput] = field(default_factory=dict)  # by node, as counted here
-    gpus: Mapping[str, NodeGpus] = field(default_factory=dict)  # of this node and of those that were heard
-    machines: Mapping[str, MachineReport] = field(default_factory=dict)  # as for `gpus`
     probed: Mapping[str, str] = field(default_factory=dict)  # what silent nodes do when they are asked directly
+
+    @cached_property
+    def gpus(self) -> Mapping[str, NodeGpus]:
+        """The GPUs of the nodes that report them."""
+        return {node: it.gpus for node, it in self.reports.items() if it.gpus is not None}
+
+    @cached_property
+    def machines(self) -> Mapping[str, MachineReport]:
+        """The machines of the nodes that report them."""
+        return {node: it.machine for node, it in self.reports.items() if it.machine is not None}
 
 
 NOTHING = Seen()
@@ -145,14 +144,6 @@ class Sightings:
             if is_guest(guest)
         }
 
-    def machines(self) -> dict[str, NodeCapacity]:
-        """What nodes have for jobs, as they last said."""
-        return {
-            node: machine_of(it.report.resources, it.report.gpus, (running.job for running in it.report.jobs))
-            for node, it in self._latest.items()
-            if it.report.resources is not None
-        }
-
     def keep(self, members: Iterable[str]) -> None:
         """Forget all but these."""
         kept = set(members)
@@ -182,37 +173,15 @@ class Sightings:
         return hindered
 
 
-def machine_of(resources: NodeResources, gpus: NodeGpus | None, jobs: Iterable[str]) -> NodeCapacity:
-    """A machine for the Dispatcher; a node that says nothing of its GPUs gives none to its jobs."""
-    return NodeCapacity(
-        memory_free_bytes=resources.memory_free_bytes,
-        gpus=0 if gpus is None else resources.gpus,
-        jobs=frozenset(jobs),
-        on_gpu=frozenset() if gpus is None else frozenset(job for device in gpus.devices for job in device.jobs),
-    )
-
-
-def gpus_of(found: Resources | None, granted: Mapping[str, tuple[int, ...]]) -> NodeGpus:
-    """The GPUs of a node with the jobs that they were `granted` to, by job."""
-    jobs: dict[int, list[str]] = {}
-    for name, gpus in granted.items():
-        for gpu in dict.fromkeys(gpus):  # several processes of a team may share one
-            jobs.setdefault(gpu, []).append(name)
-    devices = () if found is None else found.gpus.devices[:GPUS_MAX]
-    rows = (GpuRow(**asdict(it), jobs=tuple(jobs.get(it.index, ())[:GPU_JOBS_MAX])) for it in devices)
-    return NodeGpus(devices=tuple(rows))
-
-
-def short(found: Resources | None, paused: str = "") -> NodeResources | None:
-    """What a node tells of its machine; `paused` says why it runs no jobs although the machine could."""
-    if found is None:
-        return None
-    return NodeResources(
-        cpu_percent=found.cpu_percent,
-        memory_free_bytes=found.memory_free_bytes,
-        memory_bytes=found.memory_bytes,
-        disk_free_bytes=found.disk_free_bytes,
-        disk_bytes=found.disk_bytes,
-        gpus=found.gpus.usable,
-        unfit=one_line(paused or found.unfit)[:WORDS_MAX],
-    )
+def capacities(reports: Mapping[str, NodeReport]) -> dict[str, NodeCapacity]:
+    """What nodes have for jobs; a node that says nothing of its GPUs gives none to its jobs."""
+    return {
+        node: NodeCapacity(
+            memory_free_bytes=it.resources.memory_free_bytes,
+            gpus=0 if it.gpus is None else it.resources.gpus,
+            jobs=frozenset(running.job for running in it.jobs),
+            on_gpu=frozenset(job for device in (it.gpus.devices if it.gpus else ()) for job in device.jobs),
+        )
+        for node, it in reports.items()
+        if it.resources is not None
+    }

@@ -37,8 +37,8 @@ def node_rows(
     """The members that have come, in the order of joining; only the leader knows versions and resources of others."""
     selector = NodeSelector(state)
     for member in (it for it in state.members.values() if not is_invitation(it)):
-        mine, sighting = member.node == own, seen.sightings.get(member.node)
-        report = None if sighting is None or mine else sighting.report
+        mine = member.node == own
+        report = None if mine else seen.reports.get(member.node)
         output = seen.outputs.get(member.node, NodeOutput())
         yield NodeRow(
             node_id=member.node,

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from config.schema import Settings
 from managers.cluster.machine_records import Versions
 from managers.cluster.net_reports import NO_REPORTS, NetReports
-from managers.cluster.sightings import NOTHING, Seen, gpus_of
+from managers.cluster.own_report import gpu_rows
+from managers.cluster.sightings import NOTHING, Seen
 from managers.cluster.versions import PRESENT
 from managers.deciders.decision import Wait
 from managers.deciders.learning_pace import LearningPace
@@ -464,7 +465,7 @@ def _own(sight: Sight) -> SelfStatus:
         memory_bytes=found.memory_bytes,
         cpu_percent=found.cpu_percent if math.isfinite(found.cpu_percent) else 0.0,
         unfit=found.unfit,
-        gpus=gpus_of(found, {name: it.gpus for name, it in sight.work.items()}).devices,
+        gpus=gpu_rows(found, {name: it.gpus for name, it in sight.work.items()}),
         gpus_total=len(found.gpus.devices),
         gpu_trouble=found.gpus.trouble,
     )

@@ -85,18 +85,16 @@ class StatusBoard:
         return self._pipeline.consensus.state
 
     def known_nodes(self) -> Seen:
-        """All that this node knows about other nodes now, with its own GPUs."""
+        """All that this node knows about other nodes now, and about itself."""
         return self._known_nodes(self.health())
 
     def _known_nodes(self, own_health: Health) -> Seen:
         now, pipeline, node = self._pipeline.node.clock(), self._pipeline, self._pipeline.node.name
         heard = pipeline.node.membership.seen(self.state, self._monotonic())
-        own = pipeline.node.membership.own_gpus(pipeline.node.machine.resources)
         return replace(
             heard,
             outputs=self._meter.outputs(now),
-            gpus={**heard.gpus, node: own},
-            machines={**heard.machines, node: pipeline.node.own_machine},
+            reports={**heard.reports, node: pipeline.node.report},
             health={**heard.health, node: own_health.summary},
             probed=pipeline.node.status.probed,
         )

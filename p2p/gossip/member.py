@@ -18,10 +18,11 @@ SIGNATURE_BYTES = 64
 NODE_BYTES_MAX = 200  # of a node id
 ADDRESSES_MAX = 8
 ADDRESS_BYTES_MAX = 261  # a host name and a port
-CODE_BYTES_MAX = 24  # of a cause or a tag
+CODE_BYTES_MAX = 24  # of a cause
 DIGEST_BYTES_MAX = 32
 NUMBER_MAX = (1 << 62) - 1  # not less: members of other versions pass on what they accept
 FIELDS = 14
+RESERVED = (False, 0, 0)  # fields that no version reads; older nodes refuse a record without them
 
 Sign: TypeAlias = Callable[[bytes], bytes]
 Verify: TypeAlias = Callable[[str, bytes, bytes], bool]  # node, content, signature
@@ -62,13 +63,10 @@ class Description:
 
     addresses: tuple[str, ...] = ()  # HOST:PORT, the best first
     reach: Reach = Reach.DIALABLE
-    spot: bool = False  # the machine may be taken away at any time
-    protocols: tuple[int, int] = (0, 0)  # the oldest and the newest that it understands
     health: Health = Health.OK
     cause: str = ""  # why the health is not OK, as a short code
     manifest: bytes = b""  # root of the manifest of its files
     champions: bytes = b""  # digest of its installed champions
-    tag: str = ""  # what people have asked of it, such as "draining"
 
 
 class Identity(NamedTuple):
@@ -98,13 +96,12 @@ def sign_record(node: str, identity: Identity, about: Description, sign: Sign, *
             left,
             about.addresses,
             about.reach,
-            about.spot,
-            *about.protocols,
+            *RESERVED,
             about.health,
             about.cause,
             about.manifest,
             about.champions,
-            about.tag,
+            "",  # reserved too
         )
     )
     if SIGNATURE_BYTES + len(content) > RECORD_BYTES_MAX and about.addresses:
@@ -123,21 +120,16 @@ def read_record(wire: bytes) -> Record:
     found = unpack(wire[SIGNATURE_BYTES:])
     if len(found) < FIELDS:
         raise FrameError(f"invalid member record: too few fields ({len(found)})")
-    node, epoch, incarnation, left, addresses, reach, spot, oldest, newest, health, cause, manifest, champions, tag = (
-        found[:FIELDS]
-    )
+    node, epoch, incarnation, left, addresses, reach, _, _, _, health, cause, manifest, champions, _ = found[:FIELDS]
     if type(addresses) is not tuple or len(addresses) > ADDRESSES_MAX:
         raise FrameError("invalid member record: its address list is malformed or too long")
     about = Description(
         addresses=tuple(text(it, ADDRESS_BYTES_MAX) for it in addresses),
         reach=choice(Reach, reach),
-        spot=flag(spot),
-        protocols=(natural(oldest), natural(newest)),
         health=choice(Health, health),
         cause=text(cause, CODE_BYTES_MAX, least=0),
         manifest=octets(manifest, DIGEST_BYTES_MAX),
         champions=octets(champions, DIGEST_BYTES_MAX),
-        tag=text(tag, CODE_BYTES_MAX, least=0),
     )
     identity = Identity(natural(epoch), natural(incarnation))
     return Record(text(node, NODE_BYTES_MAX), identity, flag(left), about, wire)

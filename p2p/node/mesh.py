@@ -63,7 +63,6 @@ from p2p.net.member_keys import MemberKeys, votes
 from p2p.node.cluster_link import ClusterLink, wall
 from p2p.node.data_folder import NodeBasics
 from p2p.node.member_life import MemberLife
-from p2p.node.own_description import OwnDescription
 from p2p.node.own_report import OwnReport
 from p2p.node.voter_checks import VoterChecks
 from p2p.node.voter_sync import VoterSync
@@ -102,14 +101,14 @@ class Mesh:
                 monotonic=time.monotonic,
             )
         )
-        self._describe = OwnDescription(pipeline, lambda: exchange.root, time.monotonic)
+        self._own = OwnReport(pipeline, lambda: exchange.root, time.monotonic)
         self._gossip = gossip
-        report, lease_s = OwnReport(pipeline, self._gossip, lambda: exchange.root), basics.settings.jobs.lease_seconds
+        lease_s = basics.settings.jobs.lease_seconds
         self._heartbeat = Heartbeat(
-            node, calls, consensus, report, Clocks(wall, time.monotonic), lease_s,
-            hear=self._hear_leader, is_calm=report.is_calm,
+            node, calls, consensus, self._own.heartbeat, Clocks(wall, time.monotonic), lease_s,
+            hear=self._hear_leader, is_calm=self._own.is_calm,
         )  # fmt: skip
-        report.wakes(self._heartbeat.wake)
+        self._own.wakes(self._heartbeat.wake)
         self._spread = self._event_spread()
         self._gossips = basics.settings.node.swim_enabled
         self._trials = ReachTrials(ProofCalls(basics.tls), self._addresses_of_key, time.monotonic)
@@ -162,7 +161,7 @@ class Mesh:
             Service(name="HEARTBEAT", run=self._heartbeat.run),
             Service(name="ADDRESSES", run=self._check_addresses, progress_s=2 * LOOK_TIMEOUT_S),
             Service(name="RELAYS", run=lambda _: self._relays.run(self.whereabouts.needs_relays)),
-            *([Service(name="GOSSIP", run=partial(self._gossip.run, self._describe))] if self._gossips else []),
+            *([Service(name="GOSSIP", run=partial(self._gossip.run, self._own.description))] if self._gossips else []),
             Service(name="EVENT_SPREAD", run=self._spread.run),
             self.life.service,
             *self._exchange.services,

@@ -1,56 +1,78 @@
-"""OwnReport: what a node tells the leader in its heartbeats."""
+"""OwnReport: what a node tells the others about itself. Which fact takes which way: docs/design/membership.md."""
 
 from collections.abc import Callable
+from dataclasses import asdict
 from itertools import islice
 
-from managers.cluster.sightings import ACCUSED_MAX, NodeReport, RunningJob, short
-from managers.cluster.versions import PRESENT
-from managers.deciders.gauntlet_parts import ahead_of
+from managers.cluster.observation import champions_digest
+from managers.cluster.sightings import ACCUSED_MAX, NodeReport
+from managers.cluster.size import is_large
 from managers.pipeline import Pipeline
+from managers.runtime.health import health_of
 from managers.state.jobs import Job
 from managers.state.members import nodes_in
 from managers.state.ports import Report
-from p2p.membership.gossip_service import GossipService
+from p2p.gossip.member import ADDRESSES_MAX, Description, Health, Reach
 from p2p.membership.heartbeat import HeartbeatTimes
 
-JOBS_LISTED_MAX = 256
+ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, because each one travels to all members
 
 
 class OwnReport:
-    """The present report; calling it returns it."""
+    """Makes the content of a node's gossip record and of its heartbeats."""
 
-    def __init__(self, pipeline: Pipeline, gossip: GossipService, root: Callable[[], str]) -> None:
+    def __init__(self, pipeline: Pipeline, root: Callable[[], str], monotonic: Callable[[], float]) -> None:
         """`root`: of the manifest of this node's files, in hex."""
         self._pipeline = pipeline
-        self._gossip = gossip
+        self._node = pipeline.node
         self._root = root
+        self._monotonic = monotonic
+        self._sent, self._sent_at = b"", 0.0
 
-    def __call__(self, measured: HeartbeatTimes) -> NodeReport:
-        """The report as of now."""
-        pipeline = self._pipeline
-        running = list(pipeline.node.jobs.running.values())[:JOBS_LISTED_MAX]
-        progress = pipeline.node.membership.own_progress()
-        return NodeReport(
-            session=pipeline.node.session,
-            versions=PRESENT,
-            resources=short(pipeline.node.machine.resources, pipeline.node.machine.pause.reason),
-            jobs=tuple(
-                RunningJob(job=it.job.id, fence=it.job.fence, ahead=ahead_of(it.progress), word=progress[it.job.id])
-                for it in running
-            ),
-            manifest=self._root(),
-            champions=dict(pipeline.node.installer.installed),
-            round_trip_s=measured.round_trip_s,
-            clock_ahead_s=measured.clock_ahead_s,
-            gpus=pipeline.node.membership.own_gpus(pipeline.node.machine.resources),
-            machine=pipeline.node.own_machine,
-            accused=dict(islice(pipeline.files.accused.items(), ACCUSED_MAX)),
+    # ---- by gossip, to all: where it is, how well it is, what it holds ----
+
+    def description(self) -> Description:
+        """The content of the gossip record as of now."""
+        addresses, (health, cause) = self._node.own_record.addresses, self._health()
+        return Description(
+            addresses=addresses[:ADDRESSES_MAX],
+            reach=Reach.DIALABLE if addresses else Reach.OUTBOUND,
+            health=health,
+            cause=cause,
+            manifest=self._manifest(),
+            champions=champions_digest(self._node.report.champions),
         )
+
+    def _health(self) -> tuple[Health, str]:
+        found = health_of(self._pipeline.supervisor.status().values(), "", halted=False)
+        if found.status == "failing":
+            return Health.FAILING, "services"
+        if self._node.machine.pause.reason:
+            return Health.DEGRADED, "paused"
+        if self._node.name in self._node.unfit:
+            return Health.DEGRADED, "no room for jobs"
+        return (Health.DEGRADED, "services") if found.degraded else (Health.OK, "")
+
+    def _manifest(self) -> bytes:
+        """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""
+        if is_large(self._node.state):
+            return b""
+        root, now = bytes.fromhex(self._root()), self._monotonic()
+        if root != self._sent and now - self._sent_at >= ROOT_CHANGE_S * len(self._node.state.members):
+            self._sent, self._sent_at = root, now
+        return self._sent
+
+    # ---- by heartbeat, to the leader: its machine and its jobs ----
+
+    def heartbeat(self, measured: HeartbeatTimes) -> NodeReport:
+        """The node's report as of now, with what only the leader needs."""
+        accused = dict(islice(self._pipeline.files.accused.items(), ACCUSED_MAX))
+        return NodeReport.model_validate({**dict(self._node.report), **asdict(measured), "accused": accused})
 
     def is_calm(self) -> bool:
         """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
-        members, observed = nodes_in(self._pipeline.consensus.state.members), self._gossip.observations()
-        return not self._pipeline.node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
+        members, observed = nodes_in(self._node.state.members), self._node.membership.gossip.observations()
+        return not self._node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
 
     def wakes(self, wake: Callable[[], None]) -> None:
         """Call `wake` when a gauntlet begins its next games: the leader gives parts of the rest to other nodes."""
@@ -59,4 +81,4 @@ class OwnReport:
             if report.get("event") == "playing":
                 wake()
 
-        self._pipeline.node.report_listeners.append(on_report)
+        self._node.report_listeners.append(on_report)

@@ -26,6 +26,6 @@ def test_gpus_that_idle_with_jobs_are_a_lack_of_the_machine(tmp_path: Path, monk
             assert text.startswith(
                 "2 GPUs were busy for only 0 % of the last 5 minutes with 1 job each; use a larger net"
             )
-            assert text in {it.text for it in pipeline.node.own_machine.lacks}
+            assert text in {it.text for it in pipeline.node.report.machine.lacks}
 
     asyncio.run(run())

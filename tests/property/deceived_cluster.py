@@ -14,6 +14,7 @@ from typing import Any
 from config.schema import Settings
 from config.sections import NodeSettings
 from managers.cluster.membership import Membership
+from managers.cluster.sightings import capacities
 from managers.cluster.silence import NoGossip
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decision import Decision
@@ -182,7 +183,7 @@ class Leader:
         )  # fmt: skip
         return (
             *((lambda state, it=it: it.decide(state, self.at)) for it in plain),
-            lambda state: dispatcher.decide(state, self.at, seen.unfit(state, self.at), seen.machines),
+            lambda state: dispatcher.decide(state, self.at, seen.unfit(state, self.at), capacities(seen.reports)),
             lambda state: splitter.decide(state, self.at, seen.ahead(state), seen.unfit(state, self.at)),
             lambda state: voters.decide(state, self.at, seen.absent_s(state, self.at)),
             lambda state: seen.expired(state, self.at),

@@ -59,13 +59,10 @@ descriptions = st.builds(
     Description,
     st.lists(names.map(lambda it: f"{it}:8770"), max_size=8).map(tuple),
     st.sampled_from(Reach),
-    st.booleans(),
-    st.tuples(numbers, numbers),
     st.sampled_from(Health),
     st.sampled_from(("", "disk", "clock")),
     st.binary(max_size=32),
     st.binary(max_size=32),
-    st.sampled_from(("", "draining")),
 )
 values = st.recursive(
     st.one_of(st.none(), st.booleans(), st.integers(-(1 << 63), (1 << 64) - 1), st.floats(), st.text(), st.binary()),
@@ -133,6 +130,14 @@ def test_records_of_later_versions_are_understood():
     record = sign_record("a", Identity(1, 2), Description(), lambda _: bytes(64))
     later = msgpack.packb([*msgpack.unpackb(record.wire[64:]), "a new field"])
     assert read_record(bytes(64) + later).about == record.about
+
+
+def test_a_record_has_every_field_that_older_nodes_require():
+    record = sign_record("a", Identity(1, 2), Description(cause="disk", champions=b"c"), lambda _: bytes(64))
+    fields = msgpack.unpackb(record.wire[64:])
+    assert fields == ["a", 1, 2, False, [], 0, False, 0, 0, 0, "disk", b"", b"c", ""]
+    fields[6:9], fields[13] = [True, 2, 2], "draining"
+    assert read_record(bytes(64) + msgpack.packb(fields)).about == record.about, "what they send in them is ignored"
 
 
 TABLE = Table("own", ["a", "b", "c"])

@@ -4,7 +4,8 @@ import asyncio
 from pathlib import Path
 
 from managers.cluster.own_record import OwnRecord
-from managers.cluster.sightings import NodeReport, short
+from managers.cluster.own_report import resources_of
+from managers.cluster.sightings import NodeReport
 from managers.cluster.versions import PRESENT
 from managers.events.event_router import EventRouter
 from managers.local_node import NodeRun
@@ -107,7 +108,7 @@ def test_the_leader_knows_the_machines_of_all_and_another_node_its_own(tmp_path:
     pipeline = pipeline_of(Commanded("a"), tmp_path)
     assert pipeline.node.machines == {}, "nobody has looked yet"
     pipeline.node.machine.resources = FULL
-    told = short(FULL)
+    told = resources_of(FULL, "")
     pipeline.node.membership.hear_report("b", NodeReport(session=1, versions=PRESENT, resources=told), 1.0)
     assert list(pipeline.node.machines) == ["a"]
     pipeline.node.membership._leadership = Leading()

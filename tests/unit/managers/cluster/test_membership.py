@@ -4,13 +4,14 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from managers.cluster.leader_summary import LeaderSummary
+from managers.cluster.observation import Observation, champions_digest
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
 from managers.jobs.job_progress import JobProgress, progress_of
 from managers.state.commands import Expire, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.membership.heartbeat import ANSWER_BYTES_MAX, HeartbeatAnswer
-from tests.commanded import Commanded, selfplay
+from tests.commanded import GAME, Commanded, digest, selfplay
 from tests.unit.managers.cluster.test_silence import Heard
 from tests.unit.managers.test_pipeline import Leading, pipeline_of
 
@@ -53,6 +54,22 @@ def test_gossip_counts_more_than_what_the_leader_says(tmp_path: Path):
     membership.hear_leader(cluster.state, "b", LeaderSummary(), 59.0)
     assert membership.silent(cluster.state, 59.0) == {"c": "silent for 59 s"}
     assert membership.seen(cluster.state, 59.0).health == {"b": "ok"}
+
+
+def test_gossip_tells_who_has_all_champions_before_a_heartbeat_or_a_list_of_files_does(tmp_path: Path):
+    cluster, present, former = led_by("a"), {GAME: digest(1)}, {GAME: digest(2)}
+    cluster.crowned(digest(1))
+    membership = pipeline_of(cluster, tmp_path).node.membership
+    observed = {
+        node: Observation(session, is_heard=True, champions=champions_digest(present))
+        for node, session in (("b", 1), ("c", 0))  # what c has said in an earlier session does not count
+    }
+    membership.gossip = SimpleNamespace(observations=lambda: observed)
+    for node in "bc":
+        membership.hear_report(node, NodeReport(session=1, versions=PRESENT, champions=former), 1.0)
+    assert membership.champions(cluster.state, {"b": {}, "c": {}}) == {"b": present, "c": {}}
+    membership._leadership = Leading()
+    assert membership.champions(cluster.state, {"b": {}, "c": {}}) == {"b": present, "c": former}
 
 
 def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_have(tmp_path: Path):

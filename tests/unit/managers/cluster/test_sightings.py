@@ -3,7 +3,7 @@
 import pytest
 
 from managers.cluster.machine_records import GpuRow, NodeGpus, NodeResources
-from managers.cluster.sightings import NodeReport, RunningJob, Seen, Sightings
+from managers.cluster.sightings import NodeReport, RunningJob, Seen, Sightings, capacities
 from managers.cluster.versions import PRESENT
 from managers.deciders.room import NodeCapacity
 from managers.report.cluster_rows import node_rows
@@ -80,7 +80,12 @@ def test_before_a_report_of_this_session_the_record_speaks():
 def test_rows_show_what_was_heard():
     cluster, seen = members(Join(node="a", session=1, cores=1), Join(node="me", session=1, cores=1)), Sightings()
     seen.heard("a", report(unfit="disk"), NOW)
-    known = Seen(seen.latest, seen.unfit(cluster.state), heard_ago_s={"a": 2.5}, health={"a": "degraded: disk"})
+    known = Seen(
+        {"a": seen.latest["a"].report},
+        seen.unfit(cluster.state),
+        heard_ago_s={"a": 2.5},
+        health={"a": "degraded: disk"},
+    )
     rows = {row.node_id: row for row in node_rows(cluster.state, "me", {}, PRESENT, known)}
     assert rows["a"].health == "degraded: disk"
     assert (rows["a"].heard_ago_s, rows["a"].unfit, rows["a"].versions) == (2.5, "disk", PRESENT)
@@ -107,7 +112,7 @@ def test_a_machine_is_what_its_node_said_last():
     for name, it in (("a", with_gpu), ("old", with_gpu.model_copy(update={"gpus": None}))):
         seen.heard(name, it, NOW)
     seen.heard("new", NodeReport(session=1, versions=PRESENT), NOW)
-    assert seen.machines() == {
+    assert capacities({node: it.report for node, it in seen.latest.items()}) == {
         "a": NodeCapacity(1, 2, jobs, frozenset({"j"})),
         "old": NodeCapacity(1, 0, jobs, frozenset()),  # a released node gives no GPU to any job
     }

@@ -4,7 +4,7 @@ import pytest
 
 from managers.cluster.machine_records import GpuRow, MachineReport, Versions
 from managers.cluster.node_output import NodeOutput
-from managers.cluster.sightings import TWIN, NodeReport, Seen, Sighting
+from managers.cluster.sightings import TWIN, NodeReport, Seen
 from managers.cluster.versions import PRESENT
 from managers.deciders.decision import Wait
 from managers.report.advice import slow_machines
@@ -45,12 +45,13 @@ class Fleet:
 
     def rows(self) -> dict[str, NodeRow]:
         state = self.loop.state
-        sightings = {
-            node: Sighting(NodeReport.model_validate({"session": 1, "versions": PRESENT, **report}), 0.0)
-            for node, report in self.reports.items()
+        plain = NodeReport(session=1, versions=PRESENT)
+        reports = {
+            node: plain.model_copy(update={"machine": self.machines.get(node), **self.reports.get(node, {})})
+            for node in state.members
         }
         outputs = {node: NodeOutput(rate) for node, rate in self.rates.items()}
-        seen = Seen(sightings=sightings, machines=self.machines, outputs=outputs, **self.seen)  # type: ignore[arg-type]
+        seen = Seen(reports=reports, outputs=outputs, **self.seen)  # type: ignore[arg-type]
         place = Place(state, seen, self.loop.now + LATER_S, self.waits)
         found = explained(node_rows(state, "here", self.silent, PRESENT, seen), place)
         return {row.node_id: row for row in found}

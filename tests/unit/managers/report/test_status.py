@@ -9,7 +9,8 @@ from config.schema import Settings
 from config.sections import NodeSettings
 from managers.cluster.machine_records import GPUS_MAX, NodeGpus
 from managers.cluster.net_reports import AwaitedNet, NetReports
-from managers.cluster.sightings import Seen
+from managers.cluster.sightings import NodeReport, Seen
+from managers.cluster.versions import PRESENT
 from managers.deciders.decision import Wait
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.jobs.job_progress import JobProgress
@@ -307,7 +308,7 @@ def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told
     found = Resources(1, 2, 3, 4, 0.0, 0, 0, gpus=Gpus((Gpu(0), Gpu(3))))
     told = status_of(sight(loop, resources=found, work={"x": JobActivity(gpus=(3,), device="cpu")})).self
     assert [it.jobs for it in told.gpus] == [(), ("x",)]
-    seen = Seen(gpus={"b": NodeGpus(astray="job x: it computes on CPU cores")})
+    seen = Seen({"b": NodeReport(session=1, versions=PRESENT, gpus=NodeGpus(astray="job x: it computes on CPU cores"))})
     status = status_of(sight(loop, known_nodes=seen))
     assert [(it.what, it.text) for it in status.findings] == [("gpu", "b: job x: it computes on CPU cores")]
     assert [it.text for it in troubles_of(status)] == ["b: job x: it computes on CPU cores."]

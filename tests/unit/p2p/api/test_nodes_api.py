@@ -7,7 +7,8 @@ import pytest
 
 from managers.cluster.machine_records import MachineReport
 from managers.cluster.node_output import NodeOutput
-from managers.cluster.sightings import Seen
+from managers.cluster.sightings import NodeReport, Seen
+from managers.cluster.versions import PRESENT
 from managers.runtime.machine_lacks import Lack
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.members import LEADER
@@ -26,7 +27,8 @@ def door_of(*nodes: str, leader: str = "") -> FakeDoor:
     if leader:
         loop.do(TakeRole(role=LEADER, node=leader, session=1, lease_s=60.0))
     door = FakeDoor(loop)
-    door.known_nodes = Seen(machines={"c": HOT, "a": HOT}, outputs={"a": NodeOutput(30.0), "b": NodeOutput(70.0)})
+    hot = NodeReport(session=1, versions=PRESENT, machine=HOT)
+    door.known_nodes = Seen({"c": hot, "a": hot}, outputs={"a": NodeOutput(30.0), "b": NodeOutput(70.0)})
     return door
 
 

@@ -1,0 +1,88 @@
+"""Makes the report of this node: the same record that the leader has of every other node.
+
+Heartbeats send it, and this node's own deciders, status and gossip read it.
+"""
+
+from collections.abc import Mapping
+from dataclasses import asdict
+from itertools import islice
+
+from managers.cluster.machine_records import (
+    GPU_JOBS_MAX,
+    GPUS_MAX,
+    LACKS_MAX,
+    UNREACHED_MAX,
+    GpuRow,
+    MachineReport,
+    NodeGpus,
+    NodeResources,
+)
+from managers.cluster.sightings import JOBS_MAX, NodeReport, RunningJob
+from managers.cluster.versions import PRESENT
+from managers.deciders.gauntlet_parts import ahead_of
+from managers.jobs.job_manager import JobManager
+from managers.jobs.job_progress import JobProgress
+from managers.runtime.circuit_breaker import Circuit, CircuitBreaker
+from managers.runtime.local_machine import LocalMachine
+from managers.runtime.resource_watch import Resources
+from managers.state.line import one_line
+
+WORDS_MAX = 200  # characters of the reason why a node starts no jobs
+
+
+def report_of(
+    session: int,
+    machine: LocalMachine,
+    jobs: JobManager,
+    progress: Mapping[str, JobProgress],
+    champions: Mapping[str, str],
+    breaker: CircuitBreaker,
+) -> NodeReport:
+    """The report as of now; `champions` are those that are installed, `breaker` is that of calls to other nodes."""
+    gpus = gpu_rows(machine.resources, {name: it.gpus for name, it in jobs.running.items()})
+    return NodeReport(
+        session=session,
+        versions=PRESENT,
+        resources=None if machine.resources is None else resources_of(machine.resources, machine.unfit),
+        jobs=tuple(
+            RunningJob(job=name, fence=it.job.fence, ahead=ahead_of(it.progress), word=progress[name])
+            for name, it in islice(jobs.running.items(), JOBS_MAX)
+        ),
+        champions=dict(champions),
+        gpus=NodeGpus(devices=gpus, astray=one_line(jobs.device_trouble)),
+        machine=_machine(machine, breaker),
+    )
+
+
+def gpu_rows(found: Resources | None, granted: Mapping[str, tuple[int, ...]]) -> tuple[GpuRow, ...]:
+    """The GPUs of a node with the jobs that they were `granted` to, by job."""
+    jobs: dict[int, list[str]] = {}
+    for name, gpus in granted.items():
+        for gpu in dict.fromkeys(gpus):  # several processes of a team may share one
+            jobs.setdefault(gpu, []).append(name)
+    devices = () if found is None else found.gpus.devices[:GPUS_MAX]
+    return tuple(GpuRow(**asdict(it), jobs=tuple(jobs.get(it.index, ())[:GPU_JOBS_MAX])) for it in devices)
+
+
+def resources_of(found: Resources, unfit: str) -> NodeResources:
+    """A measurement of the machine in short; `unfit` says why it runs no jobs."""
+    return NodeResources(
+        cpu_percent=found.cpu_percent,
+        memory_free_bytes=found.memory_free_bytes,
+        memory_bytes=found.memory_bytes,
+        disk_free_bytes=found.disk_free_bytes,
+        disk_bytes=found.disk_bytes,
+        gpus=found.gpus.usable,
+        unfit=one_line(unfit)[:WORDS_MAX],
+    )
+
+
+def _machine(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
+    """What the machine is and lacks, and which nodes it could not call several times in a row."""
+    failing = (it for it in breaker.status() if it.circuit is Circuit.OPEN)
+    unreached, found = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
+    if found is None:
+        return MachineReport(unreached=unreached)
+    present = {it.kind for it in found.lacks}
+    lacks = (*found.lacks, *(it for it in machine.stored_lacks if it.kind not in present))
+    return MachineReport(**asdict(found.hardware), lacks=lacks[:LACKS_MAX], unreached=unreached)

@@ -1,0 +1,27 @@
+"""What a node tells of itself, and by which way."""
+
+import asyncio
+from pathlib import Path
+
+from p2p.gossip.member import Description, Health
+from p2p.membership.heartbeat import HeartbeatTimes
+from p2p.node.own_report import OwnReport
+from tests.commanded import Commanded
+from tests.unit.managers.test_pipeline import FULL, pipeline_of
+
+ROOT = "ab" * 32
+
+
+def test_files_and_health_travel_by_gossip_and_the_machine_by_heartbeat(tmp_path: Path):
+    pipeline = pipeline_of(Commanded("a"), tmp_path)
+    pipeline.node.machine.resources = FULL
+    own = OwnReport(pipeline, lambda: ROOT, lambda: 100.0)
+
+    async def describe() -> Description:
+        return own.description()  # the supervisor reads the loop's clock
+
+    about, report = asyncio.run(describe()), own.heartbeat(HeartbeatTimes(0.5, -1.0))
+    assert about.manifest.hex() == ROOT
+    assert about.health is not Health.OK
+    assert report == pipeline.node.report.model_copy(update={"round_trip_s": 0.5, "clock_ahead_s": -1.0})
+    assert (report.manifest, report.resources.unfit) == ("", FULL.unfit)
