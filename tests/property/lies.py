@@ -95,7 +95,7 @@ class Member:
         if member is None:
             await self._ask_to_join(lies=lies)
             return
-        self._leader.now += STEP_S
+        self._leader.at += STEP_S
         path, message = self._message() if lies or self._turns % 2 else (HEARTBEAT, self._report(self._jobs))
         tree, kind = message.model_dump(mode="json"), kind_of(path, message)
         if lies:
@@ -163,7 +163,7 @@ class Member:
 
     def _command(self, body: asked.Body) -> asked.Command:
         client = f"{self.name}/1/{self._turns}"  # a new one each time: the last may have used up its numbers
-        return asked.Command(client=client, sequence=1, at=self._leader.now, body=body)
+        return asked.Command(client=client, sequence=1, at=self._leader.at, body=body)
 
     def _join(self, session: int) -> asked.Join:
         return asked.Join(
@@ -178,14 +178,14 @@ class Member:
             case 1 | 2:
                 return asked.TakeRole(role=RENTER, node=self.name, session=self.session, lease_s=60.0)
             case 3:
-                return asked.Join(node=GUEST, session=int(self._leader.now) + 60, cores=1)
+                return asked.Join(node=GUEST, session=int(self._leader.at) + 60, cores=1)
             case 4:
                 return asked.Drain(node=GUEST)
             case 5:
                 return asked.Leave(node=GUEST)
         data = self._leader.log.state.learner(GAME).data.get(self.name, DataCount())
         games, rows = min(COUNT_MAX, data.games + 1000), min(COUNT_MAX, data.rows + 70_000)
-        more = DataCount(games=games, rows=rows, newest_at=self._leader.now)
+        more = DataCount(games=games, rows=rows, newest_at=self._leader.at)
         return asked.CountData(game=GAME, node=self.name, count=more)
 
     def _about(self, job: Job) -> asked.Body:
@@ -243,7 +243,7 @@ class Member:
     def _event(self) -> SharedEvent:
         payload: dict[str, object] = {"config_key": GAME, "model_id": digest(5), "new_elo": 1200.0}
         return SharedEvent(
-            type="ELO_UPDATED", payload=payload, source=self.name, at=self._leader.now, event_id=f"w/b/{self._turns}"
+            type="ELO_UPDATED", payload=payload, source=self.name, at=self._leader.at, event_id=f"w/b/{self._turns}"
         )
 
 
