@@ -90,7 +90,7 @@ NAMES = {  # names that packages of 0.1.0 exported, and the modules that define 
     "p2p.node": {
         "NodeWish": "p2p.node.running",
         "run_node": "p2p.node.running",
-        "log": "p2p.node.running",
+        "log": "p2p.node.node_server",
     },
 }
 PACKAGES = frozenset({"managers.launcher", "p2p.http", "p2p.identity"})  # packages of 0.1.0 that no longer exist

@@ -4,8 +4,10 @@ It is built first, and starts nothing. The exchange of files, the pipeline and t
 """
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+
+import numpy as np
 
 from config.schema import Settings
 from managers.cluster.membership import Membership
@@ -17,20 +19,28 @@ from managers.deciders.decision import Wait
 from managers.deciders.room import NodeCapacity
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEvents
+from managers.events.service_events import ServiceEvents
 from managers.jobs.gpu_grants import GpuGrants
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
 from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.finding import Finding
+from managers.runtime.limited_wait import wait_while_possible
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.node_pause import NodePause
+from managers.runtime.service import Service, ServiceStatus
+from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_role import ClusterRole
 from managers.state.cluster_state import ClusterState, Result
+from managers.state.commands import Body
 from managers.state.jobs import Job
 from managers.state.leadership import Leadership
 from managers.state.ports import Launcher, LedConsensus, Report
 from managers.state.proposer import Clock, Proposer
+from ringrift_core.errors import StorageError
+
+WRITE_S = 2.5  # for an order; the user gets an answer within 3 s even if there is no majority
 
 
 @dataclass(slots=True)
@@ -77,6 +87,7 @@ class LocalNode:
         self._proposers: dict[str, Proposer] = {}
         self.report_listeners: list[OnReport] = []  # called with every report of every job; they must not raise
         self.status = LocalStatus()
+        self.supervisors: list[Supervisor] = []  # that of the pipeline, then that of the services around it
 
         identity = NodeIdentity(self.name, self.session)
         self.events = NodeEvents(run.router, self.name, time.monotonic)
@@ -110,12 +121,36 @@ class LocalNode:
             self._proposers[name] = Proposer(self.consensus, self._client(name), self.clock, self.leadership)
         return self._proposers[name]
 
+    async def write(self, body: Body) -> Result:
+        """Write a user's order to the replicated state; StorageError if that is impossible now."""
+        work = self.proposer("ADMIN").propose(body)
+        try:
+            return await wait_while_possible(work, lambda: self.consensus.write_problem, WRITE_S)
+        except TimeoutError as error:
+            raise StorageError(
+                f"the {body.kind} command could not be saved in time ({error}); it may still take effect, but try "
+                "again to be sure"
+            ) from None
+
     def role(self, name: str) -> ClusterRole:
         """An exclusive role of the cluster, for work of this node."""
         return ClusterRole(name, self.name, self.session, self.consensus, self.proposer(name).propose_once, self.clock)
 
     def _client(self, name: str) -> str:
         return f"{self.name}/{self.session}/{name}"
+
+    # ---- services ----
+
+    def supervise(self, services: Sequence[Service]) -> Supervisor:
+        """Create a supervisor for some of this node's services; `async with` runs them."""
+        rng, events = np.random.default_rng(self.session), ServiceEvents(self.router, self.name)
+        self.supervisors.append(Supervisor(services, rng, on_change=events))
+        return self.supervisors[-1]
+
+    @property
+    def services(self) -> dict[str, ServiceStatus]:
+        """The status of all services, by name."""
+        return {name: status for it in self.supervisors for name, status in it.status().items()}
 
     # ---- machines and jobs, as far as this node knows ----
 

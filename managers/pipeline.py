@@ -16,8 +16,6 @@ from functools import partial
 from types import TracebackType
 from typing import Protocol, Self
 
-import numpy as np
-
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.own_record import join_of
 from managers.deciders.curriculum import curriculum_weights
@@ -34,7 +32,6 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.voter_policy import VoterPolicy, better_leader, waits_for
-from managers.events.service_events import ServiceEvents
 from managers.jobs.data_counter import DataCounter
 from managers.jobs.distillation import Distillation
 from managers.jobs.gpu_use import gpu_use_of
@@ -50,7 +47,6 @@ from managers.runtime.finding import FINE, Finding
 from managers.runtime.gpu_probe import own_probe
 from managers.runtime.resource_watch import ResourceWatch
 from managers.runtime.service import Beat, Service
-from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import Body
 from managers.state.jobs import JobStatus
@@ -147,9 +143,7 @@ class Pipeline:
         self.promotion = ManualPromotion(consensus, desk, self.intake, node.installer, self.promotions, clock)
         self.rollback = ManualRollback(settings, consensus, node.proposer("requests"), node.installer, clock)
 
-        self.supervisor = Supervisor(
-            self._services(), np.random.default_rng(node.session), on_change=ServiceEvents(node.router, node.name)
-        )
+        self.supervisor = node.supervise(self._services())
         self._stack, self._work = AsyncExitStack(), asyncio.TaskGroup()
 
     async def __aenter__(self) -> Self:

@@ -16,7 +16,7 @@ from config.sections import NodeSettings
 from p2p.api.access import access_of
 from p2p.api.node_api import node_app
 from p2p.api.request_metrics import RequestMetrics
-from p2p.node.running import NodeServer
+from p2p.node.node_server import NodeServer
 from tests.node_parts import resting_node
 from tests.unit.p2p.node.test_node import FakeScreen
 

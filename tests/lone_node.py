@@ -1,5 +1,6 @@
 """The managers of a node that has no other nodes to exchange files or to gossip with."""
 
+from types import SimpleNamespace
 from typing import Any
 
 from config.schema import Settings
@@ -11,7 +12,9 @@ from managers.pipeline import EVERYTHING, Pipeline
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
+from managers.state.commands import Body
 from managers.state.ports import NO_INPUTS, Launcher, LedConsensus
+from p2p.api.node_facade import NodeFacade
 
 
 class NoSharedFiles:
@@ -38,7 +41,13 @@ class StandIn:
         return self._cluster.state
 
     def clock(self) -> float:
-        return self._cluster.at
+        return self._cluster.now
+
+    async def write(self, body: Body) -> Result:
+        return self._cluster.ask(body, client=f"{self.name}/{self.session}/X")
+
+    def proposer(self, _name: str) -> Any:
+        return SimpleNamespace(propose_once=self.write)
 
 
 def lone_pipeline(
@@ -52,3 +61,8 @@ def lone_pipeline(
     """A pipeline that `async with` runs."""
     node = LocalNode(settings, folder, run, consensus, launcher, NoGossip(), CircuitBreaker())
     return Pipeline(node, NoSharedFiles(node), duty)
+
+
+def facade_of(pipeline: Pipeline) -> NodeFacade:
+    """What handlers see of a pipeline whose node keeps no status."""
+    return NodeFacade(pipeline, None, {})  # type: ignore[arg-type]

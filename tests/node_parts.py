@@ -30,4 +30,4 @@ async def resting_node(settings: Settings) -> AsyncIterator[Node]:
         EventRouter(settings.node.node_id, "1", wall) as router,
         LocalLauncher(folder.jobs, folder.logs) as launcher,
     ):
-        yield Node(basics, link, NodeRun(OwnRecord(session=1), wall, router), launcher, REQUESTS)
+        yield Node(link, NodeRun(OwnRecord(session=1), wall, router), launcher, REQUESTS)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from typing import Protocol
 
 from managers.cluster.game_rate import GameRate
 from managers.cluster.node_output import OutputMeter
@@ -35,44 +36,56 @@ NODE_S = 0.5  # of age that each member adds to a status that nobody asks for, i
 UNASKED_MAX_S = 60.0
 PATIENCE_S = 1.0  # for a new one; then requests get the latest
 Monotonic = Callable[[], float]
-Services = Callable[[], Iterable[ServiceStatus]]
+
+
+class Voters(Protocol):
+    """The voters as this node sees them (p2p/membership/voter_view.py)."""
+
+    @property
+    def voting(self) -> tuple[str, ...]:
+        """The nodes that vote in the consensus."""
+
+    @property
+    def missing(self) -> tuple[str, ...]:
+        """Those of them that do not answer this node."""
+
+
+class Networked(Protocol):
+    """What the parts of a node that talk to other nodes have found out (p2p/node/orchestrator.py)."""
+
+    @property
+    def voters(self) -> Voters:
+        """The voters."""
+
+    @property
+    def remarks(self) -> tuple[str, ...]:
+        """Present problems that a person should fix."""
+
+    @property
+    def warnings(self) -> tuple[Finding, ...]:
+        """Those that also count for the health and the advice."""
 
 
 class StatusBoard:
     """Holds the status of a node; every method but `refresh` returns at once."""
 
     def __init__(
-        self,
-        pipeline: Pipeline,
-        services: Services,
-        on_outcome: Callable[[OutcomeLine], None],
-        *,
-        voters: Callable[[], tuple[tuple[str, ...], tuple[str, ...]]],
-        remarks: Callable[[], tuple[str, ...]],
-        warnings: Callable[[], tuple[Finding, ...]],
-        monotonic: Monotonic,
+        self, pipeline: Pipeline, network: Networked, on_outcome: Callable[[OutcomeLine], None], monotonic: Monotonic
     ) -> None:
-        """`services` returns all services of the process; `on_outcome` is called with each new line for people.
-
-        `voters` returns the nodes that vote in the consensus, and those of them that do not answer this one; `remarks`
-        present problems that a person should fix, and `warnings` those that also count for the health and the advice.
-        """
-        self._pipeline = pipeline
-        self._services = services
+        """`on_outcome` is called with each new line for people."""
+        self._pipeline, self._node = pipeline, pipeline.node
+        self._network = network
         self._on_outcome = on_outcome
         self._monotonic = monotonic
         self._began = monotonic()
-        self._rates = {game: GameRate() for game in pipeline.node.settings.games}
-        self._samplers = {game: Sampler() for game in pipeline.node.settings.games}
+        self._rates = {game: GameRate() for game in self._node.settings.games}
+        self._samplers = {game: Sampler() for game in self._node.settings.games}
         self._meter = OutputMeter()
         self._recent: deque[OutcomeLine] = deque(maxlen=OUTCOMES_MAX)
         self._concerns: Mapping[str, str] = {}
         self._notes: tuple[str, ...] = ()
         self.addresses: tuple[str, ...] = ()  # where the node listens
         self._ailing: tuple[str, ...] = ()
-        self._voters = voters
-        self._remarks = remarks
-        self._warnings = warnings
         self._maker = ThreadPoolExecutor(1, "status")
         self._making = asyncio.Lock()
         self._made_at = self._began
@@ -89,19 +102,19 @@ class StatusBoard:
         return self._known_nodes(self.health())
 
     def _known_nodes(self, own_health: Health) -> Seen:
-        now, pipeline, node = self._pipeline.node.clock(), self._pipeline, self._pipeline.node.name
-        heard = pipeline.node.membership.seen(self.state, self._monotonic())
+        now, node = self._node.clock(), self._node.name
+        heard = self._node.membership.seen(self.state, self._monotonic())
         return replace(
             heard,
             outputs=self._meter.outputs(now),
-            reports={**heard.reports, node: pipeline.node.report},
+            reports={**heard.reports, node: self._node.report},
             health={**heard.health, node: own_health.summary},
-            probed=pipeline.node.status.probed,
+            probed=self._node.status.probed,
         )
 
     def health(self) -> Health:
         """The health of the node now."""
-        return self._health(self._services())
+        return self._health(self._node.services.values())
 
     def _health(self, services: Iterable[ServiceStatus]) -> Health:
         trouble = self._pipeline.consensus.write_problem
@@ -111,7 +124,7 @@ class StatusBoard:
     @property
     def _dangers(self) -> tuple[Finding, ...]:
         """What endangers the cluster or its state."""
-        return (*self._warnings(), *(self._pipeline.node.status.dangers if self.uptime_s >= SETTLED_S else ()))
+        return (*self._network.warnings, *(self._node.status.dangers if self.uptime_s >= SETTLED_S else ()))
 
     def note(self, text: str) -> None:
         """Add a note that stays in the status until the node stops."""
@@ -138,7 +151,7 @@ class StatusBoard:
     @property
     def unasked_s(self) -> float:
         """How old the status may get without a request: its cost grows with the cluster. The leader's stays fresh."""
-        is_spared = is_large(self.state) and not self._pipeline.node.leads
+        is_spared = is_large(self.state) and not self._node.leads
         return min(UNASKED_MAX_S, NODE_S * len(self.state.members)) if is_spared else 0.0
 
     async def freshen(self) -> None:
@@ -159,27 +172,26 @@ class StatusBoard:
         self._maker.shutdown(wait=False, cancel_futures=True)
 
     def _collect(self) -> Sight:
-        pipeline, now = self._pipeline, self._pipeline.node.clock()
+        pipeline, now = self._pipeline, self._node.clock()
         self._count(now)
-        services = tuple(self._services())
-        silent, known_nodes = pipeline.node.silent, self._known_nodes(self._health(services))
+        services = tuple(self._node.services.values())
+        silent, known_nodes = self._node.silent, self._known_nodes(self._health(services))
         self._ailing = ailing_nodes(silent, known_nodes.unfit)
-        voters, missing_voters = self._voters()
         return Sight(
             state=self.state,
-            settings=pipeline.node.settings,
+            settings=self._node.settings,
             now=now,
-            games=pipeline.node.settings.games,
-            session=pipeline.node.session,
+            games=self._node.settings.games,
+            session=self._node.session,
             running=True,
             pid=os.getpid(),
             uptime_s=self.uptime_s,
             health=self._health(services),
-            clock_apart_s=pipeline.node.clock.machine_ahead_s if isinstance(pipeline.node.clock, SteadyClock) else 0.0,
+            clock_apart_s=self._node.clock.machine_ahead_s if isinstance(self._node.clock, SteadyClock) else 0.0,
             services=services,
-            waits=pipeline.node.waits,
+            waits=self._node.waits,
             findings=(*pipeline.findings, *self._dangers),
-            resources=pipeline.node.machine.resources,
+            resources=self._node.machine.resources,
             work=work_of(pipeline),
             games_per_h={game: rate.per_h(now) for game, rate in self._rates.items()},
             games_spread={game: rate.spread_per_h(now) for game, rate in self._rates.items()},
@@ -189,10 +201,10 @@ class StatusBoard:
             silent=silent,
             withdrawn=frozenset(pipeline.files.withdrawn_since()),
             known_nodes=known_nodes,
-            voters=voters,
-            missing_voters=missing_voters,
+            voters=self._network.voters.voting,
+            missing_voters=self._network.voters.missing,
             addresses=self.addresses,
-            notes=(*self._remarks(), *self._notes),
+            notes=(*self._network.remarks, *self._notes),
             missing=pipeline.files.counter.shards.missing,
         )
 

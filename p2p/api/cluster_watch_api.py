@@ -6,16 +6,16 @@ POST /cluster/propose?version=N                       takes a command as JSON; g
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
 
 from aiohttp import web
 
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command, encode
-from managers.state.ports import Consensus
 from p2p.api.guard import SENDER, RequestRefused
+from p2p.api.node_facade import NodeFacade
 from p2p.consensus.following import Proposed
 from p2p.consensus.watch import WatchFeed, WatchRequest
+from p2p.membership.voter_view import VoterView
 from p2p.net.command_rights import refusal_of
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer
@@ -27,36 +27,26 @@ NUMBER_MAX = (1 << 62) - 1
 OCTETS = "application/octet-stream"
 
 
-@dataclass(frozen=True, slots=True)
-class VoterContext:
-    """What these handlers need of a voter."""
-
-    consensus: Consensus[ClusterState, Result]
-    feed: WatchFeed[ClusterState]
-    serves: Callable[[], bool]  # whether this node is a voter now
-    clock: Callable[[], float]  # unix seconds, by the node's steady clock
-    wall: Callable[[], float]  # unix seconds, by the clock of its machine
-    copies: set[str] = field(default_factory=set)  # nodes that have told of a copy of the state on their disk
-
-
-def cluster_watch_handlers(context: VoterContext) -> Handlers:
-    """The handlers, by route."""
+def cluster_watch_handlers(
+    node: NodeFacade, voters: VoterView, feed: WatchFeed[ClusterState], wall: Callable[[], float]
+) -> Handlers:
+    """The handlers, by route; `wall` gives unix seconds by the clock of the machine."""
 
     async def watch(request: web.Request) -> web.Response:
-        _must_vote(context)
+        _must_vote(voters)
         if number_of(request, "copied"):
-            context.copies.add(request[SENDER])
+            voters.copies.add(request[SENDER])
         dump = number_of(request, "dump", -1)
         wanted = WatchRequest(
             number_of(request, "since"),
             min(WAIT_MAX_S, float(number_of(request, "wait"))),
             None if dump < 0 else (dump, number_of(request, "offset")),
         )
-        return web.Response(body=await context.feed.answer(wanted), content_type=OCTETS)
+        return web.Response(body=await feed.answer(wanted), content_type=OCTETS)
 
     async def propose(request: web.Request) -> web.Response:
-        _must_vote(context)
-        command, consensus = await body_of(request, Command), context.consensus
+        _must_vote(voters)
+        command, consensus = await body_of(request, Command), node.consensus
         made_at = number_of(request, "version")
         if await consensus.changed(made_at - 1, BEHIND_S) < made_at:
             raise RequestError(
@@ -64,7 +54,7 @@ def cluster_watch_handlers(context: VoterContext) -> Handlers:
                 503,
                 code="behind",
             )
-        refusal = refusal_of(command, request[SENDER], consensus.state, clock=context.clock(), wall=context.wall())
+        refusal = refusal_of(command, request[SENDER], consensus.state, clock=node.clock(), wall=wall())
         if refusal is not None:
             raise RequestRefused(refusal)
         result = await consensus.propose(encode(command), PROPOSE_S)
@@ -83,6 +73,6 @@ def number_of(request: web.Request, name: str, usual: int = 0) -> int:
     return int(text)
 
 
-def _must_vote(context: VoterContext) -> None:
-    if not context.serves():
+def _must_vote(voters: VoterView) -> None:
+    if not voters.is_voter:
         raise RequestError("this node is not a voter: send the request to a voter", 409, code="not_voter")

@@ -12,13 +12,13 @@ from pathlib import Path
 
 from aiohttp import web
 
-from managers.pipeline import Pipeline
 from managers.promotion.promotion_ticket import Request
 from managers.report.cluster_rows import distribution
 from managers.state.learners import Learner
 from p2p.api.answers import DistributionAnswer
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import FORWARDED_BY
+from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_api import submitted
 from p2p.api.promotion_forms import BY_HAND
 from p2p.net.errors import RequestError, body_of
@@ -29,42 +29,42 @@ from ringrift_core.game.config_key import ConfigKey
 HEADS = ("canonical_", "ringrift_best_")  # of the names of production files; the configuration follows
 
 
-def distribution_handlers(pipeline: Pipeline) -> Handlers:
+def distribution_handlers(node: NodeFacade) -> Handlers:
     """The handler that distributes a champion's file, by its route."""
 
     async def distribute(request: web.Request) -> web.Response:
         form = await body_of(request, DistributeForm)
-        path, sha256 = await file_of(pipeline, form.model_path)
-        learner = learner_of(pipeline, form, path, sha256)
+        path, sha256 = await file_of(node, form.model_path)
+        learner = learner_of(node, form, path, sha256)
         if sha256 == learner.champion:
-            return _where(pipeline, learner)
+            return _where(node, learner)
         if not form.force:
             raise RequestError(_refusal(learner, path, sha256), 409)
         reason = form.reason.strip() or BY_HAND
         key = ConfigKey.parse(learner.game)
         if any(reign.sha256 == sha256 for reign in learner.reigns):
-            pipeline.intake.remember_holder(form.model_path, request.headers.get(FORWARDED_BY))
-            await pipeline.intake.admit(form.model_path, key)  # its file may have been deleted here
-            result = await pipeline.rollback.rollback_model(learner.game, None, reason, sha256)
+            node.intake.remember_holder(form.model_path, request.headers.get(FORWARDED_BY))
+            await node.intake.admit(form.model_path, key)  # its file may have been deleted here
+            result = await node.rollback.rollback_model(learner.game, None, reason, sha256)
             if not result.success:
                 raise RequestError(result.failure_reason or "it was refused", 409)
             return json_answer(result)
-        return await submitted(pipeline, Request.of(key, form.model_path, force=True, reason=reason), request)
+        return await submitted(node, Request.of(key, form.model_path, force=True, reason=reason), request)
 
     return {"POST /admin/distribute-model": distribute}
 
 
-async def file_of(pipeline: Pipeline, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
+async def file_of(node: NodeFacade, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
     """The path of the file and its digest, as NetIntake finds it; RequestError if it is missing."""
     try:
-        return await pipeline.intake.find(model_path, key)
+        return await node.intake.find(model_path, key)
     except StorageError as error:
         raise RequestError(str(error), 404) from error
 
 
-def learner_of(pipeline: Pipeline, form: DistributeForm, path: Path, sha256: str) -> Learner:
+def learner_of(node: NodeFacade, form: DistributeForm, path: Path, sha256: str) -> Learner:
     """The state of the configuration that a net is for; RequestError if that cannot be determined."""
-    state = pipeline.consensus.state
+    state = node.state
     if form.board_type is not None and form.num_players is not None:
         return state.learner(str(ConfigKey(form.board_type, form.num_players)))
     for learner in state.learners.values():
@@ -96,8 +96,8 @@ def _refusal(learner: Learner, path: Path, sha256: str) -> str:
     )
 
 
-def _where(pipeline: Pipeline, learner: Learner) -> web.Response:
+def _where(node: NodeFacade, learner: Learner) -> web.Response:
     champion = learner.champion
     assert champion is not None, "it was compared with the file"
-    found = distribution(pipeline.consensus.state, learner, champion, pipeline.net_reports)
+    found = distribution(node.state, learner, champion, node.net_reports)
     return json_answer(DistributionAnswer(game=learner.game, sha256=champion, **dict(found)))

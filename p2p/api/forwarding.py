@@ -18,7 +18,7 @@ to the replicated state. After DOUBT_S it asks other voters for news about that.
 
 import asyncio
 import ssl
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import NamedTuple, Self
@@ -26,10 +26,13 @@ from typing import NamedTuple, Self
 import aiohttp
 from aiohttp import web
 
+from managers.local_node import LocalNode
 from managers.runtime.limited_wait import wait_while_possible
 from managers.state.line import one_line
+from managers.state.members import Member
 from p2p.api.guard import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, QUESTIONS
 from p2p.api.routes import ROUTES
+from p2p.membership.voter_view import VoterView
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import Credentials, bearer_of
 from p2p.net.errors import Handler, RequestError
@@ -47,25 +50,6 @@ TOGETHER_MAX = 64  # requests that are forwarded at the same time
 ADVICE = "set RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
 NO_TOKENS = Credentials()
 Translate = Callable[[bytes], Awaitable[bytes]]
-
-
-@dataclass(frozen=True, slots=True)
-class LeaderInfo:
-    """The leader, as far as this node knows."""
-
-    node: str
-    addresses: Sequence[str]  # the best first
-
-
-@dataclass(frozen=True, slots=True)
-class LeadershipSource:
-    """What this node knows about the leader; every call gives the current value."""
-
-    leads: Callable[[], bool]  # whether this node leads
-    leader: Callable[[], LeaderInfo | None]  # None if no leader is known
-    why_cannot_write: Callable[[], str] = str  # why this node cannot write to the replicated state; "" if it can
-    why_nobody_can_write: Callable[[], str] = str  # why no node can, as far as this one knows; "" if one may
-    doubt: Callable[[str], None] = lambda _leader: None  # called with a leader that may have vanished
 
 
 async def as_it_is(content: bytes) -> bytes:
@@ -90,16 +74,16 @@ class Forwarder:
 
     def __init__(
         self,
-        node: str,
-        leadership: LeadershipSource,
+        local: LocalNode,
+        voters: VoterView,
         tls: ssl.SSLContext | None = None,
         credentials: Credentials = NO_TOKENS,
         cluster: ClusterTokens | None = None,
     ) -> None:
         """With `tls`, the leader is called over https. `credentials` are the tokens of this node."""
         self._cluster = cluster or ClusterTokens()
-        self._node = node
-        self._leadership = leadership
+        self._local, self._node = local, local.name
+        self._voters = voters
         self._http = HttpClient(tls)
         self._credentials = credentials
         self._slots = asyncio.Semaphore(TOGETHER_MAX)
@@ -115,7 +99,7 @@ class Forwarder:
         """A handler that runs here if this node leads, and otherwise forwards the request to the leader."""
 
         async def handle(request: web.Request) -> web.StreamResponse:
-            if not self._leadership.leads():
+            if not self._local.leads:
                 return await self._forward(request, translation)
             if request.method not in QUESTIONS:
                 await self._check_order(request)
@@ -133,7 +117,7 @@ class Forwarder:
             raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
 
     async def _forward(self, request: web.Request, translation: Translation) -> web.Response:
-        leader, trouble = self._leadership.leader(), self._leadership.why_cannot_write()
+        leader, trouble = self._voters.leader, self._local.consensus.write_problem
         if leader is None or leader.node == self._node or not leader.addresses:
             raise RequestError(
                 f"the cluster has no known leader right now{_also(trouble)}; try again", 503, code="no_leader"
@@ -172,12 +156,12 @@ class Forwarder:
         token = (grant and grant.token) or self._credentials.token_of(request[PRINCIPAL])
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
-    async def _ask_address(self, order: "_Order", leader: LeaderInfo, address: str) -> HttpAnswer:
-        doubting = asyncio.get_running_loop().call_later(DOUBT_S, self._leadership.doubt, leader.node)
+    async def _ask_address(self, order: "_Order", leader: Member, address: str) -> HttpAnswer:
+        doubting = asyncio.get_running_loop().call_later(DOUBT_S, self._voters.doubt, leader.node)
         try:
             return await wait_while_possible(self._answer(order, address), lambda: self._why_useless(leader), ANSWER_S)
         except aiohttp.ClientConnectorError as error:
-            why = f"{one_line(str(error))}{_also(self._leadership.why_cannot_write())}"
+            why = f"{one_line(str(error))}{_also(self._local.consensus.write_problem)}"
             text = f"the leader {leader.node} at {address} cannot be reached: {why}"
             raise RequestError(text, 503, code="leader_unreachable") from error
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
@@ -187,12 +171,12 @@ class Forwarder:
         finally:
             doubting.cancel()
 
-    def _why_useless(self, leader: LeaderInfo) -> str:
+    def _why_useless(self, leader: Member) -> str:
         """Why it is useless to wait longer for this leader's response; "" if it may still come."""
-        present = self._leadership.leader()
+        present = self._voters.leader
         if present is not None and present.node != leader.node:
             return f"{present.node} is now the leader"
-        return self._leadership.why_nobody_can_write()
+        return self._voters.why_nobody_can_write
 
     async def _answer(self, order: "_Order", address: str) -> HttpAnswer:
         return await self._http.ask(
@@ -225,7 +209,7 @@ def forwarded(
     }
 
 
-def _address_here(request: web.Request, leader: LeaderInfo) -> str | None:
+def _address_here(request: web.Request, leader: Member) -> str | None:
     """The loopback address of the leader, where local users need no token.
 
     None if the leader has none, or if the request comes from another machine or has cookies.
@@ -244,7 +228,7 @@ def _no_token(node: str) -> str:
     return f"{node} has no token for the leader"
 
 
-def _not_leader(leader: LeaderInfo, why: str) -> RequestError:
+def _not_leader(leader: Member, why: str) -> RequestError:
     where = leader.addresses[0] if leader.addresses else ""
     text = f"{leader.node} is the leader, at {where}; {why}: {ADVICE}"
     return RequestError(text, 409, {"leader": leader.node, "address": where}, code="not_leader")

@@ -9,7 +9,7 @@ A node that is queried by another node reports only its own games.
 
 import asyncio
 import json
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import TypeVar, cast, get_args
 from urllib.parse import urlencode
@@ -18,10 +18,10 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.jobs.play_process import PlayAnswer, PlayProcess
-from managers.state.cluster_state import ClusterState
 from managers.state.tasks import GauntletTask
 from p2p.api.cluster_api import digits_of, game_of, one_of
 from p2p.api.guard import SENDER
+from p2p.api.node_facade import NodeFacade
 from p2p.api.shared_answers import SharedAnswers
 from p2p.exchange.exchange import Exchange
 from p2p.net.errors import RequestError
@@ -44,10 +44,10 @@ Listed = TypeVar("Listed", GamesAnswer, LiveAnswer)
 class Games:
     """Finds games in the cluster."""
 
-    def __init__(self, play: PlayProcess, exchange: Exchange, state: Callable[[], ClusterState]) -> None:
+    def __init__(self, play: PlayProcess, exchange: Exchange, node: NodeFacade) -> None:
         self._play = play
         self._exchange = exchange
-        self._state = state
+        self._node = node
         self._watched = SharedAnswers[bytes](LIVE_FRESH_S)
 
     @property
@@ -82,7 +82,7 @@ class Games:
 
     async def _live_everywhere(self, request: web.Request) -> bytes:
         own = await self._live_here()
-        busy = (job.node for job in self._state().jobs.active.values() if job.kind in KINDS)
+        busy = (job.node for job in self._node.state.jobs.active.values() if job.kind in KINDS)
         nodes = [node for node in dict.fromkeys(busy) if node in self._exchange.others()]
         answers = [LiveAnswer.model_validate_json(own), *await self._ask_all(nodes, request, LiveAnswer)]
         rows = sorted(unique(row for answer in answers for row in answer.games), key=order)
@@ -153,7 +153,7 @@ class Games:
 
     def _judges_of(self, candidate: str) -> Iterator[str]:
         """The nodes that have played a gauntlet of a net, the latest first."""
-        for job in reversed(self._state().jobs.finished.values()):
+        for job in reversed(self._node.state.jobs.finished.values()):
             if isinstance(job.task, GauntletTask) and job.task.candidate.startswith(candidate) and job.node:
                 yield job.node
 

@@ -5,9 +5,9 @@ import asyncio
 from aiohttp import web
 
 from managers.jobs.move_workers import ChampionFile, MoveWorkers
-from managers.pipeline import Pipeline
 from managers.state.ratings import promotion_elo
 from p2p.api.move_api import Champion, move_handlers
+from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers
 from ringrift_core.errors import StorageError
@@ -19,8 +19,8 @@ from ringrift_core.serving.records import ServedPlayer
 class NodeChampions:
     """Reads champions from the replicated state, and their nets from the registry of this node."""
 
-    def __init__(self, pipeline: Pipeline) -> None:
-        self._pipeline = pipeline
+    def __init__(self, node: NodeFacade) -> None:
+        self._node = node
         self._read: dict[str, Champion] = {}  # by game: the latest champion whose net was read
         self._reading = asyncio.Lock()
 
@@ -30,7 +30,7 @@ class NodeChampions:
 
     def player(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
-        learner = self._pipeline.consensus.state.learner(game)
+        learner = self._node.state.learner(game)
         if (sha256 := learner.champion) is None:
             return None
         rating = learner.rating(sha256)
@@ -46,7 +46,7 @@ class NodeChampions:
             if known is not None and known.file.sha256 == player.sha256:
                 return Champion(player, known.file)
             try:
-                content = await asyncio.to_thread(self._pipeline.node.installer.registry.files.read_blob, player.sha256)
+                content = await asyncio.to_thread(self._node.registry.files.read_blob, player.sha256)
             except StorageError as error:
                 if known is None:
                     raise StorageError(f"the champion of {game} has not reached this node yet; try again") from error
@@ -55,7 +55,7 @@ class NodeChampions:
             return self._read[game]
 
     async def _download(self, request: web.Request) -> web.Response:
-        sha256, state = request.match_info["sha256"], self._pipeline.consensus.state
+        sha256, state = request.match_info["sha256"], self._node.state
         game = next((it for it in map(str, CONFIG_KEYS) if state.learner(it).champion == sha256), None)
         if game is None:
             raise RequestError(f"{sha256} is not a current champion; GET /players lists the champions", 404)

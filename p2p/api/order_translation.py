@@ -14,13 +14,13 @@ from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from managers.pipeline import Pipeline
 from managers.promotion.manual_rollback import RollbackResult, former_champion
 from managers.promotion.net_intake import VERSION, version_path
 from managers.promotion.promotion_ticket import Ticket
 from p2p.api.distribution_api import file_of, learner_of
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import Translation
+from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.exchange.catalogue import Catalogue
 from p2p.net.errors import parse_form
@@ -39,10 +39,10 @@ Form = TypeVar("Form", bound=BaseModel)
 class OrderTranslation:
     """Translates between one node and its leader."""
 
-    def __init__(self, pipeline: Pipeline, catalogue: Catalogue) -> None:
-        self._pipeline = pipeline
+    def __init__(self, node: NodeFacade, catalogue: Catalogue) -> None:
+        self._node = node
         self._catalogue = catalogue
-        self._installer = pipeline.node.installer
+        self._installer = node.installer
 
     @property
     def by_route(self) -> Mapping[str, Translation]:
@@ -60,13 +60,13 @@ class OrderTranslation:
         form = parse_form(content, PromoteForm)
         if form.dry_run:
             return content
-        path, sha256 = await file_of(self._pipeline, form.model_path, form.key)
+        path, sha256 = await file_of(self._node, form.model_path, form.key)
         return changed(content, {"model_path": self._offered(path, sha256)})
 
     async def _distribution(self, content: bytes) -> bytes:
         form = parse_form(content, DistributeForm)
-        path, sha256 = await file_of(self._pipeline, form.model_path)
-        key = ConfigKey.parse(learner_of(self._pipeline, form, path, sha256).game)
+        path, sha256 = await file_of(self._node, form.model_path)
+        key = ConfigKey.parse(learner_of(self._node, form, path, sha256).game)
         game = {"board_type": key.board_type, "num_players": key.players}
         return changed(content, {"model_path": self._offered(path, sha256), **game})
 
@@ -77,7 +77,7 @@ class OrderTranslation:
 
     async def _rollback(self, content: bytes) -> bytes:
         form = parse_form(content, RollbackSection)
-        learner = self._pipeline.consensus.state.learner(str(ConfigKey.parse(form.game)))
+        learner = self._node.state.learner(str(ConfigKey.parse(form.game)))
         named = await asyncio.to_thread(
             former_champion, learner, form.to_version, form.to_sha256, self._installer.registry
         )
@@ -91,7 +91,7 @@ class OrderTranslation:
             return (await self._ticket(ticket)).model_dump_json().encode()
         if (result := read(content, RollbackResult)) is None:
             return content
-        learner = self._pipeline.consensus.state.learner(result.model_id)
+        learner = self._node.state.learner(result.model_id)
         here = {
             "from_version": learner.version_of(result.from_sha256 or ""),
             "to_version": learner.version_of(result.to_sha256 or ""),

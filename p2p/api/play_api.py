@@ -11,12 +11,12 @@ import orjson
 from aiohttp import web
 
 from managers.jobs.play_process import PlayProcess
-from managers.pipeline import Pipeline
 from managers.report.model_rows import ModelRow, model_rows
 from p2p.api.cluster_api import game_of, in_thread
 from p2p.api.forms import EmptyForm
 from p2p.api.games_api import Games, first_of, found_in
 from p2p.api.models_api import one_model
+from p2p.api.node_facade import NodeFacade
 from p2p.api.play_forms import PlayForm, PlyForm, SeatForm, StartForm
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer, serialized_answer
@@ -34,8 +34,8 @@ SEARCHING = "heuristic"  # the built-in player that can search; for the others `
 class PlayApi:
     """The handlers of one node."""
 
-    def __init__(self, pipeline: Pipeline, play: PlayProcess, games: Games) -> None:
-        self._pipeline = pipeline
+    def __init__(self, node: NodeFacade, play: PlayProcess, games: Games) -> None:
+        self._node = node
         self._play = play
         self._games = games
 
@@ -57,8 +57,8 @@ class PlayApi:
         if len(form.seats) != key.players:
             raise RequestError(f"{key} has {key.players} seats, not {len(form.seats)}")
         agents = [await self._seated(seat, key) for seat in form.seats]
-        champion = self._pipeline.consensus.state.learner(str(key)).champion
-        path = None if champion is None else self._pipeline.node.folder.net(champion)
+        champion = self._node.state.learner(str(key)).champion
+        path = None if champion is None else self._node.folder.net(champion)
         has_champion = path is not None and await asyncio.to_thread(path.exists)
         answer = await self._play.ask(
             "begin",
@@ -94,21 +94,21 @@ class PlayApi:
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
         if seat.who == EXPERT:
             return {"who": EXPERT, "row": SeatRow(name=EXPERT, sims=sims, seconds=seat.seconds).model_dump()}
-        sha256 = self._pipeline.consensus.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
+        sha256 = self._node.state.learner(str(key)).champion if seat.who == CHAMPION else seat.who
         if sha256 is None:
             raise RequestError(f"{key} has no champion yet; play against {EXPERT} for now", 409)
         net = one_model(await self._nets(key), sha256)
-        path = self._pipeline.node.folder.net(net.sha256)
+        path = self._node.folder.net(net.sha256)
         if not await asyncio.to_thread(path.exists):
             try:
-                await self._pipeline.intake.inputs.net(str(key), net.sha256)
+                await self._node.intake.inputs.net(str(key), net.sha256)
             except RingriftError as error:
                 raise RequestError(f"the file of this net cannot be fetched: {error}", 503) from error
         row = SeatRow(name=_name(net), sha256=net.sha256, version=net.version, sims=sims, seconds=seat.seconds)
         return {"who": str(path), "row": row.model_dump()}
 
     async def _nets(self, key: ConfigKey) -> tuple[ModelRow, ...]:
-        state, registry = self._pipeline.consensus.state, self._pipeline.node.installer.registry
+        state, registry = self._node.state, self._node.registry
         return await in_thread(lambda: model_rows(state, registry, (str(key),)))
 
     async def _players(self, request: web.Request) -> web.Response:

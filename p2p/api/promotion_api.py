@@ -17,13 +17,13 @@ import asyncio
 
 from aiohttp import web
 
-from managers.pipeline import Pipeline
 from managers.promotion.promotion_result import gate_plan, last_evaluation
 from managers.promotion.promotion_ticket import Request, tickets_in
 from managers.state.ports import BusyError
 from p2p.api.answers import BaselineAnswer, PlanAnswer, PromotionsAnswer, RollbacksAnswer, ShouldAnswer
 from p2p.api.forms import BaselineForm
 from p2p.api.forwarding import FORWARDED_BY
+from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_forms import BY_HAND, PromoteForm, RollbackSection
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer
@@ -35,29 +35,29 @@ REQUESTS_MAX = 100  # in an answer
 HISTORY_MAX = 100  # rollbacks in an answer
 
 
-def promotion_handlers(pipeline: Pipeline) -> Handlers:
+def promotion_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
-    return {**_promotions(pipeline), **_rollbacks(pipeline)}
+    return {**_promotions(node), **_rollbacks(node)}
 
 
-def _promotions(pipeline: Pipeline) -> Handlers:
+def _promotions(node: NodeFacade) -> Handlers:
     async def promote(request: web.Request) -> web.Response:
         form = await body_of(request, PromoteForm)
         if form.dry_run:
-            learner = pipeline.consensus.state.learner(str(form.key))
-            plan = gate_plan(learner, pipeline.node.settings, form.gauntlet_games)
+            learner = node.state.learner(str(form.key))
+            plan = gate_plan(learner, node.settings, form.gauntlet_games)
             return json_answer(PlanAnswer(dry_run=True, plan=plan))
         promotion = Request.model_validate(form.model_dump(exclude={"dry_run"}))
-        return await submitted(pipeline, promotion, request)
+        return await submitted(node, promotion, request)
 
     async def requests(_request: web.Request) -> web.Response:
-        state = pipeline.consensus.state
+        state = node.state
         found = await asyncio.to_thread(tickets_in, state, REQUESTS_MAX)
         return json_answer(PromotionsAnswer(requests=found, last_evaluation=last_evaluation(state)))
 
     async def one(request: web.Request) -> web.Response:
         text = request.match_info["number"]
-        ticket = pipeline.promotion.ticket(int(text)) if text.isdecimal() and len(text) <= DIGITS_MAX else None
+        ticket = node.promotion.ticket(int(text)) if text.isdecimal() and len(text) <= DIGITS_MAX else None
         if ticket is None:
             raise RequestError(f"promotion request {text[:DIGITS_MAX]} not found; submit it again", 404)
         return json_answer(ticket)
@@ -69,41 +69,41 @@ def _promotions(pipeline: Pipeline) -> Handlers:
     }
 
 
-async def submitted(pipeline: Pipeline, promotion: Request, sender: web.Request) -> web.Response:
+async def submitted(node: NodeFacade, promotion: Request, sender: web.Request) -> web.Response:
     """Submit a request to promote a net, and answer with its ticket."""
     if promotion.force and not promotion.reason.strip():
         promotion = promotion.model_copy(update={"reason": BY_HAND})
-    pipeline.intake.remember_holder(promotion.model_path, sender.headers.get(FORWARDED_BY))
+    node.intake.remember_holder(promotion.model_path, sender.headers.get(FORWARDED_BY))
     try:
-        return json_answer(await pipeline.promotion.submit(promotion), 202)
+        return json_answer(await node.promotion.submit(promotion), 202)
     except StorageError as error:
         raise RequestError(str(error), 404) from error
     except BusyError as error:
         raise RequestError(str(error), 409) from error
 
 
-def _rollbacks(pipeline: Pipeline) -> Handlers:
+def _rollbacks(node: NodeFacade) -> Handlers:
     async def rollback(request: web.Request) -> web.Response:
         form = await body_of(request, RollbackSection)
         game = str(ConfigKey.parse(form.game))
-        result = await pipeline.rollback.rollback_model(game, form.to_version, form.reason, form.to_sha256)
+        result = await node.rollback.rollback_model(game, form.to_version, form.reason, form.to_sha256)
         if not result.success:
             raise RequestError(result.failure_reason or "it was refused", 409)
         return json_answer(result)
 
     async def history(_request: web.Request) -> web.Response:
-        events = await pipeline.rollback.get_rollback_history(limit=HISTORY_MAX)
+        events = await node.rollback.get_rollback_history(limit=HISTORY_MAX)
         return json_answer(RollbacksAnswer(rollbacks=events))
 
     async def should(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse(request.match_info["game"]))
-        found, reason = await asyncio.to_thread(pipeline.rollback.should_rollback, game)
+        found, reason = await asyncio.to_thread(node.rollback.should_rollback, game)
         return json_answer(ShouldAnswer(should_rollback=found, reason=reason))
 
     async def baseline(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse(request.match_info["game"]))
         form = await body_of(request, BaselineForm)
-        await pipeline.rollback.set_baseline(game, form.metrics)
+        await node.rollback.set_baseline(game, form.metrics)
         return json_answer(BaselineAnswer(model_id=game, metrics=form.metrics))
 
     return {

@@ -142,7 +142,7 @@ def end_alone(loaded: "Loaded") -> int:
 
     from config.environment import process_environment
     from managers.runtime.node_folder import NodeFolder
-    from p2p.node.rental_parts import keys_of
+    from p2p.rental.keys import keys_of
     from p2p.rental.ledger_file import LedgerFile
     from p2p.rental.without_node import end_all
 

@@ -7,13 +7,14 @@ even if it later becomes the leader.
 """
 
 import logging
-from collections.abc import Awaitable, Callable
 
+from managers.local_node import LocalNode
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, TakeRole, YieldRole
 from managers.state.members import is_invitation
+from p2p.membership.voter_view import VoterView
 from p2p.net.cluster_tokens import ClusterTokens, admin_role
 from ringrift_core.errors import StorageError
 
@@ -43,21 +44,10 @@ def changes(state: ClusterState, node: str, own_role: str | None, *, leads: bool
 class AdminToken:
     """Keeps the admin token of the cluster in the state, on one of its voters."""
 
-    def __init__(
-        self,
-        node: str,
-        tokens: ClusterTokens,
-        state: Callable[[], ClusterState],
-        write: Callable[[Body], Awaitable[Result]],
-        votes: Callable[[], bool],
-        leads: Callable[[], bool],
-    ) -> None:
+    def __init__(self, node: LocalNode, voters: VoterView, tokens: ClusterTokens) -> None:
         self._node = node
+        self._voters = voters
         self._tokens = tokens
-        self._state = state
-        self._write = write
-        self._votes = votes
-        self._leads = leads
 
     @property
     def service(self) -> Service:
@@ -69,12 +59,12 @@ class AdminToken:
 
     async def check(self) -> None:
         """Write what has changed."""
-        if not self._votes() or (admin_role(self._state()) is None and not self._leads()):
+        if not self._voters.is_voter or (admin_role(self._node.state) is None and not self._node.leads):
             return
         role = await self._tokens.own_role()
-        for body in changes(self._state(), self._node, role, leads=self._leads()):
+        for body in changes(self._node.state, self._node.name, role, leads=self._node.leads):
             try:
-                answer = await self._write(body)
+                answer = await self._node.proposer("ADMIN_TOKEN").propose_once(body)
             except StorageError:
                 return  # the next check tries again
             logger.info("cluster admin token: %s %s", body.kind, answer.reason or "done")

@@ -5,27 +5,31 @@ short time. The guard has already checked the cluster token. In the state each n
 """
 
 import hashlib
+import secrets
 import struct
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
-from typing import Annotated
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Annotated
 
 from pydantic import Field, ValidationError
 
 from managers.cluster.versions import PROTOCOL, PROTOCOL_OLDEST
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, Join
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import Join
 from managers.state.members import LEADER, MEMBERS_MAX, Member, is_guest
 from managers.state.record import Address, ClusterId, Count, PublicKey, StateRecord, Text
-from p2p.membership.bootstrap import CONTACTS_MAX, Card, Contact, NodeName
+from p2p.membership.bootstrap import CONTACTS_MAX, LIFE_BYTES, Card, Contact, NodeName
 from p2p.membership.budget import Rate, SiteBudget
 from p2p.net.envelope import NONCE_BYTES, TIMESTAMP
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
 from p2p.net.refusal import Refusal
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.rules_digest import RULES_DIGEST
+
+if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
+    from managers.local_node import LocalNode
+    from p2p.membership.voter_view import VoterView
 
 DOMAIN = b"ringrift-join/1"  # no signature for anything else is one for a request to join
 SKEW_S = 60.0
@@ -95,61 +99,44 @@ def sealed(record: Join, audience: str, key: NodeKey, *, now: float, nonce: byte
     return open_one.model_copy(update={"signature": encode_base64url(key.sign(_signed(open_one)))})
 
 
-@dataclass(frozen=True, slots=True)
-class Host:
-    """What admission needs of the member that it runs on."""
-
-    node: str
-    life: str  # random, as on its card
-    state: Callable[[], ClusterState]
-    version: Callable[[], int]
-    propose: Callable[[Body], Awaitable[Result]]  # by its own consensus, as a client of its own
-    admits: Callable[[], bool]  # whether it may add another node's record to the log: a voter
-    wall: Callable[[], float]  # unix seconds
-    monotonic: Callable[[], float]
-
-
 class Admission:
     """Admits nodes to the cluster; limits how many requests each peer may send."""
 
-    def __init__(self, host: Host) -> None:
-        self._host = host
+    def __init__(
+        self, node: "LocalNode", voters: "VoterView", wall: Callable[[], float], monotonic: Callable[[], float]
+    ) -> None:
+        """`wall` gives unix seconds."""
+        self._node = node
+        self._voters = voters
+        self._wall = wall
+        self._monotonic = monotonic
+        self._life = secrets.token_hex(LIFE_BYTES)
         self._nonces: OrderedDict[str, float] = OrderedDict()
-        self._budget = SiteBudget(SITE, ALL, host.monotonic())
+        self._budget = SiteBudget(SITE, ALL, monotonic())
 
     def card(self) -> Card:
         """This node's name and cluster id, and the members that admit nodes, with addresses."""
-        state = self._host.state()
-        members = (self._member(node) for node in _asked_first(state))
-        contacts = tuple(
-            Contact(node=it.node, address=it.addresses[0]) for it in members if it is not None and it.addresses
-        )
-        return Card(
-            node=self._host.node,
-            life=self._host.life,
-            cluster_id=state.cluster_id or None,
-            contacts=contacts[:CONTACTS_MAX],
-        )
+        name, state = self._node.name, self._node.state
+        return Card(node=name, life=self._life, cluster_id=state.cluster_id or None, contacts=contacts_in(state))
 
     async def admit(self, form: JoinForm, address: str) -> Admitted:
         """Check a request that came from `address` and add the node to the cluster; AdmissionRefused if that fails."""
-        host = self._host
         if (refusal := self._checked(form, address)) is not None:
             raise AdmissionRefused(refusal)
         record = Join.model_validate_json(form.record)
-        result = await host.propose(record)
+        result = await self._node.proposer("ADMISSION").propose_once(record)
         if not result.accepted:
             raise AdmissionRefused(self._against(record) or Refusal("refused", 409, result.reason))
-        state = host.state()
+        state = self._node.state
         return Admitted(
-            node=host.node,
+            node=self._node.name,
             cluster_id=state.cluster_id or "",
             epoch=state.epoch,
-            version=host.version(),
+            version=self._node.consensus.version,
             session=record.session,
             voters=state.voters,
             members=tuple(_cards(state)),
-            wall=host.wall(),
+            wall=self._wall(),
             remarks=()
             if record.rules == RULES_DIGEST
             else (f"{record.node} runs another version of the game rules, so it gets no jobs",),
@@ -158,11 +145,10 @@ class Admission:
     # ---- checks ----
 
     def _checked(self, form: JoinForm, address: str) -> Refusal | None:
-        host = self._host
-        if not self._budget.take(address, host.monotonic()):
+        if not self._budget.take(address, self._monotonic()):
             return Refusal("too_many_wishes", 503, "too many join requests; try again later")
-        if not host.admits():
-            return Refusal("not_voter", 409, f"{host.node} is not a voter: ask one of the contacts that it lists")
+        if not self._voters.is_voter:
+            return Refusal("not_voter", 409, f"{self._node.name} is not a voter: ask one of the contacts that it lists")
         try:
             record = Join.model_validate_json(form.record)
             signature, key = decode_base64url(form.signature), decode_base64url(record.public_key)
@@ -171,14 +157,16 @@ class Admission:
             return Refusal("bad_record", 400, "the request is missing a member record or a signature")
         if not key or len(nonce) != NONCE_BYTES or not verify(key, _signed(form), signature):
             return Refusal("bad_signature", 401, f"the record of {record.node} is not signed with its key")
-        if form.audience != host.node:
-            return Refusal("other_audience", 401, f"this node is {host.node}, but the request is for {form.audience}")
+        if form.audience != self._node.name:
+            return Refusal(
+                "other_audience", 401, f"this node is {self._node.name}, but the request is for {form.audience}"
+            )
         if excess := excess_of(record):
             return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node} is implausible: {excess}")
         return self._late(form) or _protocol(record) or self._against(record)
 
     def _late(self, form: JoinForm) -> Refusal | None:
-        now, at = self._host.wall(), float(form.timestamp)
+        now, at = self._wall(), float(form.timestamp)
         while self._nonces and next(iter(self._nonces.values())) < now - SKEW_S:
             self._nonces.popitem(last=False)
         if abs(at - now) > SKEW_S:
@@ -193,7 +181,7 @@ class Admission:
 
     def _against(self, record: Join) -> Refusal | None:
         """The refusal if the state does not allow this record: the name has another key, or a later session."""
-        state = self._host.state()
+        state = self._node.state
         known = state.members.get(record.node)
         if known is None:
             if len(state.members) >= MEMBERS_MAX:
@@ -210,9 +198,6 @@ class Admission:
             return Refusal("old_session", 409, text, {"session": float(known.session)})
         return None
 
-    def _member(self, node: str) -> Member | None:
-        return self._host.state().members.get(node)
-
 
 def _protocol(record: Join) -> Refusal | None:
     if record.protocol < PROTOCOL_OLDEST:
@@ -227,6 +212,13 @@ def _protocol(record: Join) -> Refusal | None:
         )
         return Refusal("protocol_too_new", 409, text)
     return None
+
+
+def contacts_in(state: ClusterState) -> tuple[Contact, ...]:
+    """The members that admit nodes, and where other nodes reach them."""
+    members = (state.members.get(node) for node in _asked_first(state))
+    found = (Contact(node=it.node, address=it.addresses[0]) for it in members if it is not None and it.addresses)
+    return tuple(found)[:CONTACTS_MAX]
 
 
 def _asked_first(state: ClusterState) -> tuple[str, ...]:

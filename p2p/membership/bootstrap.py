@@ -28,6 +28,7 @@ from managers.state.record import Address, ClusterId, StateRecord
 
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]
 CONTACTS_MAX = 64
+LIFE_BYTES = 8  # of the random name that a process shows on its card
 NOBODY_REACHED = (
     "start the other nodes; if they are running, open the port on one of them, or start that node with "
     "--advertise HOST:PORT"

@@ -6,14 +6,14 @@ has no signature part.
 """
 
 import json
-from collections.abc import Callable
 from typing import Annotated
 
 from pydantic import Field
 
 from managers.events.event import Event
+from managers.state.ports import StateSource
 from managers.state.record import StateRecord
-from p2p.net.envelope import KnownKeys
+from p2p.net.member_keys import MemberKeys
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
 
 DOMAIN = b"ringrift-event/1\0"  # signed too, so that no signature made for another purpose is valid here
@@ -49,11 +49,11 @@ class SharedEvent(StateRecord):
 class EventSeal:
     """Signs the events of one node, and checks those of others."""
 
-    def __init__(self, node: str, key: NodeKey, keys: KnownKeys, cluster_id: Callable[[], str]) -> None:
+    def __init__(self, node: str, key: NodeKey, source: StateSource) -> None:
         self.node = node
         self._key = key
-        self._keys = keys
-        self._cluster_id = cluster_id
+        self._keys = MemberKeys(lambda: source.state, node)
+        self._source = source
 
     def seal(self, event: Event) -> SharedEvent:
         """An event that was published here, as the other nodes get it."""
@@ -73,5 +73,12 @@ class EventSeal:
         return known is not None and verify(known.public, self._signed(shared), signature)
 
     def _signed(self, shared: SharedEvent) -> bytes:
-        content = [self._cluster_id(), shared.plain_id, shared.type, shared.payload, shared.source, shared.at]
+        content = [
+            self._source.state.cluster_id,
+            shared.plain_id,
+            shared.type,
+            shared.payload,
+            shared.source,
+            shared.at,
+        ]
         return DOMAIN + json.dumps(content, sort_keys=True).encode()

@@ -11,7 +11,7 @@ the others.
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from urllib.parse import quote
 
 from pydantic import ValidationError
@@ -22,11 +22,12 @@ from managers.events.event_router import EventRouter
 from managers.events.event_source import SOURCE
 from managers.events.events import make_event
 from managers.runtime.service import Beat
-from managers.state.ports import BusyError
+from managers.state.ports import BusyError, StateSource
 from managers.state.record import StateRecord
 from p2p.consensus.following import Calls
 from p2p.membership.budget import Rate, SiteBudget
 from p2p.membership.event_seal import EventSeal, SharedEvent
+from p2p.membership.gossip_service import GossipService
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import RulesError
 
@@ -59,16 +60,16 @@ class EventSpread:
         self,
         router: EventRouter,
         calls: Calls,
-        peers: Callable[[], Collection[str]],
-        members: Callable[[], Collection[str]],
+        gossip: GossipService,
+        source: StateSource,
         seal: EventSeal,
         wall: Callable[[], float],
     ) -> None:
-        """`peers`: the members that this node gossips with; `wall` gives unix seconds."""
+        """Events go to the members that this node gossips with; `wall` gives unix seconds."""
         self._router = router
         self._calls = calls
-        self._peers = peers
-        self._members = members
+        self._gossip = gossip
+        self._source = source
         self._seal = seal
         self._wall = wall
         self._budget = SiteBudget(EACH, ALL, time.monotonic())
@@ -93,7 +94,7 @@ class EventSpread:
             shared = await self._found(sender, shared)
         elif shared.signature and not self._seal.is_signed(shared):
             raise RulesError(f"invalid signature: {shared.node} did not publish the event {shared.plain_id[:100]}")
-        if shared.source == SOURCE or (shared.source != shared.node and shared.source in self._members()):
+        if shared.source == SOURCE or (shared.source != shared.node and shared.source in self._source.state.members):
             raise RulesError(f"{shared.node} published an event that claims to be from {shared.source}")
         if abs(shared.at - self._wall()) > NEAR_S:
             raise RulesError(
@@ -113,7 +114,7 @@ class EventSpread:
         while True:
             shared, sender = await self._waiting.get()
             content = shared.model_dump_json().encode()
-            await asyncio.gather(*(self._send(peer, content) for peer in self._peers() if peer != sender))
+            await asyncio.gather(*(self._send(peer, content) for peer in self._gossip.peers() if peer != sender))
             beat()
 
     async def _found(self, sender: str, shared: SharedEvent) -> SharedEvent:

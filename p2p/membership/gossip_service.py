@@ -19,12 +19,14 @@ from random import Random  # noqa: TID251 - the protocol needs its own generator
 from types import MappingProxyType
 
 from managers.cluster.observation import Observation
+from managers.cluster.silence import PAIR
 from managers.cluster.size import is_large
 from managers.jobs.job_manager import NodeIdentity
 from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.state.cluster_state import ClusterState
-from managers.state.members import Member
+from managers.state.members import Member, nodes_in
+from managers.state.ports import StateSource
 from p2p.gossip.events import (
     Changed,
     Connected,
@@ -60,6 +62,7 @@ LOOK_S = 2.0  # between two looks at what this node says of itself, and at membe
 AGAIN_S = 30.0  # before a missing member is tried again
 SOCKETS_PER_MEMBER_MAX = 3
 FAREWELL_S = 0.3  # for the last frames of a node that ends
+CUT_OFF = "this node has lost contact with many members at once: either it or part of the network may be cut off"
 
 logger = logging.getLogger(__name__)
 
@@ -71,16 +74,16 @@ class GossipService:
         self,
         own: NodeIdentity,
         key: NodeKey,
-        state: Callable[[], ClusterState],
+        source: StateSource,
         calls: NodeCalls,
         profile: Profile = LAN,
     ) -> None:
         self._own = own
         self._key = key
-        self._state = state
+        self._source = source
         self._calls = calls
         self._profile = profile
-        self._keys = MemberKeys(state, own.node)
+        self._keys = MemberKeys(lambda: source.state, own.node)
         self._core: Gossip | None = None  # None: it has not begun
         self._incarnation = 0  # of the next record that begins a run; grows when the service is restarted
         self._observed: dict[str, Observation] = {}
@@ -109,6 +112,12 @@ class GossipService:
     def is_cut_off(self) -> bool:
         """Whether so many members are missing at once that the fault may be this node's."""
         return self._core is not None and self._core.isolated
+
+    @property
+    def remarks(self) -> tuple[str, ...]:
+        """What a person should know."""
+        is_cut_off = self.is_cut_off and len(nodes_in(self._source.state.members)) > PAIR
+        return tuple(it for it in (self.remark, CUT_OFF if is_cut_off else "") if it)
 
     # ---- the service ----
 
@@ -152,7 +161,7 @@ class GossipService:
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:
             self._carry_out(HangUp(peer))
         missing = self._missing()
-        if self._rng.random() < dial_chance(len(missing), self._state()):
+        if self._rng.random() < dial_chance(len(missing), self._source.state):
             node = self._rng.choice(missing)
             self._try_at[node] = time.monotonic() + AGAIN_S * self._rng.uniform(0.5, 1.5)
             self._start(self._dial(node, wanted=False))
@@ -166,7 +175,7 @@ class GossipService:
             found = known.get(member.node)
             return (found is None or found.record.identity.epoch < member.session) and member.node != self._own.node
 
-        members = self._state().members
+        members = self._source.state.members
         self._try_at = {node: at for node, at in self._try_at.items() if node in members}
         return [
             it.node for it in members.values()
@@ -270,12 +279,12 @@ class GossipService:
         self._step(Received(peer, frame))
 
     def _parties(self, caller: str, called: str) -> Parties:
-        return Parties(self._state().cluster_id, caller, called)
+        return Parties(self._source.state.cluster_id, caller, called)
 
     # ---- signatures ----
 
     def _signed(self, content: bytes) -> bytes:
-        return DOMAIN + self._state().cluster_id.encode() + b"\0" + content
+        return DOMAIN + self._source.state.cluster_id.encode() + b"\0" + content
 
     def _sign(self, content: bytes) -> bytes:
         return self._key.sign(self._signed(content))

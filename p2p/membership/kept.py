@@ -14,6 +14,7 @@ ADOPTED = "adopted"  # facts of the StateManager
 CONTACTS = "contacts"
 SESSION = "session"
 REACHED = "reached"
+REACHED_MAX = 3  # addresses that a node stores for its member record
 
 _CONTACTS = TypeAdapter(tuple[Contact, ...])
 _SESSION = TypeAdapter(Count)
@@ -79,6 +80,12 @@ async def kept_reached(facts: Facts) -> tuple[str, ...] | None:
         return _REACHED.validate_python((await facts.load_state()).get(REACHED))
     except ValidationError:
         return None
+
+
+async def add_reached(facts: Facts, addresses: tuple[str, ...]) -> None:
+    """Store this node's addresses and a few earlier ones: some members may reach it only at those."""
+    earlier = await kept_reached(facts) or ()
+    await keep_reached(facts, tuple(dict.fromkeys((*addresses, *earlier)))[:REACHED_MAX])
 
 
 async def keep_reached(facts: Facts, addresses: tuple[str, ...] | None) -> None:

@@ -6,22 +6,24 @@ between, so a change of leader makes no difference.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping
-from dataclasses import dataclass
 from difflib import get_close_matches
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from pydantic import Field
 
 from managers.deciders.voter_policy import is_able
-from managers.files.ref import Ref
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Drain, Leave, SetVoters
 from managers.state.members import LEADER, Member, is_guest
 from managers.state.record import Name, StateRecord, Text
 from p2p.consensus.following import Calls
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefused
+
+if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
+    from managers.local_node import LocalNode
+    from p2p.exchange.exchange import Exchange
+    from p2p.membership.voter_view import VoterView
 
 PAUSE_S_MAX = 365 * 86_400.0
 PAUSE = "/cluster/pause"  # the leader's call to the node that is paused
@@ -58,24 +60,14 @@ class MemberAnswer(StateRecord):
     waits: tuple[Text, ...] = ()  # what is left until it is done
 
 
-@dataclass(frozen=True, slots=True)
-class LeaderTools:
-    """What the leader knows and can do for these orders."""
-
-    state: Callable[[], ClusterState]
-    write: Callable[[Body], Awaitable[Result]]  # StorageError while the cluster has no majority
-    voting: Callable[[], Collection[str]]  # nodes that vote now; the state has those that should
-    silent: Callable[[], Mapping[str, str]]  # nodes without heartbeats, and for how long, as texts
-    only_at: Callable[[str], Awaitable[tuple[Ref, ...] | None]]  # files that no other node keeps; None: not known
-    calls: Calls
-    withdraw: Callable[[str, str], None]  # the games of a guest, for a reason; writes to the disk
-
-
 class MemberOrders:
     """Carries out orders about members; RequestError for one that is impossible says what to do instead."""
 
-    def __init__(self, tools: LeaderTools) -> None:
-        self._tools = tools
+    def __init__(self, local: "LocalNode", voters: "VoterView", exchange: "Exchange", calls: Calls) -> None:
+        self._local = local
+        self._view = voters
+        self._exchange = exchange
+        self._calls = calls
 
     async def drain(self, node: str) -> MemberAnswer:
         """Give a node no new jobs, let its jobs finish, and have other nodes copy what only it has."""
@@ -99,7 +91,7 @@ class MemberOrders:
         member = self._member(node)
         if member.draining:
             await self._do(Drain(node=node, draining=False))
-        if (why := self._tools.silent().get(node)) is not None:
+        if (why := self._local.silent.get(node)) is not None:
             text = f"{node} is {why}; it will get jobs again when it is back, unless it is paused"
             return MemberAnswer(node=node, done=True, text=text)
         return await self._order(node, MachineOrder(paused=False))
@@ -113,8 +105,8 @@ class MemberOrders:
             return await self._remove_with_results(node)
         member = self._member(node)
         self._refuse_last_voter(node)
-        state = self._tools.state()
-        if node in {*state.voters, *self._tools.voting()}:
+        state = self._local.state
+        if node in {*state.voters, *self._view.voting}:
             if not member.draining:
                 await self._do(Drain(node=node))  # VoterPolicy gives its place to another node then
             elif node in state.voters and not self._substitutes(state):
@@ -126,21 +118,21 @@ class MemberOrders:
         return MemberAnswer(node=node, done=True, text=f"{node} was removed; its name can be used again")
 
     async def _remove_with_results(self, node: str) -> MemberAnswer:
-        state = self._tools.state()
+        state = self._local.state
         if not any(node in learner.data for learner in state.learners.values()):
             self._member(node)
         if not is_guest(node):
             raise RequestError(f"{node} is not a guest: only the games of guests can be deleted", 409, code="no_guest")
         if node in state.members:
             await self._do(Leave(node=node))
-        await asyncio.to_thread(self._tools.withdraw, node, "it was removed manually, with its results")
+        await asyncio.to_thread(self._exchange.withdrawn.add, node, "it was removed manually, with its results")
         text = f"{node} was removed; all nodes will delete its games within a few minutes"
         return MemberAnswer(node=node, done=True, text=text)
 
     # ---- parts ----
 
     def _member(self, node: str) -> Member:
-        members = self._tools.state().members
+        members = self._local.state.members
         if node in members:
             return members[node]
         near = get_close_matches(node, members, n=1, cutoff=0.5)
@@ -152,7 +144,7 @@ class MemberOrders:
         others = self._others(node)
         if len(others) == len(self._voters()):
             return
-        silent = self._tools.silent()
+        silent = self._local.silent
         heard = [it for it in others if it not in silent]
         if not others:
             raise RequestError(
@@ -161,7 +153,7 @@ class MemberOrders:
                 409,
                 code="last_voter",
             )
-        if 2 * len(heard) <= len(others) and not self._substitutes(self._tools.state()):
+        if 2 * len(heard) <= len(others) and not self._substitutes(self._local.state):
             missing = ", ".join(it for it in others if it in silent)
             raise RequestError(
                 f"removing {node} would leave the cluster without a majority, because {missing} is not "
@@ -172,7 +164,7 @@ class MemberOrders:
 
     def _voters(self) -> tuple[str, ...]:
         """The voters; in a cluster without a list of them it is the leader alone."""
-        state = self._tools.state()
+        state = self._local.state
         leadership = state.roles.get(LEADER)
         return state.voters or (() if leadership is None else (leadership.node,))
 
@@ -181,35 +173,35 @@ class MemberOrders:
 
     def _substitutes(self, state: ClusterState) -> list[str]:
         """Nodes that VoterPolicy can make voters."""
-        silent = self._tools.silent()
+        silent = self._local.silent
         return [
             it.node for it in state.members.values()
             if is_able(it) and it.node not in state.voters and it.node not in silent
         ]  # fmt: skip
 
     def _jobs(self, node: str) -> list[str]:
-        jobs = [job.id for job in self._tools.state().jobs.on(node)]
+        jobs = [job.id for job in self._local.state.jobs.on(node)]
         more = f" and {len(jobs) - JOBS_MAX} more" if len(jobs) > JOBS_MAX else ""
         return [f"{', '.join(jobs[:JOBS_MAX])}{more} must finish"] if jobs else []
 
     def _vote(self, node: str) -> list[str]:
         """Nothing if the node does not vote, or keeps its vote because no other node can take it over."""
-        state = self._tools.state()
+        state = self._local.state
         if node in state.voters:
             return [f"{it} is taking over its vote" for it in self._substitutes(state)[:1]]
-        return [f"{node} is handing over its vote"] if node in self._tools.voting() else []
+        return [f"{node} is handing over its vote"] if node in self._view.voting else []
 
     def _meanwhile(self, node: str) -> str:
         """Which nodes must stay on while a drained voter that keeps its vote is off."""
-        voters, silent = self._tools.state().voters, self._tools.silent()
+        voters, silent = self._local.state.voters, self._local.silent
         heard = [it for it in self._others(node) if it not in silent]
         is_needed = node in voters and len(heard) == len(voters) // 2 + 1
         return f"; it keeps its vote, so {' and '.join(heard)} must stay online in the meantime" if is_needed else ""
 
     async def _files(self, node: str) -> list[str]:
-        if (why := self._tools.silent().get(node)) is not None:
+        if (why := self._local.silent.get(node)) is not None:
             return [f"{node} is {why}: cannot copy the files that exist only on that node"]
-        files = await self._tools.only_at(node)
+        files = await self._exchange.handover.only_at(node)
         if files is None:
             return [f"cannot fetch the file list from {node} yet"]
         size_mb = sum(it.size_bytes for it in files) / MB
@@ -221,9 +213,7 @@ class MemberOrders:
         body = order.model_dump_json().encode()
         here = f"ringrift-p2p nodes {'pause' if order.paused else 'resume'} {node}"
         try:
-            content = await self._tools.calls.ask(
-                node, "POST", PAUSE, body, timeout_s=CALL_S, bytes_max=ANSWER_BYTES_MAX
-            )
+            content = await self._calls.ask(node, "POST", PAUSE, body, timeout_s=CALL_S, bytes_max=ANSWER_BYTES_MAX)
         except CallRefused as error:
             if error.code != "not_found":
                 raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
@@ -237,6 +227,6 @@ class MemberOrders:
         return MemberAnswer.model_validate_json(content)
 
     async def _do(self, body: Body) -> None:
-        result = await self._tools.write(body)
+        result = await self._local.write(body)
         if not result.accepted:
             raise RequestError(f"{body.kind} was refused: {result.reason}", 409)

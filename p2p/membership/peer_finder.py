@@ -6,10 +6,10 @@ Restarting them with a new list of peers is then enough. What is found here is u
 
 import asyncio
 import secrets
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
-from managers.state.cluster_state import ClusterState
 from managers.state.members import Member
+from managers.state.ports import StateSource
 from p2p.membership.reach import NONCE_BYTES, Dialling, ProofForm, proves
 from ringrift_core.errors import RingriftError
 
@@ -19,17 +19,17 @@ TOGETHER_MAX = 16  # addresses that are asked at once
 class PeerFinder:
     """Finds moved voters for one node; call `find` often."""
 
-    def __init__(self, peers: Sequence[str], dialling: Dialling, state: Callable[[], ClusterState]) -> None:
+    def __init__(self, peers: Sequence[str], dialling: Dialling, source: StateSource) -> None:
         """`peers` are the addresses in the settings."""
         self._peers = peers
         self._dialling = dialling
-        self._state = state
+        self._source = source
         self._found: dict[str, tuple[Sequence[str], str]] = {}  # what the record named, and where it was found, by node
 
     @property
     def places(self) -> Mapping[str, str]:
         """The new addresses of nodes whose member records still have the old ones."""
-        members = self._state().members
+        members = self._source.state.members
         return {
             node: address
             for node, (recorded, address) in self._found.items()
@@ -38,7 +38,7 @@ class PeerFinder:
 
     async def find(self, missing: Collection[str]) -> None:
         """Look for the `missing` voters at those peers' addresses that are in no member record."""
-        members = self._state().members
+        members = self._source.state.members
         wanted = [members[node] for node in missing if node in members]
         recorded = {address for it in members.values() for address in it.addresses}
         unknown = [address for address in self._peers if address not in recorded]

@@ -6,12 +6,13 @@ can correct such a list; the warning stays until that is done.
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Protocol
 
 from managers.runtime.every import every
 from managers.runtime.finding import Finding
 from managers.runtime.service import Beat
+from managers.state.ports import StateSource
 from p2p.membership.bootstrap import Card
 from p2p.membership.peer_calls import PeerError
 from p2p.net.unreached import TLS_FAULTS
@@ -34,11 +35,11 @@ class Asking(Protocol):
 class PeerWatch:
     """Checks the peers of one node; `remarks` has the warnings of the latest check."""
 
-    def __init__(self, node: str, peers: Sequence[str], cluster_id: Callable[[], str]) -> None:
-        """`peers` are addresses of others; `cluster_id` is that of this node, "" while it has none."""
+    def __init__(self, node: str, peers: Sequence[str], source: StateSource) -> None:
+        """`peers` are addresses of others."""
         self._node = node
         self._peers = tuple(peers)
-        self._cluster_id = cluster_id
+        self._source = source
         self.remarks: tuple[str, ...] = ()
         self._spared: dict[str, int] = {}  # looks that leave out a peer which is in this cluster, by address
 
@@ -66,7 +67,7 @@ class PeerWatch:
             async with gate:
                 try:
                     card = await asking.who(address)
-                    if card.cluster_id is not None and card.cluster_id == self._cluster_id():
+                    if card.cluster_id is not None and card.cluster_id == self._source.state.cluster_id:
                         self._spared[address] = SETTLED_LOOKS - 1
                     return self._against(address, card)
                 except PeerError as error:
@@ -81,7 +82,7 @@ class PeerWatch:
 
     def _against(self, address: str, card: Card) -> str:
         """The warning about a peer that is in another cluster; "" if it is in this one, or in none yet."""
-        own = self._cluster_id()
+        own = self._source.state.cluster_id
         theirs = card.cluster_id or (None if card.adopted is None else card.adopted.cluster_id)
         if not own or theirs in {None, own} or card.node == self._node:
             return ""

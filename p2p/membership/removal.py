@@ -13,7 +13,7 @@ from managers.state.cluster_state import ClusterState
 from p2p.consensus.following import Calls
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact
 from p2p.membership.voter_report import VoterReport
-from p2p.membership.voter_view import ASKED_MAX, fetch_status
+from p2p.membership.voter_view import ASKED_MAX, VoterView, fetch_status
 from p2p.net.node_calls import CallError
 
 LONELY_S = 3.0  # without a leader; an election is over before that
@@ -31,14 +31,14 @@ class Removal:
         self,
         node: str,
         calls: Calls,
-        own_report: Callable[[], VoterReport],
+        voters: VoterView,
         learned: Callable[[Iterable[Contact]], None],
         monotonic: Callable[[], float],
     ) -> None:
         """`learned` gets addresses of voters that this node's state may not have."""
         self._node = node
         self._calls = calls
-        self._own_report = own_report
+        self._voters = voters
         self._learned = learned
         self._monotonic = monotonic
         self._lonely_since: float | None = None
@@ -56,7 +56,7 @@ class Removal:
             self._lonely_since = now
         if now - self._lonely_since < LONELY_S or now < self._next:
             return False
-        own = self._own_report()
+        own = self._voters.own_report()
         found = await fetch_status(self._calls, self._first(own, state))
         found |= await fetch_status(self._calls, self._named(found))
         self._next = self._monotonic() + PAUSE_S

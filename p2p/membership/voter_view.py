@@ -4,21 +4,24 @@ They are asked at the same time with a short timeout, so there is an answer even
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
-from typing import Literal
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Literal
 
 from pydantic import ValidationError
 
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.line import one_line
-from managers.state.members import LEADER
+from managers.state.members import LEADER, Member, nodes_in
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import Calls, FollowingConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.membership.bootstrap import Contact
+from p2p.membership.admission import contacts_in
 from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersAnswer, put_together
+from p2p.net.member_keys import votes
 from p2p.net.node_calls import CallError
+
+if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
+    from managers.local_node import LocalNode
 
 ASK_S = 3.0  # for one node
 ANSWER_BYTES_MAX = 2 << 20  # members that are not heard are named
@@ -26,35 +29,54 @@ ASKED_MAX = 16  # nodes at once
 REPORT_ROUTE = "/cluster/standing"
 
 
-@dataclass(frozen=True, slots=True)
-class Chooser:
-    """What only the leader knows: why the choice of voters waits, and which members are silent."""
-
-    leads: Callable[[], bool]
-    waits_for: Callable[[], str]
-    silent_s: Callable[[], Mapping[str, float]]
-    better_leader: Callable[[], str | None] = lambda: None  # the voter that should lead in its place
-
-
 class VoterView:
     """The voters as one node sees them; call `update` each second, so it knows how long a voter has been missing."""
 
     def __init__(
         self,
-        node: str,
+        node: "LocalNode",
         seat: ConsensusSwitch[ClusterState, Result],
         calls: Calls,
-        chooser: Chooser,
-        contacts: Callable[[], Iterable[Contact]],
         monotonic: Callable[[], float],
     ) -> None:
         self._node = node
         self._seat = seat
         self._calls = calls
-        self._chooser = chooser
-        self._contacts = contacts
         self._monotonic = monotonic
         self._missing: dict[str, float] = {}  # since when, by voter
+        self.copies: set[str] = set()  # nodes that do not vote and have told of a copy of the state on their disk
+
+    @property
+    def is_voter(self) -> bool:
+        """Whether this node votes now, so that it may admit nodes and serve the state to followers."""
+        return not isinstance(self._seat.engine, FollowingConsensus) and votes(self._seat.state, self._node.name)
+
+    @property
+    def voting(self) -> tuple[str, ...]:
+        """The nodes that vote now, as far as this one knows; the voters in the state are those that should."""
+        engine = self._seat.engine
+        if isinstance(engine, RaftConsensus):
+            return () if engine.voter_status is None else engine.voter_status.voters
+        return self._seat.state.voters if isinstance(engine, FollowingConsensus) else ()
+
+    @property
+    def leader(self) -> Member | None:
+        """The leader, as far as this node knows."""
+        state = self._seat.state
+        leadership = state.roles.get(LEADER)
+        return None if leadership is None else state.members.get(leadership.node)
+
+    @property
+    def why_nobody_can_write(self) -> str:
+        """Why no node can write to the replicated state, as far as this one knows; "" if one may."""
+        engine = self._seat.engine
+        has_own_trouble = isinstance(engine, RaftConsensus) and engine.voter_status is None  # others may still work
+        return "" if has_own_trouble else self._seat.write_problem
+
+    def doubt(self, leader: str) -> None:
+        """The leader is not responding: ask another voter who the leader is now."""
+        if isinstance(self._seat.engine, FollowingConsensus):
+            self._seat.engine.leave_voter(leader)
 
     @property
     def missing(self) -> tuple[str, ...]:
@@ -66,12 +88,12 @@ class VoterView:
         engine, now = self._seat.engine, self._monotonic()
         missing: set[str] = set()
         if isinstance(engine, RaftConsensus) and engine.voter_status is not None:
-            missing = set(engine.voter_status.voters) - {self._node, *engine.connected}
+            missing = set(engine.voter_status.voters) - {self._node.name, *engine.connected}
         self._missing = {node: self._missing.get(node, now) for node in missing}
 
     def own_report(self) -> VoterReport:
         """This node's own status; only for the event loop's thread."""
-        seat, chooser = self._seat, self._chooser
+        seat, node = self._seat, self._node
         state, engine = seat.state, seat.engine
         leadership = state.roles.get(LEADER)
         voters, leader, term, serves = state.voters, None if leadership is None else leadership.node, None, False
@@ -80,10 +102,9 @@ class VoterView:
             voters = () if found is None else found.voters
             leader = None if found is None else found.leader
             term = None if found is None else found.term
-            serves = found is not None and found.quorum and leader is not None and self._node in voters
-        leads = chooser.leads()
+            serves = found is not None and found.quorum and leader is not None and node.name in voters
         return VoterReport(
-            node=self._node,
+            node=node.name,
             runs=_runs(engine),
             cluster_id=state.cluster_id,
             epoch=state.epoch,
@@ -95,16 +116,24 @@ class VoterView:
             term=term,
             serves=serves,
             trouble=one_line(seat.write_problem),
-            waits_for=chooser.waits_for() if leads else "",
-            silent_s=dict(chooser.silent_s()) if leads else {},
-            contacts=tuple(self._contacts()),
+            waits_for=self._waits_for() if node.leads else "",
+            silent_s=dict(node.status.silent_s) if node.leads else {},
+            contacts=contacts_in(state),
         )
 
     async def answer(self) -> VotersAnswer:
         """The status of all voters, from this node and from those that answer it now."""
         own, now = self.own_report(), self._monotonic()
-        others = await fetch_status(self._calls, sorted({*own.voters, *own.wanted} - {self._node}))
+        others = await fetch_status(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
         return put_together(own, others, {node: now - since for node, since in self._missing.items()})
+
+    def _waits_for(self) -> str:
+        """What the choice of voters waits for, and which members cannot vote because no other node can dial them."""
+        waits, members = self._node.status.voters_wait, nodes_in(self._seat.state.members).values()
+        unreachable = ", ".join(it.node for it in members if not it.addresses)
+        if not (waits and unreachable and len(members) > 1):
+            return waits
+        return f"{waits}; these nodes cannot vote, because no other node can connect to them: {unreachable}"
 
 
 async def fetch_status(calls: Calls, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:

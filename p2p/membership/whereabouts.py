@@ -12,11 +12,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from pydantic import ValidationError
 
 from config.sections import NodeSettings
-from managers.state.cluster_state import ClusterState
+from managers.state.ports import StateSource
 from p2p.consensus.following import Calls
 from p2p.membership.addresses import names_of
 from p2p.membership.reach import NAMED_MAX, Reached, ReachForm, reached_by
 from p2p.net.node_calls import CallError
+from p2p.net.relays import Relays
 
 LOOK_S = 5.0  # between two looks while anything is in doubt
 SURE_LOOKS = 12  # that are left out after one that found nothing wrong
@@ -39,20 +40,17 @@ class Whereabouts:
         node: NodeSettings,
         public_key: str,
         calls: Calls,
-        state: Callable[[], ClusterState],
+        source: StateSource,
         keep: Keep,
-        is_relayed: Callable[[], bool] = lambda: False,
+        relays: Relays,
     ) -> None:
-        """`keep` stores the new addresses for the next member record; they are on the disk when it returns.
-
-        `is_relayed`: whether others can call this node through a relay.
-        """
+        """`keep` stores the new addresses for the next member record; they are on the disk when it returns."""
         self._node = node
         self._public_key = public_key
         self._calls = calls
-        self._state = state
+        self._source = source
         self._keep = keep
-        self._is_relayed = is_relayed
+        self._relays = relays
         self._turn = 0
         self._pause = 0  # looks that are left out
         self._faults = 0  # looks in a row that found one
@@ -64,12 +62,12 @@ class Whereabouts:
 
     def needs_relays(self) -> bool:
         """Whether some members cannot dial this node."""
-        own = self._state().members.get(self._node.node_id)
-        return own is not None and (not own.addresses or bool(self._unreached & self._state().members.keys()))
+        own = self._source.state.members.get(self._node.node_id)
+        return own is not None and (not own.addresses or bool(self._unreached & self._source.state.members.keys()))
 
     async def check(self) -> None:
         """Ask some members at which addresses they reach this node, and compare them with its record."""
-        state, name = self._state(), self._node.node_id
+        state, name = self._source.state, self._node.node_id
         own, others = state.members.get(name), sorted(state.members.keys() - {name})
         if self._pause or own is None or not others or not self._node.port:
             self._pause = max(0, self._pause - 1)
@@ -90,7 +88,7 @@ class Whereabouts:
 
     async def _act(self, recorded: Sequence[str], reached: tuple[str, ...], names: Sequence[str]) -> None:
         if not reached:
-            is_relayed = self._is_relayed()
+            is_relayed = self._relays.parked > 0
             remark = unreached(self._node, names, is_relayed=is_relayed)
             if remark not in self.remarks:
                 logger.warning("%s", remark)

@@ -12,11 +12,12 @@ restarting.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from random import Random  # noqa: TID251 - as a type
 
 from managers.state.members import Member, is_guest
+from managers.state.ports import StateSource
 
 TRIES_MAX = 8  # of a member that fail in a row: as many as it can name addresses
 PAUSE_S = 1.0  # before an address is tried again; doubles with each failure
@@ -51,11 +52,9 @@ class _Tries:
 class AddressProofs:
     """The addresses that this node has tried."""
 
-    def __init__(
-        self, prove: Prove, members: Callable[[], Mapping[str, Member]], monotonic: Callable[[], float], rng: Random
-    ) -> None:
+    def __init__(self, prove: Prove, source: StateSource, monotonic: Callable[[], float], rng: Random) -> None:
         self._prove = prove
-        self._members = members
+        self._source = source
         self._monotonic = monotonic
         self._rng = rng
         self._places: OrderedDict[tuple[str, str, str], _Place] = OrderedDict()  # by node, its key, and address
@@ -66,7 +65,7 @@ class AddressProofs:
 
         A node without a key in the state may be called: it is a contact from a person or another node's answer.
         """
-        member = self._members().get(node)
+        member = self._source.state.members.get(node)
         if member is None or not member.public_key:
             return True
         place = self._place(member, address)
@@ -97,7 +96,7 @@ class AddressProofs:
     def _place(self, member: Member, address: str) -> _Place:
         key = member.node, member.public_key, address
         if key not in self._places:
-            count = len(self._members())
+            count = len(self._source.state.members)
             crowd_s = CROWD_S * count if is_guest(member.node) and count > SMALL else 0.0
             self._places[key] = _Place(again_at=self._monotonic() + crowd_s * self._rng.random())
         self._places.move_to_end(key)
@@ -121,4 +120,4 @@ class AddressProofs:
         return tries
 
     def _pause_max_s(self) -> float:
-        return PAUSE_MAX_S + EACH_S * len(self._members())
+        return PAUSE_MAX_S + EACH_S * len(self._source.state.members)

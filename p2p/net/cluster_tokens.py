@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from managers.state.cluster_state import ClusterState
 from managers.state.members import RoleLease, is_guest
+from managers.state.ports import StateSource
 from p2p.net.credentials import Credentials, Grant, Token, is_token
 from p2p.net.principals import Principal
 from p2p.net.view_token import may_view
@@ -33,16 +34,19 @@ class ClusterTokens:
         self,
         credentials: Credentials | None = None,
         node: str = "",
-        state: Callable[[], ClusterState] = ClusterState,
+        source: StateSource | None = None,
         wall: Callable[[], float] = lambda: 0.0,
     ) -> None:
-        """`credentials` are those of this node; `wall` gives unix seconds."""
+        """`credentials` are those of this node; without a `source` it is in no cluster; `wall` gives unix seconds."""
         self._own = None if credentials is None else credentials.admin
         self._is_guest = is_guest(node)
-        self._state = state
+        self._source = source
         self._wall = wall
         self._names: dict[bytes, str] = {}  # roles of this node's token and of the cluster's, by a quick digest
         self._computing = asyncio.Lock()  # one at a time: each takes a core and memory
+
+    def _state(self) -> ClusterState:
+        return ClusterState() if self._source is None else self._source.state
 
     @property
     def has_admin_token(self) -> bool:

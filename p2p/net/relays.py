@@ -7,13 +7,12 @@ and hold no secret, and what is sent through the connection afterwards is encryp
 import asyncio
 import socket
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Self
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import wait_for_beat
-from managers.state.members import Member
-from managers.state.ports import BusyError
+from managers.state.ports import BusyError, StateSource
 from p2p.net.connection_limits import first_byte
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import Caller, CallError, CallRefused, IsThere, NodeCalls, NodeRequest, Unreachable, anywhere
@@ -39,7 +38,7 @@ class Relays:
         self,
         caller: Caller,
         addresses_of: Callable[[str], Sequence[str]],
-        members: Callable[[], Mapping[str, Member]],
+        source: StateSource,
         trust: NodeTrust | None = None,
         pace: Pace | None = None,
         is_there: IsThere = anywhere,
@@ -52,7 +51,7 @@ class Relays:
         self.trust = trust
         self.serve: Serve | None = None  # the server of this node, which gets the connections that others use
         self._node = caller.node
-        self._members = members
+        self._source = source
         self._calls = NodeCalls(caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), is_there=is_there)
         self._refused: dict[str, float] = {}  # until when a relay is not asked, in the event loop's time
         self._places = Counter[str]()  # connections by relay, also those that are about to be parked
@@ -92,7 +91,7 @@ class Relays:
     async def _close_removed(self) -> None:
         while True:
             await wait_for_beat(LOOK_S)
-            self.relay.keep(self._members())
+            self.relay.keep(self._source.state.members)
 
     async def _keep_parked(self, is_needed: Callable[[], bool]) -> None:
         """Keep one connection parked, at the first relay that takes it."""
@@ -130,7 +129,9 @@ class Relays:
 
     def _relays_of(self, node: str) -> list[str]:
         now = asyncio.get_running_loop().time()
-        return [it for it in relays_of(node, self._members().values()) if self._refused.get(it, now) <= now][:TRIED_MAX]
+        return [it for it in relays_of(node, self._source.state.members.values()) if self._refused.get(it, now) <= now][
+            :TRIED_MAX
+        ]
 
     async def _ask(self, relay: str, path: str) -> socket.socket:
         """Send a request that a relay answers with 101, and take over the connection; CallError."""

@@ -16,8 +16,7 @@ from managers.log.log_files import DiskFiles
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.machine import StateMachine
-from managers.state.members import Member
-from p2p.consensus.consensus_switch import ConsensusSwitch
+from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.following import FollowingConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, Voter
 from p2p.exchange.rate_limiter import RateLimiter
@@ -32,13 +31,13 @@ from p2p.net.node_calls import Caller, NodeCalls
 from p2p.net.relays import Relays
 from p2p.net.tls import NodeTrust
 from p2p.node.data_folder import NodeBasics, log_settings
-from p2p.node.voter_sync import ClusterEngine
 
 FAILURES = 3  # failed calls in a row after which a node is not called for REST_S
 REST_S = 20.0  # short, because a node that comes back is needed at once
 PROVE_S = 10.0  # for a busy node to prove that it is at an address
 ADDRESSES_MAX = 4  # kept per node, of those learned from other nodes
 CHANCE = secrets.SystemRandom()
+ClusterEngine = ConsensusEngine[ClusterState, Result]
 
 
 class ClusterLink:
@@ -56,7 +55,7 @@ class ClusterLink:
         contacts: Iterable[Contact] = (),
     ) -> None:
         """`begin` creates the first consensus. `cluster_id` and `contacts` are known before there is a state."""
-        self._basics = basics
+        self.basics = basics
         self._node = node = basics.settings.node
         self.cluster_id = cluster_id
         self._learned: dict[str, tuple[str, ...]] = {}  # addresses that other nodes have sent, by node
@@ -64,20 +63,20 @@ class ClusterLink:
         self._gossip: GossipService | None = None
         self._listeners: list[Callable[[], None]] = []
         self.journal = EventJournal()
-        self.finder = PeerFinder(node.peers, ProofCalls(basics.tls), lambda: self.consensus.state)
+        self.finder = PeerFinder(node.peers, ProofCalls(basics.tls), self)
         caller = Caller(
             node.node_id,
-            lambda: self.consensus.state.cluster_id or cluster_id,
+            lambda: self.state.cluster_id or cluster_id,
             basics.key,
-            epoch=lambda: self.consensus.state.epoch,
+            epoch=lambda: self.state.epoch,
             wall=wall,
         )
         self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)
         trust = None if node.tls_cert is None else NodeTrust(node.tls_cert)
         pace = RateLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         prove = partial(is_at, ProofCalls(basics.tls, PROVE_S))
-        proofs = AddressProofs(prove, self._members, time.monotonic, CHANCE)
-        self.relays = Relays(caller, self.addresses_of, self._members, trust, pace, proofs.is_there)
+        proofs = AddressProofs(prove, self, time.monotonic, CHANCE)
+        self.relays = Relays(caller, self.addresses_of, self, trust, pace, proofs.is_there)
         self.calls = NodeCalls(
             caller, self.addresses_of, self.breaker, tls=basics.tls, dialler=self.relays, is_there=proofs.is_there
         )
@@ -93,7 +92,7 @@ class ClusterLink:
     def gossip(self, session: int) -> GossipService:
         """Create the gossip of this node, whose session depends on the state; calls use the addresses that it hears."""
         own = NodeIdentity(self._node.node_id, session)
-        self._gossip = GossipService(own, self._basics.key, lambda: self.consensus.state, self.calls)
+        self._gossip = GossipService(own, self.basics.key, self.consensus, self.calls)
         return self._gossip
 
     def on_moved(self, listener: Callable[[], None]) -> None:
@@ -108,8 +107,10 @@ class ClusterLink:
         else:
             connection.close()
 
-    def _members(self) -> Mapping[str, Member]:
-        return self.consensus.state.members
+    @property
+    def state(self) -> ClusterState:
+        """The replicated state now."""
+        return self.consensus.state
 
     # ---- addresses ----
 
@@ -123,11 +124,24 @@ class ClusterLink:
 
     def addresses_of(self, node: str) -> tuple[str, ...]:
         """The addresses of a node: where it was found, what it says by gossip, its record, what others have sent."""
-        found, member = self.finder.places.get(node), self.consensus.state.members.get(node)
+        found, member = self.finder.places.get(node), self.state.members.get(node)
         recorded = () if member is None else member.addresses
-        gossiped = () if self._gossip is None else self._gossip.addresses_of(node)
-        known = (*([] if found is None else [found]), *gossiped)
+        known = (*([] if found is None else [found]), *self._gossiped(node))
         return tuple(dict.fromkeys((*known, *recorded, *self._learned.get(node, ()))))
+
+    def moved_addresses(self) -> Mapping[str, str]:
+        """The new addresses of nodes that have moved since their member records were written."""
+        heard = ((it, self._gossiped(it.node)) for it in self.state.members.values())
+        moved = {it.node: new[0] for it, new in heard if new and new[0] not in it.addresses}
+        return {**moved, **self.finder.places}
+
+    def addresses_of_key(self, public_key: str) -> tuple[str, ...]:
+        """Addresses that may be tried for a key: the configured peers, and those in the member record with that key."""
+        members = (it for it in self.state.members.values() if it.public_key == public_key)
+        return (*self._node.peers, *(address for it in members for address in it.addresses))
+
+    def _gossiped(self, node: str) -> tuple[str, ...]:
+        return () if self._gossip is None else self._gossip.addresses_of(node)
 
     def _joined(self, _before: ClusterState, _after: ClusterState, result: Result) -> None:
         """Call a node that joins again at once, whatever failed before: jobs may wait for files that only it has."""
@@ -139,10 +153,8 @@ class ClusterLink:
 
     def alone(self) -> ClusterEngine:
         """Create the consensus of a single-node cluster, over its own log."""
-        log = DurableLog(DiskFiles(self._basics.folder.log))
-        return LocalConsensus(
-            StateMachine(), log, log_settings(self._basics.settings), read_back=self.journal.read_back
-        )
+        log = DurableLog(DiskFiles(self.basics.folder.log))
+        return LocalConsensus(StateMachine(), log, log_settings(self.basics.settings), read_back=self.journal.read_back)
 
     def voter(self) -> ClusterEngine:
         """Create a Raft voter that continues with its existing log."""
@@ -159,7 +171,7 @@ class ClusterLink:
     def follower(self, _version: int = 0, state: ClusterState | None = None) -> ClusterEngine:
         """Create a follower, which copies the state from the voters in `state` or from nodes with learned addresses."""
         contacts = (*(() if state is None else state.voters), *self._learned)
-        copy = None if self._basics.is_guest else self._basics.folder.state_copy
+        copy = None if self.basics.is_guest else self.basics.folder.state_copy
         return FollowingConsensus(StateMachine(), self.calls, contacts, self._node.node_id, CHANCE.random, copy=copy)
 
     def _raft(
@@ -168,8 +180,8 @@ class ClusterLink:
         voter = Voter(
             cluster_id=cluster_id,
             node=self._node.node_id,
-            key_path=self._basics.folder.key,
-            store=self._basics.folder.group,
+            key_path=self.basics.folder.key,
+            store=self.basics.folder.group,
             voters=voters,
         )
         consensus = RaftConsensus(StateMachine(), voter, base=base, read_back=self.journal.read_back)

@@ -1,6 +1,7 @@
-"""Brings a node without a log into a cluster: it joins that of its peers, or founds a new one with them.
+"""Brings a node into its cluster. One without a log joins that of its peers, or founds a new one with them.
 
-entry = await come_in(arrival, note)    # the cluster and its contacts are stored on the disk by then
+    async with linked(basics, kind, cluster_id, arrive) as link: ...
+    entry = await come_in(arrival, note)    # the cluster and its contacts are stored on the disk by then
 
 While it waits, the node listens on its port and answers health, status and the questions of other new nodes.
 """
@@ -9,17 +10,25 @@ import asyncio
 import secrets
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
 from config.sections import NodeSettings
+from managers.cluster.own_record import OwnRecord, join_of
+from managers.cluster.versions import PRESENT
+from managers.runtime.gpu_probe import own_probe
+from managers.runtime.resource_watch import ResourceWatch
+from managers.runtime.state_manager import StateManager
 from managers.state.commands import Join
 from p2p.api.access import Access
 from p2p.api.cluster_reach_api import cluster_reach_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerParts, listening
-from p2p.membership.addresses import chosen, names_of, own_addresses, strangers
-from p2p.membership.bootstrap import Adoption, Bootstrap, BootstrapInput, Contact, Entry, EntryKind
+from p2p.consensus.following import NoVoterError
+from p2p.membership.addresses import chosen, names_of, own_addresses, published, raft_address, strangers
+from p2p.membership.adoption import FACT
+from p2p.membership.bootstrap import LIFE_BYTES, Adoption, Bootstrap, BootstrapInput, Contact, Entry, EntryKind
 from p2p.membership.join_service import JoinService, Newcomer
 from p2p.membership.kept import (
     Facts,
@@ -28,18 +37,31 @@ from p2p.membership.kept import (
     keep_reached,
     kept_adoption,
     kept_contacts,
+    kept_reached,
     kept_session,
 )
 from p2p.membership.peer_calls import PeerCalls, ProofCalls
 from p2p.membership.reach import ReachForm, ReachTrials, reached_by
+from p2p.membership.resting import FOLLOWS_FACT
 from p2p.membership.whereabouts import unreached
 from p2p.net.envelope import NONCE_BYTES
 from p2p.net.node_key import NodeKey
+from p2p.node.cluster_link import ClusterEngine, ClusterLink
+from p2p.node.data_folder import (
+    ConsensusMode,
+    NodeBasics,
+    has_local_log,
+)
 
-LIFE_BYTES = 8
 ASKED_MAX = 8  # peers that are asked at which addresses they reach this node
 PAUSES_S = (0.0, 0.5, 1.0)  # before each round of asking; the first success ends it
-ID_BYTES = 16
+ID_BYTES = 16  # of the random id of a new cluster
+Arrive = Callable[[NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[Entry]]
+BEGINNINGS: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
+    ConsensusMode.ALONE: ClusterLink.alone,
+    ConsensusMode.VOTER: ClusterLink.voter,
+    ConsensusMode.FOLLOWER: ClusterLink.follower,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +77,71 @@ class Arrival:
     tls: ssl.SSLContext | None = None  # for calls to peers over https; None: plain HTTP
     must_listen: bool = True
     last_failure: str = ""  # why the last attempt failed after a member had admitted the node; "" for none
+
+
+@asynccontextmanager
+async def linked(
+    basics: NodeBasics, kind: ConsensusMode, cluster_id: str, arrive: Arrive | None
+) -> AsyncIterator[ClusterLink]:
+    """Take part in the cluster until the block ends, after joining one if the node has to.
+
+    If a member admits the node, but no voter then sends it the state, it joins again.
+    """
+    contacts = await kept_contacts(basics.kept) if basics.is_guest else ()
+    hindered = ""
+    async with AsyncExitStack() as stack:
+        while True:
+            joins = arrive if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
+            if joins is not None:
+                entry = await join(basics, joins, hindered)
+                kind = ConsensusMode.ALONE if entry.kind is EntryKind.FOUNDER else ConsensusMode.FOLLOWER
+                cluster_id, contacts = entry.cluster_id, entry.contacts
+            link = ClusterLink(basics, BEGINNINGS[kind], cluster_id, contacts)
+            try:
+                await stack.enter_async_context(link.running())
+                break
+            except NoVoterError as error:
+                if joins is None:
+                    raise
+                hindered = str(error)
+        yield link
+
+
+def must_join(basics: NodeBasics, kind: ConsensusMode, cluster_id: str) -> bool:
+    """Whether a node has to join a cluster before it can start; reads the disk."""
+    node = basics.settings.node
+    new = kind is ConsensusMode.ALONE and not cluster_id and not has_local_log(basics.folder)
+    follows = kind is ConsensusMode.FOLLOWER and not basics.is_guest
+    return follows or (new and bool(strangers(node.peers, own_addresses(node))))
+
+
+async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> Entry:
+    """Join or found a cluster; `hindered`: why the last attempt failed."""
+    settings, kept = basics.settings, basics.kept
+    resources = ResourceWatch(settings, basics.folder.root, own_probe())
+
+    async def record(session: int) -> Join:
+        return await asyncio.to_thread(join_of, settings, resources, await own_record(basics, session))
+
+    entry = await arrive(settings.node, kept, basics.key, record, hindered)
+    if entry.kind is not EntryKind.FOUNDER:
+        await kept.save_state({FACT: entry.cluster_id, FOLLOWS_FACT: True})
+    return entry
+
+
+async def own_record(basics: NodeBasics, session: int) -> OwnRecord:
+    """What this node says of itself in a session; its addresses are those at which others have reached it."""
+    node = basics.settings.node
+    addresses = published(node, await kept_reached(basics.kept))
+    return OwnRecord(
+        session=session,
+        public_key=basics.key.text,
+        addresses=addresses,
+        raft_address="" if basics.is_guest else raft_address(node, addresses),
+        spot=node.spot or basics.is_guest,
+        protocol=PRESENT.protocol,
+        rules=PRESENT.rules,
+    )
 
 
 async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:

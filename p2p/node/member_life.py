@@ -1,12 +1,12 @@
 """MemberLife: this node pauses, hands over its work, or leaves its cluster; as the leader it does the same to others.
 
-It connects p2p/membership/member_orders.py and membership_watch.py with the parts of a node.
+It connects p2p/membership/membership_watch.py with the parts of a node.
 """
 
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -14,26 +14,23 @@ from itertools import islice
 from managers.deciders.member_policy import MemberPolicy, SilenceCount, forget_after_s
 from managers.pipeline import Pipeline
 from managers.runtime.every import every
-from managers.runtime.limited_wait import wait_while_possible
 from managers.runtime.node_store import Json
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body
+from managers.state.cluster_state import ClusterState
 from p2p.exchange.exchange import Exchange
 from p2p.membership.heartbeat import Heartbeat
-from p2p.membership.member_orders import LeaderTools, MachineOrder, MemberAnswer, MemberOrders
+from p2p.membership.member_orders import MachineOrder, MemberAnswer
 from p2p.membership.membership_watch import MembershipStatus, MembershipWatch, removed_text
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.resting import REMOVED_FACT
 from p2p.membership.twin import ADDRESSES_FACT, INSTEAD, TWIN, last_addresses, refuse_twin
+from p2p.membership.whereabouts import Whereabouts
 from p2p.node.cluster_link import ClusterLink, wall
-from p2p.node.data_folder import NodeBasics
 from ringrift_core.errors import RingriftError, StorageError
 
 LOOK_S = 2.0  # between two checks whether this node is still a member
 LOOK_TIMEOUT_S = 60.0
 STORE_S = 60.0  # between two writes of how long members have been silent
-WRITE_S = 2.5  # for an order; the user gets an answer within 3 s even if there is no majority
 FREE_S = 5.0  # for the jobs of this machine to end in a pause
 FREE_LOOK_S = 0.05
 HANDOVER_S = 25.0  # for other nodes to copy the files of a machine that is taken away
@@ -47,42 +44,20 @@ class MemberLife:
     """The life of one node as a member of its cluster."""
 
     def __init__(
-        self,
-        basics: NodeBasics,
-        link: ClusterLink,
-        pipeline: Pipeline,
-        exchange: Exchange,
-        voting: Callable[[], Collection[str]],
-        heartbeat: Heartbeat,
-        join_again: Callable[[], None],
+        self, link: ClusterLink, pipeline: Pipeline, exchange: Exchange, heartbeat: Heartbeat, whereabouts: Whereabouts
     ) -> None:
-        """`voting` gives the nodes that vote now."""
+        basics, settings = link.basics, pipeline.node.settings
         self._kept = basics.kept
         self._refuse_twin = partial(
             refuse_twin, public_key=basics.key.text, dialling=ProofCalls(basics.tls), data_dir=basics.folder.root
         )
+        self._local, self.node = pipeline.node, pipeline.node.name
         self._pipeline = pipeline
         self._exchange = exchange
         self._heartbeat = heartbeat
-        settings = pipeline.node.settings
-        if settings.node.spot:  # it may be gone before SHARD_SYNC looks
-            pipeline.node.report_listeners.append(exchange.new_shards.on_report)
-        self.node = pipeline.node.name
-        self.orders = MemberOrders(
-            LeaderTools(
-                state=lambda: pipeline.consensus.state,
-                write=self.write,
-                voting=voting,
-                silent=lambda: pipeline.node.silent,
-                only_at=exchange.handover.only_at,
-                calls=link.calls,
-                withdraw=exchange.withdrawn.add,
-            )
-        )
+        self._whereabouts = whereabouts
         self._watch = MembershipWatch(self.node, link.calls, forget_after_s(settings, spot=settings.node.spot), wall)
         self._policy = MemberPolicy(settings)
-        self._forgetting = pipeline.node.leader_proposer("MEMBER_POLICY")
-        self._join_again = join_again
         self._out = asyncio.Event()
         self._why_out = ""
 
@@ -96,12 +71,12 @@ class MemberLife:
     @property
     def draining(self) -> bool:
         """Whether this node is draining."""
-        member = self._pipeline.consensus.state.members.get(self.node)
+        member = self._local.state.members.get(self.node)
         return member is not None and member.draining
 
     async def ordered(self, order: MachineOrder) -> MemberAnswer:
         """Pause this node or end its pause; returns when the machine is free, or after FREE_S."""
-        pause, node = self._pipeline.node.machine.pause, self.node
+        pause, node = self._local.machine.pause, self.node
         if order.paused:
             await pause.begin(self._kept, order.for_s)
         else:
@@ -118,7 +93,7 @@ class MemberLife:
     async def hand_over(self, at_once: asyncio.Event) -> None:
         """Give everything to other nodes, because this machine is taken away; ends early when `at_once` is set."""
         logger.warning("this machine is being reclaimed: its jobs and files are moving to other nodes")
-        self._pipeline.node.machine.pause.take_away()
+        self._local.machine.pause.take_away()
         self._pause_changed()
         ends = {asyncio.ensure_future(self._give_away()), asyncio.ensure_future(at_once.wait())}
         await asyncio.wait(ends, timeout=HANDOVER_S, return_when=asyncio.FIRST_COMPLETED)
@@ -128,7 +103,7 @@ class MemberLife:
 
     async def _give_away(self) -> None:
         await self._until_free()
-        others, jobs = self._exchange.others(), self._pipeline.consensus.state.jobs.active.values()
+        others, jobs = self._exchange.others(), self._local.state.jobs.active.values()
         playing = [it.node for it in jobs if it.kind == "selfplay" and it.node in others]
         await self._exchange.unfinished.give([*dict.fromkeys((*playing, *sorted(others)))])
         await self._exchange.runs.offer(at_once=True)
@@ -141,10 +116,9 @@ class MemberLife:
 
     def _busy(self) -> tuple[str, ...]:
         """The jobs that have a process on this machine."""
-        pipeline = self._pipeline
-        jobs = pipeline.node.jobs.running.items()
+        jobs = self._local.jobs.running.items()
         running = (name for name, it in jobs if not it.ended and (it.child is not None or not it.stopping))
-        return (*running, *pipeline.own_selfplay.playing)
+        return (*running, *self._pipeline.own_selfplay.playing)
 
     def _pause_changed(self) -> None:
         """Stop or start jobs at once, and tell the leader before it assigns any."""
@@ -166,16 +140,16 @@ class MemberLife:
     async def _run(self, beat: Beat) -> None:
         facts = await self._kept.load_state()
         stored_at = time.monotonic()
-        silence = SilenceCount(self._pipeline.node.settings, stored_at, _seconds(facts.get(SILENCES)))
+        silence = SilenceCount(self._local.settings, stored_at, _seconds(facts.get(SILENCES)))
         former = last_addresses(facts)
-        await self._kept.save_state({ADDRESSES_FACT: [*self._pipeline.node.own_record.addresses]})
+        await self._kept.save_state({ADDRESSES_FACT: [*self._local.own_record.addresses]})
 
         async def look() -> None:
             nonlocal stored_at
-            state, at = self._pipeline.consensus.state, time.monotonic()
-            await self._watch_own(await self._watch.check(state, self._pipeline.consensus.write_problem))
+            state, at = self._local.state, time.monotonic()
+            await self._watch_own(await self._watch.check(state, self._local.consensus.write_problem))
             await self._watch_twin(state, former)
-            silence.update(self._pipeline.node.membership.silent_s(state, at), state.epoch, at)
+            silence.update(self._local.membership.silent_s(state, at), state.epoch, at)
             await self._forget(silence.silent_s)
             if at - stored_at >= STORE_S:
                 stored_at = at
@@ -186,10 +160,10 @@ class MemberLife:
 
     async def _watch_own(self, how: MembershipStatus) -> None:
         if how is MembershipStatus.FORGOTTEN:
-            self._join_again()
+            self._whereabouts.moved.set()  # it joins again, in a new session
         elif how is MembershipStatus.REMOVED and not self._out.is_set():
             await self._kept.save_state({REMOVED_FACT: True})
-            self._end(removed_text(self.node, self._pipeline.node.folder.root))
+            self._end(removed_text(self.node, self._local.folder.root))
 
     async def _watch_twin(self, state: ClusterState, former: Iterable[str]) -> None:
         """End this node if it is the later one of two with the same key; if it is the earlier one, join again then.
@@ -200,11 +174,11 @@ class MemberLife:
             await self._refuse_twin(former)
         except RingriftError as error:
             self._end(str(error))
-        member, membership = state.members.get(self.node), self._pipeline.node.membership
+        member, membership = state.members.get(self.node), self._local.membership
         if TWIN in self._heartbeat.refusals:
             self._end(f"{self._heartbeat.trouble}; {INSTEAD}")
-        elif member is not None and membership.is_replaced(member, self._pipeline.node.session):
-            self._join_again()
+        elif member is not None and membership.is_replaced(member, self._local.session):
+            self._whereabouts.moved.set()  # it joins again, in a new session
 
     def _end(self, why: str) -> None:
         self._why_out = why
@@ -213,22 +187,12 @@ class MemberLife:
     # ---- as the leader ----
 
     async def _forget(self, silent_s: Mapping[str, float]) -> None:
-        pipeline = self._pipeline
-        if not pipeline.node.leads:
+        if not self._local.leads:
             return
         with suppress(StorageError):  # the next count decides again
-            for body in self._policy.decide(pipeline.consensus.state, pipeline.node.clock(), silent_s).bodies:
-                answer = await self._forgetting.propose_once(body)
+            for body in self._policy.decide(self._local.state, self._local.clock(), silent_s).bodies:
+                answer = await self._local.leader_proposer("MEMBER_POLICY").propose_once(body)
                 logger.info("removed a node that had been silent for a long time: %s %s", body, answer.reason)
-
-    async def write(self, body: Body) -> Result:
-        """Write a user's request to the replicated state; StorageError if that is impossible now."""
-        consensus = self._pipeline.consensus
-        work = self._pipeline.node.proposer("MEMBERS").propose(body)
-        try:
-            return await wait_while_possible(work, lambda: consensus.write_problem, WRITE_S)
-        except TimeoutError as error:
-            raise StorageError(f"{body.kind} cannot be saved right now: {error}; try again") from None
 
 
 def _seconds(fact: Json) -> dict[str, float]:

@@ -1,22 +1,22 @@
-"""The composition root: what a running node consists of, from the bottom up.
+"""Puts a node together. Read it top down: each part is built from those above it.
 
-1. NodeBasics (data_folder.py): its folder, locked for this process, with its key and what it stores for itself.
+1. NodeBasics (data_folder.py): the data folder, locked for this process, with the node's key and stored facts.
 2. ClusterLink (cluster_link.py): the replicated state, and calls to other nodes. A node without a state joins first.
-3. Node, here: the exchange of files, the pipeline with all managers, and the mesh, which serves other nodes.
+3. Node: all parts that work in the cluster, and their services.
 
-p2p/node/running.py adds what people use: the HTTP server, the status, the screen.
+node_server.py serves a Node over HTTP and keeps its status; running.py runs both until a signal or a limit.
 """
 
 import asyncio
 import secrets
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
 
+from config.environment import process_environment
 from config.schema import Settings
-from config.sections import NodeSettings
-from managers.cluster.own_record import OwnRecord, join_of
-from managers.cluster.versions import PRESENT
 from managers.deciders.trust import is_vouched
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher, job_command
@@ -24,63 +24,62 @@ from managers.local_node import LocalNode, NodeRun
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.promotion.net_intake import NetIntake
-from managers.runtime.gpu_probe import own_probe
+from managers.runtime.every import every
+from managers.runtime.finding import Finding
 from managers.runtime.node_folder import NodeFolder
-from managers.runtime.resource_watch import ResourceWatch
+from managers.runtime.service import Beat, Service
 from managers.runtime.state_manager import StateManager
 from managers.runtime.steady_clock import SteadyClock
-from managers.state.commands import Join
-from managers.state.members import session_after
+from managers.state.machine import StateMachine
+from managers.state.members import EXTERNAL_SYNC_LEADER, session_after
 from managers.state.ports import Launcher
 from managers.state.proposer import Proposer
-from p2p.consensus.following import NoVoterError
+from p2p.backup.external_sync import ExternalSync
 from p2p.exchange.exchange import Exchange
-from p2p.membership.addresses import own_addresses, published, raft_address, strangers
+from p2p.membership.addresses import own_addresses, strangers
+from p2p.membership.admission import Admission, contacts_in
 from p2p.membership.adoption import FACT, adopt
-from p2p.membership.bootstrap import Entry, EntryKind
-from p2p.membership.kept import kept_contacts, kept_reached
+from p2p.membership.bootstrap import Contact
+from p2p.membership.event_seal import EventSeal
+from p2p.membership.event_spread import EventSpread
+from p2p.membership.heartbeat import Clocks, Heartbeat
+from p2p.membership.kept import add_reached, keep_contacts
+from p2p.membership.member_orders import MemberOrders
 from p2p.membership.membership_watch import refuse_removed
 from p2p.membership.peer_calls import ProofCalls
-from p2p.membership.resting import FOLLOWS_FACT, GUEST_FACT, NAME_FACT
+from p2p.membership.peer_watch import PeerWatch
+from p2p.membership.removal import Removal
+from p2p.membership.resting import GUEST_FACT, NAME_FACT
+from p2p.membership.state_check import StateCheck
+from p2p.membership.state_dangers import state_dangers
 from p2p.membership.twin import last_addresses, refuse_twin
-from p2p.net.node_key import NodeKey, node_key
-from p2p.node.cluster_link import ClusterLink
+from p2p.membership.voter_view import VoterView
+from p2p.membership.whereabouts import LOOK_S, LOOK_TIMEOUT_S, Whereabouts
+from p2p.net.node_key import node_key
+from p2p.node.cluster_link import ClusterLink, wall
 from p2p.node.data_folder import (
     NOT_ALONE,
     ConsensusMode,
     NodeBasics,
-    has_local_log,
     kind_of,
     named_as_before,
     owned,
 )
-from p2p.node.mesh import Mesh
-from p2p.node.voter_sync import ClusterEngine
+from p2p.node.joining import ID_BYTES, Arrive, linked, own_record
+from p2p.node.member_life import MemberLife
+from p2p.node.own_report import OwnReport
+from p2p.node.path_watch import PathWatch
+from p2p.node.voter_checks import VoterChecks
+from p2p.node.voter_sync import VoterSync
+from p2p.rental.keys import keys_of
+from p2p.rental.lost_cluster import lost_cluster_services
+from p2p.rental.renting import Renting
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import prepare_folder
 
-ID_BYTES = 16  # of the random id of a new cluster
-
-Arrive = Callable[[NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[Entry]]
-
-
-class Node:
-    """The parts of a running node."""
-
-    def __init__(
-        self, basics: NodeBasics, link: ClusterLink, run: NodeRun, launcher: Launcher, duty: frozenset[str] = EVERYTHING
-    ) -> None:
-        settings, folder = basics.settings, basics.folder
-        self.basics = basics
-        self.link = link
-        gossip = link.gossip(run.own.session)
-        self.local = node = LocalNode(settings, folder, run, link.consensus, launcher, gossip, link.breaker)
-        downloads = NetIntake(folder, run.clock, is_read=lambda sha256: is_vouched(node.state, sha256))
-        self.exchange = Exchange(node, link.calls, downloads.admit)
-        node.report_listeners.append(self.exchange.runs.on_report)
-        self.pipeline = Pipeline(node, self.exchange, duty)
-        self.mesh = Mesh(basics, link, gossip, self.exchange, self.pipeline)
-        link.on_moved(self.pipeline.wake_controllers)  # so that the winner of an election claims leadership at once
+VOTING_S = 1.0  # between two checks of who should vote
+VOTING_TIMEOUT_S = 60.0  # for one check, which may start a Raft process and write to the disk
+CONTACTS_S = 10.0  # between two updates of the contacts that are stored for the next start
 
 
 @asynccontextmanager
@@ -90,15 +89,21 @@ async def whole_node(
     duty: frozenset[str] = EVERYTHING,
     arrive: Arrive | None = None,
     tls: ssl.SSLContext | None = None,
-) -> AsyncIterator[Node]:
+    paths: PathWatch | None = None,
+) -> AsyncIterator["Node"]:
     """Run a node without its HTTP server until the block ends. With a new folder it is a single-node cluster.
 
     `duty` (managers/pipeline.py) is what it does without being asked; a node of a larger cluster leaves nothing out.
     `arrive` is called to join a cluster if the node has no log, but peers. `tls`: for calls to other nodes over https;
-    None: plain HTTP. Raises the RingriftError with which the node or the block fails.
+    None: plain HTTP. `paths` has run since before the node joined. Raises the RingriftError with which the node or the
+    block fails.
     """
     try:
-        async with _node(settings, duty, arrive, tls) as node:
+        async with (
+            opened(settings, duty, tls) as (basics, kind, cluster_id),
+            linked(basics, kind, cluster_id, arrive) as link,
+            working(link, duty, paths) as node,
+        ):
             yield node
     except BaseExceptionGroup as group:
         error = expected(group)
@@ -108,10 +113,10 @@ async def whole_node(
 
 
 @asynccontextmanager
-async def _node(
-    settings: Settings, duty: frozenset[str], arrive: Arrive | None, tls: ssl.SSLContext | None
-) -> AsyncIterator[Node]:
-    """Run a node; the errors of its tasks are raised in exception groups."""
+async def opened(
+    settings: Settings, duty: frozenset[str], tls: ssl.SSLContext | None
+) -> AsyncIterator[tuple[NodeBasics, ConsensusMode, str]]:
+    """Lock the data folder until the block ends; also yields how the node last took part, and in which cluster."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     await asyncio.to_thread(prepare_folder, folder.root)
     async with owned(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
@@ -123,45 +128,15 @@ async def _node(
         settings = named_as_before(settings, known.get(NAME_FACT))
         key, is_guest = await asyncio.to_thread(node_key, folder.root), bool(known.get(GUEST_FACT))
         await refuse_twin(last_addresses(known), key.text, ProofCalls(tls), folder.root)
-        basics = NodeBasics(settings, folder, state_manager, key, tls, is_guest)
-        async with (
-            linked(basics, kind, str(known.get(FACT) or ""), arrive) as link,
-            working(basics, link, duty) as node,
-        ):
-            yield node
+        yield NodeBasics(settings, folder, state_manager, key, tls, is_guest), kind, str(known.get(FACT) or "")
 
 
 @asynccontextmanager
-async def linked(
-    basics: NodeBasics, kind: ConsensusMode, cluster_id: str, arrive: Arrive | None
-) -> AsyncIterator[ClusterLink]:
-    """Take part in the cluster until the block ends, after joining one if the node has to.
-
-    If a member admits the node, but no voter then sends it the state, it joins again.
-    """
-    contacts = await kept_contacts(basics.kept) if basics.is_guest else ()
-    hindered = ""
-    async with AsyncExitStack() as stack:
-        while True:
-            joins = arrive if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
-            if joins is not None:
-                entry = await join(basics, joins, hindered)
-                kind = ConsensusMode.ALONE if entry.kind is EntryKind.FOUNDER else ConsensusMode.FOLLOWER
-                cluster_id, contacts = entry.cluster_id, entry.contacts
-            link = ClusterLink(basics, BEGINNINGS[kind], cluster_id, contacts)
-            try:
-                await stack.enter_async_context(link.running())
-                break
-            except NoVoterError as error:
-                if joins is None:
-                    raise
-                hindered = str(error)
-        yield link
-
-
-@asynccontextmanager
-async def working(basics: NodeBasics, link: ClusterLink, duty: frozenset[str]) -> AsyncIterator[Node]:
+async def working(link: ClusterLink, duty: frozenset[str], paths: PathWatch | None) -> AsyncIterator["Node"]:
     """Run the parts of a node above its link until the block ends; a cluster of one gets its id first."""
+    if paths is not None:
+        paths.follow(link)
+    basics = link.basics
     settings, folder, consensus = basics.settings, basics.folder, link.consensus
     name, state, clock = settings.node.node_id, consensus.state, SteadyClock(at_least=consensus.state.now)
     own = await own_record(basics, session_after(state.members, name, clock()))
@@ -175,56 +150,127 @@ async def working(basics: NodeBasics, link: ClusterLink, duty: frozenset[str]) -
             founder = Proposer(consensus, f"{name}/{own.session}/FOUND", clock)
             await adopt(consensus, basics.kept, founder, folder, link.cluster_id or secrets.token_hex(ID_BYTES))
         await basics.kept.save_state({NAME_FACT: name})
-        node = Node(basics, link, NodeRun(own, clock, router), launcher, duty)
+        node = Node(link, NodeRun(own, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.kept.load_state())
         async with node.pipeline:
             yield node
 
 
-# ---- joining a cluster ----
+class Node:
+    """The parts of a node; constructing them starts nothing."""
 
-BEGINNINGS: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
-    ConsensusMode.ALONE: ClusterLink.alone,
-    ConsensusMode.VOTER: ClusterLink.voter,
-    ConsensusMode.FOLLOWER: ClusterLink.follower,
-}
+    def __init__(
+        self, link: ClusterLink, run: NodeRun, launcher: Launcher, duty: frozenset[str], paths: PathWatch | None = None
+    ) -> None:
+        basics, consensus, calls = link.basics, link.consensus, link.calls
+        settings, folder, name = basics.settings, basics.folder, basics.settings.node.node_id
+        self.link, self._paths = link, paths
 
+        # this node, and what it knows of the others
+        self.gossip = link.gossip(run.own.session)
+        self.local = local = LocalNode(settings, folder, run, consensus, launcher, self.gossip, link.breaker)
+        self.voters = VoterView(local, consensus, calls, time.monotonic)
 
-def must_join(basics: NodeBasics, kind: ConsensusMode, cluster_id: str) -> bool:
-    """Whether a node has to join a cluster before it can start; reads the disk."""
-    node = basics.settings.node
-    new = kind is ConsensusMode.ALONE and not cluster_id and not has_local_log(basics.folder)
-    follows = kind is ConsensusMode.FOLLOWER and not basics.is_guest
-    return follows or (new and bool(strangers(node.peers, own_addresses(node))))
+        # files between nodes, and the learning loop that works on them
+        downloads = NetIntake(folder, run.clock, is_read=lambda sha256: is_vouched(local.state, sha256))
+        self.exchange = exchange = Exchange(local, calls, downloads.admit)
+        self.pipeline = pipeline = Pipeline(local, exchange, duty)
 
+        # what it tells the others
+        self._report = report = OwnReport(pipeline, exchange, time.monotonic)
+        self._heartbeat = Heartbeat(
+            name, calls, consensus, report.heartbeat, Clocks(wall, time.monotonic), settings.jobs.lease_seconds,
+            hear=lambda *answer: local.membership.hear_leader(local.state, *answer), is_calm=report.is_calm,
+        )  # fmt: skip
+        self.event_spread = EventSpread(run.router, calls, self.gossip, local, EventSeal(name, basics.key, local), wall)
 
-async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> Entry:
-    """Join or found a cluster; `hindered`: why the last attempt failed."""
-    settings, kept = basics.settings, basics.kept
-    resources = ResourceWatch(settings, basics.folder.root, own_probe())
+        # members: how they come in, where they are reached, how they pause and leave
+        self.admission = Admission(local, self.voters, wall, time.monotonic)
+        keep = partial(add_reached, basics.kept)
+        self.whereabouts = Whereabouts(settings.node, basics.key.text, calls, local, keep, link.relays)
+        self.life = MemberLife(link, pipeline, exchange, self._heartbeat, self.whereabouts)
+        self.orders = MemberOrders(local, self.voters, exchange, calls)
+        self._peers = strangers(settings.node.peers, own_addresses(settings.node))
+        self.peer_watch = PeerWatch(name, self._peers, local)
 
-    async def record(session: int) -> Join:
-        return await asyncio.to_thread(join_of, settings, resources, await own_record(basics, session))
+        # voters: who votes, how they are, and whether the state here is theirs
+        self._voter_sync = VoterSync(local, link, Removal(name, calls, self.voters, link.learn, time.monotonic))
+        self._voter_checks = VoterChecks(local, calls, consensus, self._heartbeat)
+        self.state_check = StateCheck(name, consensus, calls, StateMachine().dump, time.monotonic)
+        self._kept_contacts: tuple[Contact, ...] = ()
 
-    entry = await arrive(settings.node, kept, basics.key, record, hindered)
-    if entry.kind is not EntryKind.FOUNDER:
-        await kept.save_state({FACT: entry.cluster_id, FOLLOWS_FACT: True})
-    return entry
+        # rented machines and backups
+        self.renting = Renting(local, self.orders, keys_of(process_environment()) if duty == EVERYTHING else {}, calls)
+        role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
+        targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
+        self._backups = tuple(ExternalSync(folder.root, it, hours, role, run.clock) for it in targets)
 
+        # what must not wait for the next pass of a service
+        link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
+        report.wakes(self._heartbeat.wake)
+        local.report_listeners.append(exchange.runs.on_report)
+        if settings.node.spot:  # it may be gone before SHARD_SYNC looks
+            local.report_listeners.append(exchange.new_shards.on_report)
 
-async def own_record(basics: NodeBasics, session: int) -> OwnRecord:
-    """What this node says of itself in a session; its addresses are those at which others have reached it."""
-    node = basics.settings.node
-    addresses = published(node, await kept_reached(basics.kept))
-    return OwnRecord(
-        session=session,
-        public_key=basics.key.text,
-        addresses=addresses,
-        raft_address="" if basics.is_guest else raft_address(node, addresses),
-        spot=node.spot or basics.is_guest,
-        protocol=PRESENT.protocol,
-        rules=PRESENT.rules,
-    )
+    @property
+    def services(self) -> tuple[Service, ...]:
+        """The services besides those of the pipeline; they need the node's HTTP server, so NodeServer runs them."""
+        gossip = Service(name="GOSSIP", run=partial(self.gossip.run, self._report.description))
+        return (
+            Service(name="VOTERS", run=self._vote, progress_s=2 * VOTING_TIMEOUT_S),
+            Service(name="CONTACTS", run=self._keep_contacts, progress_s=10 * CONTACTS_S),
+            Service(name="HEARTBEAT", run=self._heartbeat.run),
+            Service(name="ADDRESSES", run=self._check_addresses, progress_s=2 * LOOK_TIMEOUT_S),
+            Service(name="RELAYS", run=lambda _: self.link.relays.run(self.whereabouts.needs_relays)),
+            *([gossip] if self.local.settings.node.swim_enabled else []),
+            Service(name="EVENT_SPREAD", run=self.event_spread.run),
+            self.life.service,
+            *self.exchange.services,
+            *self.renting.services,
+            *lost_cluster_services(process_environment(), self.local, self.life.hand_over),
+            *(it.service for it in self._backups),
+        )
+
+    @property
+    def remarks(self) -> tuple[str, ...]:
+        """Present problems that a person should fix."""
+        backups = (remark for it in self._backups for remark in it.remarks)
+        return (*self.peer_watch.remarks, *self.whereabouts.remarks, *self.gossip.remarks, *backups)
+
+    @property
+    def warnings(self) -> tuple[Finding, ...]:
+        """Present problems that also count for the health and the advice."""
+        return (*(() if self._paths is None else self._paths.findings(self.local.name)), *self.peer_watch.findings)
+
+    async def _vote(self, beat: Beat) -> None:
+        async def look() -> None:
+            local = self.local
+            self.voters.update()
+            self._voter_checks.judge()
+            local.status.dangers = tuple(state_dangers(local.state, local.name, self.voters.copies, self._peers))
+            await self._voter_sync.reconcile()
+
+        await every(VOTING_S, look, timeout_s=VOTING_TIMEOUT_S, beat=beat)
+
+    async def _keep_contacts(self, beat: Beat) -> None:
+        """Store which nodes to contact at the next start: the voters, or the leader if there are none."""
+
+        async def look() -> None:
+            found = tuple(it for it in contacts_in(self.local.state) if it.node != self.local.name)
+            if found and found != self._kept_contacts:
+                await keep_contacts(self.link.basics.kept, found)
+                self._kept_contacts = found
+
+        await every(CONTACTS_S, look, timeout_s=VOTING_TIMEOUT_S, beat=beat)
+
+    async def _check_addresses(self, beat: Beat) -> None:
+        async def look() -> None:
+            await self.link.finder.find(self.voters.missing)
+            await self.whereabouts.check()
+            await self._voter_checks.check()
+            await self.state_check.look()
+
+        await every(LOOK_S, look, timeout_s=LOOK_TIMEOUT_S, beat=beat)
 
 
 def expected(group: BaseExceptionGroup[BaseException]) -> RingriftError | None:

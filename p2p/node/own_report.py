@@ -12,6 +12,7 @@ from managers.runtime.health import health_of
 from managers.state.jobs import Job
 from managers.state.members import nodes_in
 from managers.state.ports import Report
+from p2p.exchange.exchange import Exchange
 from p2p.gossip.member import ADDRESSES_MAX, Description, Health, Reach
 from p2p.membership.heartbeat import HeartbeatTimes
 
@@ -21,11 +22,10 @@ ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, be
 class OwnReport:
     """Makes the content of a node's gossip record and of its heartbeats."""
 
-    def __init__(self, pipeline: Pipeline, root: Callable[[], str], monotonic: Callable[[], float]) -> None:
-        """`root`: of the manifest of this node's files, in hex."""
+    def __init__(self, pipeline: Pipeline, exchange: Exchange, monotonic: Callable[[], float]) -> None:
         self._pipeline = pipeline
         self._node = pipeline.node
-        self._root = root
+        self._exchange = exchange
         self._monotonic = monotonic
         self._sent, self._sent_at = b"", 0.0
 
@@ -57,7 +57,7 @@ class OwnReport:
         """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""
         if is_large(self._node.state):
             return b""
-        root, now = bytes.fromhex(self._root()), self._monotonic()
+        root, now = bytes.fromhex(self._exchange.root), self._monotonic()
         if root != self._sent and now - self._sent_at >= ROOT_CHANGE_S * len(self._node.state.members):
             self._sent, self._sent_at = root, now
         return self._sent

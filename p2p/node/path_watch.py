@@ -7,7 +7,7 @@ its peers at the start, any node after a call to it has failed, and otherwise on
 import asyncio
 import logging
 import ssl
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
+from collections.abc import AsyncIterator, Collection, Iterable
 from contextlib import asynccontextmanager
 
 from managers.runtime.every import every
@@ -15,6 +15,7 @@ from managers.runtime.finding import Finding
 from managers.runtime.task_group import leave_group
 from p2p.net.path_probe import LEAST_BYTES, PacketLoss, PathProbe
 from p2p.net.segments import LIMITS
+from p2p.node.cluster_link import ClusterLink
 
 ROUND_S = 15.0
 ROUND_TIMEOUT_S = 3600.0  # each probe has its own limit
@@ -32,8 +33,7 @@ class PathWatch:
     def __init__(self, peers: Iterable[str], tls: ssl.SSLContext | None) -> None:
         """`peers` are the addresses that are known before the node is in a cluster."""
         self.peers = set(peers)
-        self.members: Callable[[], Mapping[str, str]] = dict  # the names of other nodes, by address
-        self.failed: Callable[[], Collection[str]] = tuple  # the nodes to which calls have failed since it was asked
+        self._link: ClusterLink | None = None
         self._tls = tls
         self._probed: dict[str, int] = {}  # the round in which each address was last probed
         self._round = 0
@@ -51,6 +51,21 @@ class PathWatch:
             task.cancel()
             LIMITS.reset(before)
             await leave_group(group, None)
+
+    def follow(self, link: ClusterLink) -> None:
+        """From now on also watch the paths to the members of the cluster that the node has entered."""
+        self._link = link
+
+    def members(self) -> dict[str, str]:
+        """The names of the other members, by the first address of each."""
+        if self._link is None:
+            return {}
+        own, members = self._link.basics.settings.node.node_id, self._link.state.members.values()
+        return {it.addresses[0]: it.node for it in members if it.addresses and it.node != own}
+
+    def failed(self) -> Collection[str]:
+        """The nodes to which calls have failed since this was last asked."""
+        return () if self._link is None else self._link.calls.take_failed()
 
     def findings(self, node: str) -> tuple[Finding, ...]:
         """What is wrong with the paths from this node, whose name is `node`."""

@@ -37,8 +37,8 @@ from p2p.net.node_client import NotRunning
 from p2p.net.node_errors import NodeRefusal
 from p2p.node.coordination_log import logging_to
 from p2p.node.data_folder import opened_state
+from p2p.node.node_server import log
 from p2p.node.orchestrator import whole_node
-from p2p.node.running import log
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, existing_net, expert_net, player_name
 from ringrift_core.registry.admission import admit, admit_read

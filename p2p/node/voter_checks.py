@@ -9,7 +9,7 @@ import math
 import time
 from collections.abc import Callable, Collection, Sequence, Set
 
-from managers.cluster.membership import Membership
+from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, Result
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import Calls, FollowingConsensus
@@ -32,23 +32,19 @@ class VoterChecks:
 
     def __init__(
         self,
-        node: str,
+        local: LocalNode,
         calls: Calls,
         consensus: ConsensusSwitch[ClusterState, Result],
-        others: Membership,
         heartbeat: Heartbeat,
-        leads: Callable[[], bool],
-        lease_s: float,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._node = node
+        self._local = local
+        self._node = local.name
         self._calls = calls
         self._consensus = consensus
-        self._others = others
+        self._others = local.membership
         self._heartbeat = heartbeat
-        self._leads = leads
-        self._lease_s = lease_s
-        self.publish_outdated: Callable[[str, str], None] = lambda _node, _why: None  # for voters that had to catch up
+        self._lease_s = local.settings.jobs.lease_seconds
         self._published: Set[str] = set()
         self._monotonic = monotonic
         self._leads_since: float | None = None
@@ -60,13 +56,13 @@ class VoterChecks:
 
         After it has given up the leadership it should not until the next leader accepts its heartbeat.
         """
-        leads, engine = self._leads(), self._consensus.engine
+        leads, engine = self._local.leads, self._consensus.engine
         if leads != (self._leads_since is not None):
             self._leads_since = self._monotonic() if leads else None
             self._others.troubles, self._is_outvoted = {}, False
         outdated = self._outdated_nodes()
         for node in outdated.keys() - self._published:
-            self.publish_outdated(node, outdated[node])
+            self._local.events.publish_replaced(node, outdated[node])
         self._published = outdated.keys()
         if not isinstance(engine, RaftConsensus):
             return
@@ -97,7 +93,7 @@ class VoterChecks:
     async def check(self) -> None:
         """Find out what is wrong with nodes: on the leader with all, else with this one."""
         trouble = self._heartbeat.trouble
-        if self._leads():
+        if self._local.leads:
             self._others.troubles = await self._ask_voters()
         else:
             found = (

@@ -8,70 +8,36 @@ node that should no longer vote becomes a follower.
 import asyncio
 import logging
 import shutil
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Protocol
 
 from managers.deciders.voter_policy import next_voters
+from managers.local_node import LocalNode
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.members import LEADER
-from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.effects import VoterStatus
 from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.addresses import raft_addresses
 from p2p.membership.removal import Removal
-from p2p.membership.voter_view import Chooser
+from p2p.membership.resting import FOLLOWS_FACT
 from p2p.net.node_key import decode_base64url
+from p2p.node.cluster_link import ClusterLink
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.storage import sync_folder
 
-ClusterEngine = ConsensusEngine[ClusterState, Result]
-
 logger = logging.getLogger(__name__)
-
-
-class ConsensusFactory(Protocol):
-    """Creates each kind of consensus that a node can change to (p2p/node/cluster_link.py)."""
-
-    def founder(self, version: int, state: ClusterState) -> ClusterEngine:
-        """Create the first voter of a new Raft group, which starts with the state of a single-node cluster."""
-
-    def joiner(self, version: int, state: ClusterState) -> ClusterEngine:
-        """Create a Raft voter with an empty log, which the leader adds to its group."""
-
-    def follower(self, version: int, state: ClusterState) -> ClusterEngine:
-        """Create a follower, which does not vote."""
 
 
 class VoterSync:
     """Keeps a node's consensus, and the Raft group that it leads, in line with the state; call `reconcile` often."""
 
-    def __init__(
-        self,
-        consensus: ConsensusSwitch[ClusterState, Result],
-        node: str,
-        factory: ConsensusFactory,
-        folder: NodeFolder,
-        chooser: Chooser,
-        follows: Callable[[], Awaitable[None]],
-        removal: Removal,
-        moved_addresses: Callable[[], Mapping[str, str]] = dict,
-    ) -> None:
-        """`follows` stores that this node is a follower, for its next start.
-
-        `moved_addresses` gives the new addresses of nodes that have moved since their member records were written.
-        """
-        self._consensus = consensus
-        self._node = node
-        self._factory = factory
-        self._folder = folder
-        self._chooser = chooser
-        self._follows = follows
+    def __init__(self, local: LocalNode, link: ClusterLink, removal: Removal) -> None:
+        self._local, self._node, self._folder = local, local.name, local.folder
+        self._link, self._consensus = link, link.consensus
         self._removal = removal
-        self._moved_addresses = moved_addresses
         self._sent_peers: tuple[RaftPeer, ...] = ()
         self._last_problem = ""
 
@@ -85,7 +51,7 @@ class VoterSync:
             left_out = not chosen and status is not None and self._node not in status.voters
             if left_out or await self._removed(status, state):
                 await self._follow()
-            elif self._chooser.leads():
+            elif self._local.leads:
                 await self._change_group(engine, state)
         elif state.voters and isinstance(engine, LocalConsensus):  # even if it is to leave the group at once
             await self._found()
@@ -103,7 +69,7 @@ class VoterSync:
         known = () if engine.voter_status is None else engine.voter_status.voters
         leader = state.roles.get(LEADER)  # it may add this node to the group only to leave it then
         adding = () if leader is None else (leader.node,)
-        peers = peers_of(state, {*known, *state.voters, *adding} - {self._node}, self._moved_addresses())
+        peers = peers_of(state, {*known, *state.voters, *adding} - {self._node}, self._link.moved_addresses())
         if peers != self._sent_peers:
             engine.peers(peers)
             self._sent_peers = peers
@@ -120,7 +86,7 @@ class VoterSync:
                 logger.info("voters: adding %s", node)
             for node in present - after:
                 await self._leave_out(engine, node)
-            if after == present and (better := self._chooser.better_leader()) in heard & present:
+            if after == present and (better := self._local.status.better_leader) in heard & present:
                 await engine.transfer(better)
                 logger.info("voters: transferring leadership to %s, because this node is a spot instance", better)
             self._last_problem = ""
@@ -138,22 +104,22 @@ class VoterSync:
 
     async def _found(self) -> None:
         await asyncio.to_thread(remove_group, self._folder)
-        await self._consensus.change(self._factory.founder, self._forget_log)
+        await self._consensus.change(self._link.founder, self._forget_log)
         self._sent_peers = ()
         logger.info("voters: this single-node cluster is switching to Raft")
 
     async def _join(self) -> None:
         await asyncio.to_thread(remove_group, self._folder)
-        await self._consensus.change(self._factory.joiner, self._forget_log)
+        await self._consensus.change(self._link.joiner, self._forget_log)
         self._sent_peers = ()
         logger.info("voters: this node is starting with an empty log and waiting for the leader to add it")
 
     async def _follow(self) -> None:
         async def ready() -> None:
-            await self._follows()
+            await self._link.basics.kept.save_state({FOLLOWS_FACT: True})  # for the next start
             await asyncio.to_thread(remove_group, self._folder)
 
-        await self._consensus.change(self._factory.follower, ready)
+        await self._consensus.change(self._link.follower, ready)
         self._consensus.remark = ""
         logger.info("voters: this node is no longer a voter; it now gets the cluster state from the voters")
 

@@ -10,6 +10,7 @@ from collections.abc import Callable
 import aiohttp
 
 from managers.report.notices import Notice, Notices
+from managers.report.status_board import StatusBoard
 from managers.report.status_records import Status
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
@@ -28,11 +29,11 @@ class Webhook:
     """Sends the messages of one node."""
 
     def __init__(
-        self, url: str, status: Callable[[], Status], link: Callable[[], str], pauses_s: tuple[float, ...] = PAUSES_S
+        self, url: str, board: StatusBoard, link: Callable[[], str], pauses_s: tuple[float, ...] = PAUSES_S
     ) -> None:
         """`link` gives the URL at which people reach this node, "" if there is none."""
         self._url = url
-        self._status = status
+        self._board = board
         self._link = link
         self._pauses_s = pauses_s
         self._notices = Notices()
@@ -50,7 +51,7 @@ class Webhook:
         async with session as http:
 
             async def look() -> None:
-                status = self._status()
+                status = self._board.status
                 for notice in self._notices.due(status):
                     await self._send(http, status, notice)
 

@@ -10,7 +10,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping
 
-from managers.cluster.observation import Observation
+from managers.local_node import LocalNode
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.members import is_guest
@@ -43,21 +43,17 @@ class LostCluster:
     def __init__(
         self,
         environment: Mapping[str, str],
-        observations: Callable[[], Mapping[str, Observation]],
-        trouble: Callable[[], str],
+        node: LocalNode,
         hand_over: Callable[[asyncio.Event], Awaitable[None]],
         monotonic: Callable[[], float] = time.monotonic,
         end_machine: Callable[[Mapping[str, str]], str] = end,
     ) -> None:
-        """`observations`: of the other members by gossip, which may be off; `trouble`: why no voter answers, or "".
-
-        `hand_over` passes the node's files on if any other node is online.
+        """`hand_over` passes the node's files on if any other node is online.
 
         `end_machine` returns why that was impossible, "" if it worked.
         """
         self._environment = environment
-        self._observations = observations
-        self._trouble = trouble
+        self._node = node
         self._hand_over = hand_over
         self._monotonic = monotonic
         self._end_machine = end_machine
@@ -70,8 +66,9 @@ class LostCluster:
 
     async def check(self) -> None:
         """Shut down the machine if it is time; after a failure the next check tries again."""
-        gossip = any(it.is_heard and not is_guest(node) for node, it in self._observations().items())
-        hears = gossip or not self._trouble()
+        observed = self._node.membership.gossip.observations()  # empty if gossip is off
+        gossip = any(it.is_heard and not is_guest(node) for node, it in observed.items())
+        hears = gossip or not self._node.consensus.write_problem
         self._loneliness.update(self._monotonic(), hears=hears)
         if self._loneliness.seconds < self._limit_s:
             return
@@ -85,12 +82,11 @@ class LostCluster:
 
 def lost_cluster_services(
     environment: Mapping[str, str],
-    observations: Callable[[], Mapping[str, Observation]],
-    trouble: Callable[[], str],
+    node: LocalNode,
     hand_over: Callable[[asyncio.Event], Awaitable[None]],
 ) -> tuple[Service, ...]:
     """The service for a rented machine that can end itself; none elsewhere."""
     if not (environment.get(LOST_MINUTES) and provider_of(environment)):
         return ()
-    guard = LostCluster(environment, observations, trouble, hand_over)
+    guard = LostCluster(environment, node, hand_over)
     return (Service(name="LOST_CLUSTER", run=guard.run, progress_s=LOOK_TIMEOUT_S),)

@@ -4,18 +4,18 @@ Rented machines join as guests, each with its own token: they compute, and never
 everything on them, so the cluster token never goes there.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import dataclass
 
 from managers.deciders.dispatcher import FILLERS
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView, RentedNode
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Drain
 from managers.state.jobs import JobStatus
 from managers.state.members import RENTER, Member, is_guest, is_invitation
+from p2p.membership.admission import contacts_in
 from p2p.membership.bootstrap import Contact
 from p2p.membership.invitation import invite
 from p2p.membership.member_orders import MemberOrders
@@ -33,36 +33,25 @@ ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its pu
 NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterTools:
-    """The parts of a node that renting uses."""
-
-    node: LocalNode
-    write: Callable[[Body], Awaitable[Result]]  # StorageError while the cluster has no majority
-    contacts: Callable[[], Iterable[Contact]]  # where new nodes reach the cluster
-    orders: MemberOrders
-
-
 class OwnCluster:
     """The cluster of one node; a `RentingCluster`."""
 
-    def __init__(self, tools: ClusterTools, apis: Collection[str], package: Package | None) -> None:
+    def __init__(self, node: LocalNode, orders: MemberOrders, apis: Collection[str], package: Package | None) -> None:
         """`apis`: the URLs of the providers that this node has keys for; `package`: the one that it serves."""
-        self._tools = tools
+        self._node = node
+        self._orders = orders
         self._apis = apis
         self._package = package
-        self._training = TrainingCoordinator(tools.node.settings)
+        self._training = TrainingCoordinator(node.settings)
 
     def may_rent(self) -> bool:
         """Whether this node has the role, and will have it while an order is carried out."""
-        role = self._tools.node.state.roles.get(RENTER)
-        return (
-            role is not None and role.node == self._tools.node.name and role.until - self._tools.node.clock() > ORDER_S
-        )
+        role = self._node.state.roles.get(RENTER)
+        return role is not None and role.node == self._node.name and role.until - self._node.clock() > ORDER_S
 
     def view(self) -> ClusterView:
         """The nodes of rented machines, and whether there is work for more."""
-        state, silent = self._tools.node.state, self._tools.node.silent
+        state, silent = self._node.state, self._node.silent
         guests = (it for it in state.members.values() if is_guest(it.node) and not is_invitation(it))
         reigns = (it.reigns[-1] for it in state.learners.values() if it.reigns)
         return ClusterView(
@@ -76,13 +65,13 @@ class OwnCluster:
         """The name of a new node, and the token with which it can join."""
         if why := self._obstacle():
             raise RingriftError(why)
-        record, token = invite(self._tools.node.state, self._contacts(), self._tools.node.clock() + for_s, rented=True)
+        record, token = invite(self._node.state, self._contacts(), self._node.clock() + for_s, rented=True)
         await self._do(record)
         return record.node, token
 
     async def drain(self, node: str) -> bool:
         """Give a node no new jobs and have others copy its files; True when that is done."""
-        return (await self._tools.orders.drain(node)).done
+        return (await self._orders.drain(node)).done
 
     async def resume(self, node: str) -> None:
         """Give a node jobs again that was draining."""
@@ -91,35 +80,35 @@ class OwnCluster:
     async def forget(self, node: str) -> None:
         """Remove a node that is gone, or has never come."""
         with suppress(RequestError):  # it is not a member
-            await self._tools.orders.remove(node)
+            await self._orders.remove(node)
 
     @property
     def source(self) -> str:
         """The URL from which rented machines download RingRift; "" if there is none."""
-        if (chosen := self._tools.node.settings.rental.source) is not None:
+        if (chosen := self._node.settings.rental.source) is not None:
             return chosen
-        own = self._tools.node.state.members.get(self._tools.node.name)
+        own = self._node.state.members.get(self._node.name)
         addresses = [it for it in (() if own is None else own.addresses) if is_reached(it, self._apis)]
         if not addresses or self._package is None:
             return ""
         return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
 
     def _contacts(self) -> tuple[Contact, ...]:
-        return tuple(it for it in self._tools.contacts() if is_reached(it.address, self._apis))[:CONTACTS_MAX]
+        return tuple(it for it in contacts_in(self._node.state) if is_reached(it.address, self._apis))[:CONTACTS_MAX]
 
     def _obstacle(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
-        if self._tools.node.settings.node.tls_cert is not None:
+        if self._node.settings.node.tls_cert is not None:
             return NO_TLS
         if not self._contacts():
-            known = ", ".join(it.address for it in self._tools.contacts())
+            known = ", ".join(it.address for it in contacts_in(self._node.state))
             return f"no rented machine could reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
         if not self.source:
             return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")
         return ""
 
     async def _do(self, body: Body) -> None:
-        answer = await self._tools.write(body)
+        answer = await self._node.write(body)
         if not answer.accepted:
             raise RingriftError(f"{body.kind} was refused: {answer.reason}")
 
@@ -132,7 +121,7 @@ class OwnCluster:
         waiting = sum(state.now - max(it.queued_at, it.not_before) > WAITED_S for it in queued)
         if waiting:
             return f"{waiting} jobs are waiting for a free machine"
-        for game in self._tools.node.settings.games:
+        for game in self._node.settings.games:
             least, since = self._training.games_wanted(state.learner(game))
             if since < least:
                 return f"the next {game} training run is waiting for {least - since} more games"

@@ -10,12 +10,12 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
-from pathlib import Path
 from typing import Any, Self
 
 from pydantic import ValidationError
 
 from config.rental import MachineRequest, RentalSettings
+from managers.local_node import LocalNode
 from managers.rental.costs import BudgetForm, Costs, costs_of, is_proven_empty, ordered
 from managers.rental.ledger import Ledger
 from managers.rental.life_cycle import RoleGrant, taken_over
@@ -25,12 +25,13 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ClusterRole
 from managers.state.members import RENTER, RoleLease
 from p2p.consensus.following import Calls
+from p2p.membership.member_orders import MemberOrders
 from p2p.net.credentials import Token
 from p2p.net.node_calls import CallError
 from p2p.rental.accounts import URLS, open_account
 from p2p.rental.ledger_file import BYTES_MAX, LedgerFile
 from p2p.rental.order import machine_order
-from p2p.rental.own_cluster import ClusterTools, OwnCluster
+from p2p.rental.own_cluster import OwnCluster
 from p2p.rental.own_package import Package, own_package
 from p2p.rental.renter import LOOK_S, Renter
 from ringrift_core.errors import StorageError
@@ -47,17 +48,18 @@ Action = Callable[[], Awaitable[None]]
 class Renting:
     """The renting of one node; `async with` opens its accounts."""
 
-    def __init__(self, tools: ClusterTools, keys: Mapping[str, Token], path: Path, calls: Calls) -> None:
-        """`keys`: by provider; without one this node never rents. `path`: the file of the ledger."""
-        self._tools = tools
-        self._role = ClusterRole(RENTER, tools.node.name, tools.node.session, tools.node, tools.write, tools.node.clock)
+    def __init__(self, node: LocalNode, orders: MemberOrders, keys: Mapping[str, Token], calls: Calls) -> None:
+        """`keys`: by provider; without one this node never rents."""
+        self._node = node
+        self._orders = orders
+        self._role = ClusterRole(RENTER, node.name, node.session, node, node.write, node.clock)
         self._keys = keys
-        self._file = LedgerFile(path)
+        self._file = LedgerFile(node.folder.rental)
         self._calls = calls
-        self._settings: RentalSettings = tools.node.settings.rental
+        self._settings: RentalSettings = node.settings.rental
         self._stack = AsyncExitStack()
         self._providers: dict[str, Provider] = {}
-        self._kept = Ledger(cluster=tools.node.state.cluster_id[:8] or "0" * 8, node=tools.node.name)
+        self._kept = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
         self._wakes = set[asyncio.Event]()  # of the services, for orders of people
         self.renter: Renter | None = None  # while this node has the role
         self.package: Package | None = None  # that rented machines download from this node
@@ -71,7 +73,7 @@ class Renting:
             except StorageError as error:
                 logger.warning("%s", error)
         for name, key in self._keys.items():
-            account = open_account(name, key, self._tools.node.clock, self._url(name))
+            account = open_account(name, key, self._node.clock, self._url(name))
             self._providers[name] = await self._stack.enter_async_context(account)
         return self
 
@@ -135,7 +137,7 @@ class Renting:
         if why := await self._role.take():
             logger.warning("this node is not allowed to rent machines right now: %s", why)
             return
-        role = self._tools.node.state.roles[RENTER]
+        role = self._node.state.roles[RENTER]
         if self.renter is None or self.renter.ledger.grant != role.seq:  # a renewal keeps it
             self.renter = self._renter(role, before)
             logger.info("this node is now renting machines for the cluster")
@@ -143,13 +145,11 @@ class Renting:
 
     def _renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
         """What rents with the role that this node has just got; `before`: as it was until then."""
-        grant = RoleGrant(self._tools.node.name, role.seq, 0 if before is None else before.seq)
-        ledger = taken_over(
-            self._kept, grant, self._settings.plan, self._tools.node.clock(), self._settings.lag_seconds
-        )
-        cluster = OwnCluster(self._tools, [self._url(name) for name in self._keys], self.package)
+        grant = RoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
+        ledger = taken_over(self._kept, grant, self._settings.plan, self._node.clock(), self._settings.lag_seconds)
+        cluster = OwnCluster(self._node, self._orders, [self._url(name) for name in self._keys], self.package)
         order = partial(self._order, cluster)
-        return Renter(self._settings, self._providers, cluster, order, self._keep, self._tools.node.clock, ledger)
+        return Renter(self._settings, self._providers, cluster, order, self._keep, self._node.clock, ledger)
 
     def _order(self, cluster: OwnCluster, request: MachineRequest, name: str, token: str) -> MachineOrder:
         settings, url = self._settings, self._url(request.provider)
@@ -184,7 +184,7 @@ class Renting:
         except StorageError as error:
             logger.error("%s; shutting down all rented machines until a new budget is set", error)  # noqa: TRY400
             return self._kept.model_copy(
-                update={"settings_plan": self._settings.plan, "end_all_at": self._tools.node.clock()}
+                update={"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
             )
 
     async def _copy(self, node: str) -> None:
@@ -208,7 +208,7 @@ class Renting:
             raise StorageError(
                 "this node cannot rent machines right now: the cluster has not assigned the renter role to any node"
             )
-        self.renter.ledger = ordered(self.renter.ledger, form, self._tools.node.clock())
+        self.renter.ledger = ordered(self.renter.ledger, form, self._node.clock())
         await self.renter.store()
         self._wake()
 
@@ -229,4 +229,4 @@ class Renting:
         waits, would_rent = (
             ("no node is renting machines right now", ()) if renter is None else (renter.waits, renter.would_rent)
         )
-        return costs_of(ledger, waits, would_rent, self._tools.node.clock(), nothing_left=is_empty)
+        return costs_of(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)

@@ -12,15 +12,13 @@ import pytest
 from config.sections import NodeSettings
 from managers.cluster.versions import PRESENT, PROTOCOL
 from managers.runtime.state_manager import StateManager
-from managers.state.cluster_state import Result
-from managers.state.commands import Body, Found, Join
+from managers.state.commands import Found, Join
 from p2p.api.access import Access
 from p2p.api.cluster_join_api import cluster_join_handlers
 from p2p.api.cluster_reach_api import cluster_reach_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerParts, listening
 from p2p.doctor.peer_probe import peers_found
-from p2p.membership.admission import Admission, Host
 from p2p.membership.bootstrap import Entry, EntryKind
 from p2p.membership.kept import kept_reached
 from p2p.membership.peer_calls import ProofCalls
@@ -28,6 +26,7 @@ from p2p.membership.reach import ReachTrials
 from p2p.net.credentials import Credentials, Token
 from p2p.node.cluster_link import wall
 from p2p.node.joining import Arrival, come_in
+from tests.admitting import admission_of
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
 from tests.ports import free_port
@@ -66,16 +65,11 @@ async def reached(node: NodeSettings) -> tuple[str, ...] | None:
 
 async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, tries: bool = False) -> Commanded:
     """A member that lets others in, at its port; one of an earlier version does not try where they are reached."""
-    cluster, life = Commanded(), "f" * 16
+    cluster = Commanded()
     cluster.do(Found(cluster_id=cluster_id))
     cluster.do(Join(node=node.node_id, session=1, cores=1, public_key=key_of(node.node_id).text))
-
-    async def propose(body: Body) -> Result:
-        return cluster.ask(body)
-
-    host = Host(node.node_id, life, lambda: cluster.state, lambda: 3, propose, lambda: True, wall, time.monotonic)
     gate = access().gate(wall, time.monotonic)
-    handlers = cluster_join_handlers(Admission(host))
+    handlers = cluster_join_handlers(admission_of(cluster, node.node_id, wall))
     if tries:
         trials = ReachTrials(ProofCalls(), lambda _key: (), time.monotonic)
         handlers = {**handlers, **cluster_reach_handlers(key_of(node.node_id), trials)}

@@ -24,8 +24,9 @@ from p2p.api.access import Access
 from p2p.api.node_facade import NodeFacade
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials
+from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import whole_node
-from p2p.node.running import NodeServer, NodeWish
+from p2p.node.running import NodeWish, serve
 from p2p.node.stop import Stop
 from tests.e2e.blocked_loop import Watch, watched_calls
 
@@ -68,7 +69,7 @@ async def with_node(folder: Path, use: Callable[[int], Awaitable[None]]) -> None
     stop = Stop()
     async with whole_node(settings_in(folder)) as node:
         shell = NodeServer(node, Access(Credentials(), None, frozenset(), None), Silent(), {})
-        running = asyncio.create_task(shell.run(NodeWish(must_listen=True), stop))
+        running = asyncio.create_task(serve(shell, NodeWish(must_listen=True), stop))
         try:
             async with asyncio.timeout(UP_S):
                 while not shell.board.addresses and not running.done():  # noqa: ASYNC110 - there is no event for it

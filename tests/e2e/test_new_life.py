@@ -22,7 +22,7 @@ def test_the_next_record_of_a_node_names_where_it_was_reached(tmp_path: Path, mo
     records: dict[int, tuple[tuple[str, ...], str]] = {}  # addresses, by session
 
     async def look(whereabouts: Whereabouts) -> None:
-        own = whereabouts._state().members["here"]
+        own = whereabouts._source.state.members["here"]
         records[own.session] = own.addresses, own.raft_address
         if len(records) == 1:
             await whereabouts._act(own.addresses, (f"{ELSEWHERE}:{port}",), ())

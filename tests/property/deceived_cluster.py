@@ -38,20 +38,21 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, Found, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
-from p2p.api.cluster_watch_api import VoterContext, cluster_watch_handlers
+from p2p.api.cluster_watch_api import cluster_watch_handlers
 from p2p.api.gossip_api import gossip_handlers
 from p2p.api.guard import SENDER
-from p2p.api.heartbeat_api import LeaderContext, heartbeat_handlers
+from p2p.api.heartbeat_api import heartbeat_handlers
 from p2p.api.metrics import NodeCollector
 from p2p.api.request_metrics import NOTHING
 from p2p.api.routes import route_of
-from p2p.membership.admission import Admission, AdmissionRefused, Host, sealed
+from p2p.membership.admission import Admission, AdmissionRefused, sealed
 from p2p.membership.event_seal import EventSeal
 from p2p.membership.event_spread import EventSpread
+from p2p.membership.heartbeat import Clocks
 from p2p.net.errors import RequestError
-from p2p.net.member_keys import MemberKeys
 from p2p.net.node_calls import Unreachable
 from ringrift_core.errors import RulesError, StorageError
+from tests.lone_node import StandIn
 from tests.mesh_nodes import CLUSTER, key_of
 
 GAME = "hex8_2p"
@@ -148,18 +149,21 @@ class Leader:
         feed: Any = None
         gossip: Any = Unheard()
         membership, clock = self.membership, lambda: self.at
-        state = lambda: self.log.state  # noqa: E731
-        voter = VoterContext(consensus, feed, lambda: True, clock, clock)
-        leads = LeaderContext(
-            state, lambda: True, lambda *_: False, membership.hear_report, membership.summary, clock, clock
+        node: Any = StandIn(self.log, "v", consensus=consensus, clock=clock, leads=True, write=self._admit)
+        node.membership = SimpleNamespace(
+            sightings=SimpleNamespace(twins=SimpleNamespace(hear=lambda *_: False)),
+            hear_report=membership.hear_report,
+            summary=membership.summary,
         )
-        seal = EventSeal("v", key_of("v"), MemberKeys(state, "v"), lambda: CLUSTER)
-        self.spread = EventSpread(router, gossip, tuple, lambda: state().members, seal, clock)
+        voters: Any = SimpleNamespace(is_voter=True, copies=set())
+        alone: Any = SimpleNamespace(peers=tuple)
+        self.spread = EventSpread(router, gossip, alone, node, EventSeal("v", key_of("v"), node), clock)
         self._handlers = {
-            **cluster_watch_handlers(voter), **heartbeat_handlers(leads), **gossip_handlers(gossip, self.spread)
-        }  # fmt: skip
-        host = Host("v", "f" * 16, state, lambda: self.log.version, self._admit, lambda: True, clock, clock)
-        self._admission = Admission(host)
+            **cluster_watch_handlers(node, voters, feed, clock),
+            **heartbeat_handlers(node, Clocks(clock, clock)),
+            **gossip_handlers(gossip, self.spread),
+        }
+        self._admission = Admission(node, voters, clock, clock)
         self._deciders = self._all_deciders()
         self.do(Found(cluster_id=CLUSTER))
         self.do(Join(node="v", session=SESSION, cores=8, public_key=key_of("v").text, raft_address="v:1"))

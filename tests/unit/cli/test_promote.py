@@ -45,7 +45,7 @@ from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.names import expert_net
 from ringrift_core.registry.model_files import digest_of
 from tests.commanded import GAME, KEY, NETS, START
-from tests.lone_node import lone_pipeline
+from tests.lone_node import facade_of, lone_pipeline
 from tests.unit.managers.verdicts import Gated, played, told
 from tests.unit.registry.nets import SavedNet, family, saved_net
 
@@ -337,7 +337,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
                 launcher,
             )
             application = web.Application(middlewares=[errors_as_answers])
-            application.add_routes(mounted(promotion_handlers(pipeline)))
+            application.add_routes(mounted(promotion_handlers(facade_of(pipeline))))
             runner = web.AppRunner(application)
             await runner.setup()
             socket = make_socket_path(root)

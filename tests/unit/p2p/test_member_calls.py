@@ -22,7 +22,7 @@ from p2p.net.member_keys import MemberKeys
 from p2p.net.node_key import NodeKey
 from p2p.net.principals import Principal
 from p2p.node.cluster_link import wall
-from p2p.node.running import NodeServer
+from p2p.node.node_server import NodeServer
 from tests.commanded import Commanded
 from tests.http_door import Client
 from tests.node_parts import resting_node

@@ -20,7 +20,8 @@ from managers.state.proposer import Proposer
 from p2p.api.access import access_of
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
-from p2p.node.running import NodeServer, sources_of
+from p2p.node.node_server import NodeServer
+from p2p.node.running import sources_of
 from tests.commanded import selfplay
 from tests.lone_node import lone_pipeline
 from tests.node_parts import resting_node

@@ -29,7 +29,7 @@ from p2p.net.errors import RequestError, errors_as_answers
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.admission import admit
 from tests.commanded import KEY, START
-from tests.lone_node import lone_pipeline
+from tests.lone_node import facade_of, lone_pipeline
 from tests.unit.managers.verdicts import WEAK, Consensus, Gated, umpire
 from tests.unit.registry.nets import NOW, SavedNet, saved_net
 
@@ -63,7 +63,7 @@ async def node(name: str, root: Path, shared: Consensus, world: Gated) -> AsyncI
     pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
     pipeline.promotions._read = world.read
     app = Application(middlewares=[errors_as_answers])
-    app.add_routes(mounted(promotion_handlers(pipeline)))
+    app.add_routes(mounted(promotion_handlers(facade_of(pipeline))))
     services = [asyncio.create_task(it.run(lambda: None)) for it in pipeline._services() if it.name in AT_WORK]
     try:
         async with TestClient(TestServer(app)) as client:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,7 +11,7 @@ from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, HaltAll, Join, encode
 from managers.state.machine import StateMachine
-from p2p.api.cluster_watch_api import VoterContext, cluster_watch_handlers
+from p2p.api.cluster_watch_api import cluster_watch_handlers
 from p2p.consensus.following import FollowingConsensus, FollowTiming
 from p2p.consensus.watch import WatchFeed
 from p2p.net.node_calls import CallRefused, NodeCalls
@@ -28,8 +29,9 @@ async def voter(*, serves: bool = True) -> AsyncIterator[tuple[LocalConsensus[Cl
     async with LocalConsensus(machine, None) as consensus:
         consensus._install(mesh.state, 3)
         feed = WatchFeed(consensus, machine.dump)
-        side = VoterContext(consensus, feed, lambda: serves, lambda: WALL, lambda: WALL)
-        async with mesh.serving("v", cluster_watch_handlers(side)), mesh.calls("w") as calls:
+        node = SimpleNamespace(consensus=consensus, clock=lambda: WALL)
+        handlers = cluster_watch_handlers(node, SimpleNamespace(is_voter=serves, copies=set()), feed, lambda: WALL)
+        async with mesh.serving("v", handlers), mesh.calls("w") as calls:
             yield consensus, calls
 
 

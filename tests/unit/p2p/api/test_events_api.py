@@ -209,7 +209,7 @@ def test_people_who_may_only_look_leave_streams_for_others():
     cluster, found = Commanded(), answering(with_events())
     record, token = make_view_token(until=cluster.now + 60)
     cluster.do(record)
-    tokens = ClusterTokens(None, NODE, lambda: cluster.state, lambda: cluster.now)
+    tokens = ClusterTokens(None, NODE, cluster, lambda: cluster.now)
     found = replace(found, gate=replace(found.gate, cluster=tokens))
     looks = {**STREAM, "Authorization": f"Bearer {token}"}
 

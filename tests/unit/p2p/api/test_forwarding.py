@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
+from typing import NamedTuple
 
 import pytest
 from aiohttp import ClientResponse, web
@@ -14,7 +16,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from managers.runtime import limited_wait as patience
 from p2p.api import forwarding
 from p2p.api.access import Access
-from p2p.api.forwarding import FORWARDED_BY, Forwarder, LeaderInfo, LeadershipSource, forwarded
+from p2p.api.forwarding import FORWARDED_BY, Forwarder, forwarded
 from p2p.api.guard import PRINCIPAL
 from p2p.api.node_api import node_app
 from p2p.api.request_metrics import RequestMetrics
@@ -30,6 +32,13 @@ ADMIN = "admin-token-of-a-test"
 CLUSTER = "cluster-token-of-a-test"
 
 
+class LeaderInfo(NamedTuple):
+    """What the forwarder reads of the leader's member record."""
+
+    node: str
+    addresses: tuple[str, ...]
+
+
 @dataclass
 class Node:
     """A node that leads, or thinks that another one does."""
@@ -43,6 +52,13 @@ class Node:
     doubted: list[str] = field(default_factory=list)  # leaders that may have vanished
     asked: asyncio.Event = field(default_factory=asyncio.Event)
     done: list[tuple[str, str, str | None]] = field(default_factory=list)  # order, principal, handed on by
+
+    @property
+    def consensus(self) -> SimpleNamespace:
+        return SimpleNamespace(write_problem=self.trouble)
+
+    def doubt(self, leader: str) -> None:
+        self.doubted.append(leader)
 
     async def handle(self, request: web.Request) -> web.Response:
         self.done.append((request.path, request[PRINCIPAL].value, request.headers.get(FORWARDED_BY)))
@@ -60,14 +76,7 @@ async def serving(
     gate = Access(credentials, None, frozenset(), None).gate(time.monotonic, time.monotonic)
     names = ("POST /admin/halt", "GET /admin/promote/{number}", "POST /admin/daemons/{name}/{action}", "GET /nodes")
     handlers: Handlers = dict.fromkeys(names, node.handle)
-    leadership = LeadershipSource(
-        lambda: node.leads,
-        lambda: node.leader,
-        lambda: node.trouble,
-        lambda: node.why_nobody_can_write,
-        node.doubted.append,
-    )
-    async with Forwarder(node.name, leadership, credentials=credentials) as forwarder:
+    async with Forwarder(node, node, credentials=credentials) as forwarder:
         app = node_app(forwarded(handlers, forwarder), gate, RequestMetrics({}))
         async with TestClient(TestServer(app)) as client:
             if socket is not None:

@@ -74,7 +74,7 @@ async def two_nodes(folder: Path, stems: Mapping[str, tuple[str, ...]]) -> Async
         here = FakeExchange(calls, Peers(stems), frozenset({THERE, GONE}))
         there = FakeExchange(back, Peers(stems), frozenset({HERE, GONE}))
         served: dict[str, Any] = {
-            node: Games(InThisProcess(room(folder, node)), exchange, lambda: mesh.state).handlers  # type: ignore[arg-type]
+            node: Games(InThisProcess(room(folder, node)), exchange, mesh).handlers  # type: ignore[arg-type]
             for node, exchange in ((HERE, here), (THERE, there))
         }
         async with (

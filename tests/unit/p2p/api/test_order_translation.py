@@ -22,6 +22,7 @@ from p2p.net.errors import RequestError
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from tests.commanded import GAME
+from tests.lone_node import facade_of
 from tests.unit.p2p.api.test_promotion_api import HEX8, Client, asked
 from tests.unit.registry.nets import SavedNet, family
 
@@ -42,7 +43,7 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 def follower(pipeline: Pipeline) -> tuple[Catalogue, Mapping[str, Translation]]:
     """What a node has for others to fetch, and its translations."""
     catalogue = Catalogue(pipeline.node.folder, pipeline.files.counter.shards, time.monotonic)
-    return catalogue, OrderTranslation(pipeline, catalogue).by_route
+    return catalogue, OrderTranslation(facade_of(pipeline), catalogue).by_route
 
 
 async def told(translation: Translation, body: Mapping[str, object]) -> Any:

@@ -19,8 +19,8 @@ def test_a_measured_rating_does_not_put_random_above_the_other_built_in_players(
     learner = learner.model_copy(update={"ratings": (learner.ratings[0].model_copy(update=random),)})
     monkeypatch.setattr(type(loop.state), "learner", lambda *_: learner)
     monkeypatch.setattr("p2p.api.play_api.model_rows", lambda *_: ())
-    pipeline = SimpleNamespace(consensus=loop, installer=SimpleNamespace(registry=None))
-    handler = PlayApi(pipeline, None, None).handlers["GET /play/players"]
+    node = SimpleNamespace(state=loop.state, registry=None)
+    handler = PlayApi(node, None, None).handlers["GET /play/players"]
     found = json.loads(asyncio.run(handler(make_mocked_request("GET", f"/play/players?game={GAME}"))).body.decode())
     players = {it["who"]: it for it in found["players"]}
     assert [players[who]["elo"] for who in BUILT_IN_PLAYERS] == [it.elo for it in BUILT_IN_PLAYERS.values()]

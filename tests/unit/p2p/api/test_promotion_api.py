@@ -30,7 +30,7 @@ from ringrift_core.players.names import expert_net
 from ringrift_core.registry.admission import admit
 from ringrift_core.registry.model_files import digest_of
 from tests.commanded import GAME, KEY, START, added
-from tests.lone_node import lone_pipeline
+from tests.lone_node import facade_of, lone_pipeline
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 HEX8 = {"board_type": "hex8", "num_players": 2}
@@ -72,7 +72,9 @@ def asked(
                     Promote(game=GAME, candidate=net.sha256, expected=expected, how="manual", reason="test")
                 )
             app = Application(middlewares=[errors_as_answers])
-            app.add_routes(mounted({**promotion_handlers(pipeline), **distribution_handlers(pipeline)}))
+            app.add_routes(
+                mounted({**promotion_handlers(facade_of(pipeline)), **distribution_handlers(facade_of(pipeline))})
+            )
             desk = asyncio.create_task(pipeline.promotion.run(lambda: None)) if serving else None
             try:
                 async with TestClient(TestServer(app)) as client:

@@ -13,6 +13,7 @@ from managers.state.tasks import TrainingTask
 from p2p.api.node_api import mounted
 from p2p.api.training_api import training_handlers
 from p2p.net.errors import errors_as_answers
+from tests.lone_node import facade_of
 from tests.node_parts import resting_node
 
 HEX8 = {"board_type": "hex8", "num_players": 2}
@@ -23,7 +24,7 @@ def test_a_training_is_queued_before_it_is_due_and_only_once(tmp_path: Path):
         async with resting_node(Settings(node={"data_dir": tmp_path, "node_id": "here"})) as node:
             pipeline = node.pipeline
             app = Application(middlewares=[errors_as_answers])
-            app.add_routes(mounted(training_handlers(pipeline)))
+            app.add_routes(mounted(training_handlers(facade_of(pipeline))))
             async with TestClient(TestServer(app)) as client:
                 none = await client.post("/admin/train", json=HEX8)
                 assert (none.status, "rows" in await none.text()) == (400, True)

@@ -1,6 +1,7 @@
 """The cluster has the admin token of its first leader; only the node that has set it can change it."""
 
 import asyncio
+from types import SimpleNamespace
 
 from managers.state.commands import Found, Join, Leave
 from p2p.membership.admin_token import AdminToken
@@ -8,6 +9,7 @@ from p2p.net.cluster_tokens import ClusterTokens, admin_role
 from p2p.net.credentials import Credentials, Token
 from p2p.net.principals import Principal
 from tests.commanded import Commanded
+from tests.lone_node import StandIn
 
 OLD, NEW, OTHER = "old-admin-token-of-a-test", "new-admin-token-of-a-test", "token-of-another-machine"
 
@@ -24,15 +26,15 @@ class Cluster(Commanded):
 
     def tokens(self, node: str, own: str | None) -> ClusterTokens:
         credentials = Credentials(None if own is None else Token(own, "a test"))
-        return ClusterTokens(credentials, node, lambda: self.state, lambda: self.now)
+        return ClusterTokens(credentials, node, self, lambda: self.now)
 
     async def check(self, node: str, own: str | None) -> None:
         async def write(body):
             self.now += 2
             return self.ask(body, client=node)
 
-        leads = lambda: self.leader == node  # noqa: E731
-        await AdminToken(node, self.tokens(node, own), lambda: self.state, write, lambda: True, leads).check()
+        local = StandIn(self, node, write=write, leads=self.leader == node)
+        await AdminToken(local, SimpleNamespace(is_voter=True), self.tokens(node, own)).check()
 
     async def obeys(self, node: str, own: str | None, *shown: str | None) -> list[bool]:
         """Whether a leader takes orders with these tokens."""

@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 import pytest
 
 from managers.cluster.versions import PRESENT, PROTOCOL
-from managers.state.cluster_state import Result
-from managers.state.commands import Body, Found, Join, SetVoters
-from p2p.membership.admission import SITE, Admission, AdmissionRefused, Admitted, Host, JoinForm, sealed
+from managers.state.commands import Found, Join, SetVoters
+from p2p.membership.admission import SITE, AdmissionRefused, Admitted, JoinForm, sealed
 from p2p.membership.bootstrap import Contact
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal import Refusal
+from tests.admitting import admission_of
 from tests.commanded import Commanded
 
 WALL = 1_700_000_000.0
@@ -40,26 +40,13 @@ class Cluster:
 
     commanded: Commanded = field(default_factory=Commanded)
     wall: float = WALL
-    admits: bool = True
+    is_voter: bool = True
     nonces: int = 0
 
     def __post_init__(self) -> None:
         self.commanded.do(Found(cluster_id="c" * 32))
         self.commanded.do(VOTER)
-        host = Host(
-            "v",
-            "f" * 16,
-            lambda: self.commanded.state,
-            lambda: 7,
-            self.propose,
-            lambda: self.admits,
-            lambda: self.wall,
-            lambda: 0.0,
-        )
-        self.admission = Admission(host)
-
-    async def propose(self, body: Body) -> Result:
-        return self.commanded.ask(body)
+        self.admission = admission_of(self.commanded, "v", lambda: self.wall, self)
 
     def wish(self, body: Join | None = None, *, key: NodeKey = KEY, audience: str = "v", at: float = WALL) -> JoinForm:
         self.nonces += 1
@@ -148,7 +135,7 @@ def test_a_wish_is_good_once():
 
 
 def test_who_does_not_vote_lets_nobody_in():
-    assert Cluster(admits=False).refused(Cluster().wish()).code == "not_voter"
+    assert Cluster(is_voter=False).refused(Cluster().wish()).code == "not_voter"
 
 
 def test_wishes_of_one_peer_are_bounded():

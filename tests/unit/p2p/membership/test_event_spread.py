@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,10 +12,9 @@ from managers.events.events import make_event
 from managers.state.ports import BusyError
 from p2p.membership.event_seal import EventSeal, SharedEvent
 from p2p.membership.event_spread import KEPT_EACH, EventSpread
-from p2p.net.member_keys import MemberKeys
 from p2p.net.node_calls import Unreachable
 from ringrift_core.errors import RulesError
-from tests.mesh_nodes import CLUSTER, WALL, Mesh, key_of
+from tests.mesh_nodes import WALL, Mesh, key_of
 
 ENDLESS = 10.0**17  # seconds: no browser can show this date
 
@@ -27,8 +27,9 @@ class Receiver:
         self.mesh.join("a", "b", "c")
         self.router = EventRouter("c", "1", lambda: WALL)
         self.old: dict[str, SharedEvent] = {}  # what nodes of an earlier version have published
-        members = lambda: self.mesh.state.members  # noqa: E731
-        self.spread = EventSpread(self.router, self, tuple, members, self.seal("c"), lambda: WALL)  # type: ignore[arg-type]
+        self.spread = EventSpread(
+            self.router, self, SimpleNamespace(peers=tuple), self.mesh, self.seal("c"), lambda: WALL
+        )  # type: ignore[arg-type]
 
     async def ask(self, node: str, method: str, path: str, body: bytes = b"", **_: float) -> bytes:
         if node not in self.old:
@@ -38,8 +39,7 @@ class Receiver:
         return json.dumps({"events": [row | {"event_id": it.event_id}], "next": "1", "gap": False}).encode()
 
     def seal(self, node: str) -> EventSeal:
-        keys = MemberKeys(lambda: self.mesh.state, node)
-        return EventSeal(node, key_of(node), keys, lambda: CLUSTER)
+        return EventSeal(node, key_of(node), self.mesh)
 
     def event(self, node: str, number: int = 1, *, source: str = "", at: float = WALL) -> SharedEvent:
         """What a node sends that has published an event."""

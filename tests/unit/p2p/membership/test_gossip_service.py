@@ -16,9 +16,8 @@ from p2p.gossip.profile import LAN
 from p2p.membership.event_seal import EventSeal
 from p2p.membership.event_spread import EventSpread
 from p2p.membership.gossip_service import GossipService, dial_chance
-from p2p.net.member_keys import MemberKeys
 from tests import waiting
-from tests.mesh_nodes import CLUSTER, Mesh, key_of
+from tests.mesh_nodes import Mesh, key_of
 
 QUICK = replace(LAN, probe_interval_s=0.1, timeout_min_s=0.3, timeout_max_s=0.3, indirect_s=0.1, gossip_interval_s=0.01)
 NAMES = ("a", "b", "c", "d")
@@ -35,13 +34,11 @@ class Node:
     async def running(self) -> AsyncIterator[None]:
         """Listen and gossip until the block ends."""
         async with self.mesh.calls(self.name) as calls:
-            identity, state = NodeIdentity(self.name, 1), lambda: self.mesh.state
-            self.gossip = GossipService(identity, key_of(self.name), state, calls, QUICK)
+            identity = NodeIdentity(self.name, 1)
+            self.gossip = GossipService(identity, key_of(self.name), self.mesh, calls, QUICK)
             self.router = EventRouter(self.name, "1", lambda: 1.0)
-            spread = EventSpread(
-                self.router, calls, self.gossip.peers, lambda: self.mesh.state.members,
-                EventSeal(self.name, key_of(self.name), MemberKeys(state, self.name), lambda: CLUSTER), lambda: 1.0,
-            )  # fmt: skip
+            seal = EventSeal(self.name, key_of(self.name), self.mesh)
+            spread = EventSpread(self.router, calls, self.gossip, self.mesh, seal, lambda: 1.0)
             async with self.router, self.mesh.serving(self.name, gossip_handlers(self.gossip, spread)):
                 self.begin()
                 spreading = asyncio.create_task(spread.run(lambda: None))

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
 
 import pytest
 from pydantic import ValidationError
@@ -17,9 +18,10 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, Found, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
-from p2p.api.heartbeat_api import LeaderContext, heartbeat_handlers
+from p2p.api.heartbeat_api import heartbeat_handlers
 from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, Heartbeat, HeartbeatAnswer, HeartbeatTimes
 from p2p.net.node_calls import CallRefused, Unreachable
+from tests.lone_node import StandIn
 from tests.mesh_nodes import WALL, Mesh
 from tests.unit.p2p.membership.released_forms import Answer, Report
 from tests.virtual_time import run_virtual
@@ -274,16 +276,24 @@ def test_gauges_go_only_to_a_leader_that_has_said_that_it_reads_them():
     run(test)
 
 
+def facade_of_leader(mesh: Mesh, is_twin, hear, summary: LeaderSummary) -> StandIn:
+    """The leader v as the handler of heartbeats sees it."""
+    sightings = SimpleNamespace(twins=SimpleNamespace(hear=is_twin))
+    membership = SimpleNamespace(sightings=sightings, hear_report=hear, summary=lambda *_: summary)
+    return StandIn(mesh, "v", leads=True, membership=membership)
+
+
 def test_gauges_go_only_to_nodes_that_ask_for_them():
     mesh, summary = Mesh(), LeaderSummary(jobs={"j": MEASURED})
     mesh.join("v", "w")
-    side = LeaderContext(
-        lambda: mesh.state, lambda: True, lambda *_: False, lambda *_: None, lambda *_: summary, lambda: WALL, lambda: 7
-    )
+    side = facade_of_leader(mesh, lambda *_: False, lambda *_: None, summary)
     content = NodeReport(session=1, versions=PRESENT).model_dump_json().encode()
 
     async def body() -> list[bytes]:
-        async with mesh.serving("v", heartbeat_handlers(side)), mesh.calls("w") as calls:
+        async with (
+            mesh.serving("v", heartbeat_handlers(side, Clocks(lambda: WALL, lambda: 7.0))),
+            mesh.calls("w") as calls,
+        ):
             paths = ("/cluster/heartbeat", PATH)
             return [await calls.ask("v", "POST", it, content, timeout_s=60.0, bytes_max=4096) for it in paths]
 
@@ -332,22 +342,19 @@ def test_a_refusal_is_known_by_its_code_whatever_the_leader_is_called():
 
 @pytest.mark.parametrize(("session", "known"), [(1, True), (2, False)])
 def test_the_leader_takes_reports_of_members_in_their_session(session: int, known: bool):
-    mesh, leading, twins = Mesh(), [True], [False]
+    mesh, twins = Mesh(), [False]
     heard: list[tuple[str, NodeReport, float]] = []
     mesh.join("v", "w")
 
     async def body() -> None:
-        side = LeaderContext(
-            lambda: mesh.state,
-            lambda: leading[0],
-            lambda _member, _session, _at: twins[0],
-            lambda *report: heard.append(report),
-            lambda _state, _at: LeaderSummary(silent_s={"u": 31.0}),
-            lambda: WALL,
-            lambda: 7.0,
+        side = facade_of_leader(
+            mesh, lambda *_: twins[0], lambda *it: heard.append(it), LeaderSummary(silent_s={"u": 31.0})
         )
         content = NodeReport(session=session, versions=PRESENT).model_dump_json().encode()
-        async with mesh.serving("v", heartbeat_handlers(side)), mesh.calls("w") as calls:
+        async with (
+            mesh.serving("v", heartbeat_handlers(side, Clocks(lambda: WALL, lambda: 7.0))),
+            mesh.calls("w") as calls,
+        ):
 
             async def tell() -> bytes:
                 return await calls.ask("v", "POST", "/cluster/heartbeat", content, timeout_s=SOON_S, bytes_max=4096)
@@ -362,7 +369,7 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
             twins[0] = True
             with pytest.raises(CallRefused, match="another process is running as w"):
                 await tell()
-            leading[0] = False
+            side.leads = False
             with pytest.raises(CallRefused, match="is not the leader"):
                 await tell()
 

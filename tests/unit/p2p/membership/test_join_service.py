@@ -7,9 +7,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from managers.cluster.versions import PRESENT, PROTOCOL
-from managers.state.cluster_state import Result
-from managers.state.commands import Body, Found, Join
-from p2p.membership.admission import Admission, AdmissionRefused, Admitted, Host, JoinForm
+from managers.state.commands import Found, Join
+from p2p.membership.admission import Admission, AdmissionRefused, Admitted, JoinForm
 from p2p.membership.bootstrap import (
     Adoption,
     Bootstrap,
@@ -25,6 +24,7 @@ from p2p.membership.peer_calls import PeerError
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal import Refusal
 from ringrift_core.errors import StorageError
+from tests.admitting import admission_of
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
 from tests.virtual_time import run_virtual
@@ -76,12 +76,7 @@ class Net:
         cluster = Commanded()
         cluster.do(Found(cluster_id="c" * 32))
         cluster.do(Join(node=name, session=1, cores=1, public_key=key_of(name).text, addresses=(f"{name}:1",)))
-
-        async def propose(body: Body) -> Result:
-            return cluster.ask(body)
-
-        host = Host(name, "f" * 16, lambda: cluster.state, lambda: 3, propose, lambda: True, lambda: WALL, lambda: 0.0)
-        self.members[f"{name}:1"] = Admission(host)
+        self.members[f"{name}:1"] = admission_of(cluster, name, lambda: WALL)
         return cluster
 
     async def enter(self, name: str, *peers: str, expect: int = 2, session: int = 1, hindered: str = "") -> Entry:

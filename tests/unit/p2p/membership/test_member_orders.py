@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections.abc import Coroutine
+from types import SimpleNamespace
 from typing import TypeVar
 
 import pytest
@@ -13,7 +14,7 @@ from managers.state.cluster_state import Result
 from managers.state.commands import Body, Complete, CountData, SetVoters, TakeRole
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
-from p2p.membership.member_orders import LeaderTools, MemberAnswer, MemberOrders
+from p2p.membership.member_orders import MemberAnswer, MemberOrders
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.commanded import GAME, Commanded, training, training_outcome
@@ -38,17 +39,12 @@ class Leader:
         self.told: list[tuple[str, object]] = []
         self.withdrawn: list[str] = []
         self.refusal = ""  # code with which nodes refuse calls
-        self.orders = MemberOrders(
-            LeaderTools(
-                lambda: self.cluster.state,
-                self.write,
-                lambda: self.voting,
-                lambda: self.silent,
-                self.only_at,
-                self,
-                lambda node, _why: self.withdrawn.append(node),
-            )
-        )
+        withdrawn = SimpleNamespace(add=lambda node, _why: self.withdrawn.append(node))
+        self.orders = MemberOrders(self, self, SimpleNamespace(handover=self, withdrawn=withdrawn), self)
+
+    @property
+    def state(self):
+        return self.cluster.state
 
     async def write(self, body: Body) -> Result:
         return self.cluster.ask(body)

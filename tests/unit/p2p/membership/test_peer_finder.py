@@ -43,7 +43,7 @@ def test_a_voter_is_found_by_its_key_and_counts_as_there_until_its_record_names_
     cluster, network = Commanded(), Network()
     joined(cluster, "a", 1, "a")
     joined(cluster, "b", 1, "b")
-    finder = PeerFinder(PEERS, network, lambda: cluster.state)
+    finder = PeerFinder(PEERS, network, cluster)
     asyncio.run(finder.find(()))
     assert network.dialled == []
     asyncio.run(finder.find(("b",)))

@@ -1,7 +1,9 @@
 """Peers of another cluster are named; peers of this one are asked rarely."""
 
 import asyncio
+from types import SimpleNamespace
 
+from managers.state.cluster_state import ClusterState
 from p2p.membership.bootstrap import Card
 from p2p.membership.peer_watch import SETTLED_LOOKS, PeerWatch
 
@@ -22,7 +24,7 @@ class Peers:
 
 def test_a_peer_of_this_cluster_is_asked_again_after_a_while_and_any_other_at_each_look():
     peers = Peers(here=OWN, there=OTHER, new=None)
-    watch = PeerWatch("me", tuple(peers.clusters), lambda: OWN)
+    watch = PeerWatch("me", tuple(peers.clusters), SimpleNamespace(state=ClusterState(cluster_id=OWN)))
     for _ in range(SETTLED_LOOKS):
         asyncio.run(watch.ask_peers(peers))
         (remark,) = watch.remarks

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 
 import pytest
 
@@ -72,7 +73,7 @@ class Others:
         self.merged_with += contacts
 
     def removal(self, own: VoterReport = C) -> Removal:
-        return Removal("c", self, lambda: own, self.learn, lambda: self.now)
+        return Removal("c", self, SimpleNamespace(own_report=lambda: own), self.learn, lambda: self.now)
 
 
 def state() -> ClusterState:

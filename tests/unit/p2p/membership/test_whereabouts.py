@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from types import SimpleNamespace
 
 from config.sections import NodeSettings
 from managers.state.commands import Join
@@ -26,7 +27,7 @@ class Others:
         self.asked: list[str] = []
         self.kept: list[tuple[str, ...]] = []
         node = NodeSettings(host="0.0.0.0", node_id="a")
-        self.watch = Whereabouts(node, key_of("a").text, self, lambda: self.cluster.state, self.keep)
+        self.watch = Whereabouts(node, key_of("a").text, self, self.cluster, self.keep, SimpleNamespace(parked=0))
 
     async def keep(self, addresses: tuple[str, ...]) -> None:
         self.kept.append(addresses)

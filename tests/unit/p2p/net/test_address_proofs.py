@@ -3,6 +3,7 @@
 import asyncio
 from functools import partial
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 from aiohttp import web
@@ -29,9 +30,11 @@ class World:
         self.right: set[str] = set()
         self.asked: list[tuple[float, str]] = []
         self.others = {f"n{number}": self.member(f"n{number}") for number in range(others)}
-        self.proofs = AddressProofs(
-            self.prove, lambda: {**self.others, node: self.member(node)}, lambda: self.now, Random(1)
-        )
+        self.proofs = AddressProofs(self.prove, self, lambda: self.now, Random(1))
+
+    @property
+    def state(self) -> SimpleNamespace:
+        return SimpleNamespace(members={**self.others, self.node: self.member(self.node)})
 
     def member(self, node: str) -> Member:
         return Member(
@@ -125,7 +128,7 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
         known = {} if release == "0.1.0" else cluster_reach_handlers(
             key_of("b"), ReachTrials(dialling, lambda _: (), lambda: 0.0)
         )  # fmt: skip
-        proofs = AddressProofs(partial(is_at, dialling), lambda: mesh.state.members, lambda: 0.0, Random(1))
+        proofs = AddressProofs(partial(is_at, dialling), mesh, lambda: 0.0, Random(1))
         caller = Caller("a", lambda: CLUSTER, key_of("a"), lambda: 0, lambda: WALL)
         async with TestServer(app) as server, mesh.serving("b", {"GET /jobs": jobs, **known}):
             there = f"127.0.0.1:{server.port}"

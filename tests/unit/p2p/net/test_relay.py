@@ -68,8 +68,8 @@ class Net(Mesh):
         """A node that serves, calls, relays, and parks connections where it has no address."""
         gate, cert = self.gate(name), self.certs.get(name)
         caller = Caller(name, lambda: CLUSTER, key_of(name), lambda: self.epoch, lambda: self.wall(name))
-        members, addresses = lambda: self.state.members, lambda node: self.addresses.get(node, ())
-        relays = Relays(caller, addresses, members, cert and NodeTrust(cert[0]))
+        addresses = lambda node: self.addresses.get(node, ())  # noqa: E731
+        relays = Relays(caller, addresses, self, cert and NodeTrust(cert[0]))
         more = relay_handlers(relays.relay) if relays_too else {}
         runner = limited_runner(node_app({**handlers, **more}, gate, RequestMetrics({})), LIMITS, gate.refusals)
         await runner.setup()

@@ -3,10 +3,12 @@
 import asyncio
 import ssl
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from managers.cluster.health_check_orchestrator import ProbeError
+from managers.state.cluster_state import ClusterState
 from p2p.api.health_probe import HttpNodeProbe
 from p2p.membership.peer_calls import PeerCalls, PeerError
 from p2p.membership.peer_watch import PeerWatch
@@ -21,7 +23,7 @@ ALL_OR_NONE = "set --tls-cert and --tls-key on all nodes in the cluster, or on n
 
 async def remark_on(address: str, tls: ssl.SSLContext | None) -> str:
     """What a member tells a person of a peer."""
-    watch = PeerWatch("a", [address], lambda: "c" * 32)
+    watch = PeerWatch("a", [address], SimpleNamespace(state=ClusterState(cluster_id="c" * 32)))
     async with PeerCalls(None, tls) as calls:
         with pytest.raises(PeerError) as raised:
             await calls.who(address)

@@ -47,7 +47,7 @@ def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
     cluster.do(record)
 
     async def run() -> None:
-        known = ClusterTokens(tokens(), "a", lambda: cluster.state, lambda: cluster.now)
+        known = ClusterTokens(tokens(), "a", cluster, lambda: cluster.now)
         async with guarded_node(cluster=known, limits=ConnectionLimits(headers_s=600)) as node:
             begun = await node.ask("POST", "/session", body=json.dumps({"token": token}).encode())
             session = {"Cookie": begun.headers["Set-Cookie"].partition(";")[0]}

@@ -11,7 +11,7 @@ import pytest
 from managers.events.outcomes import OutcomeLine
 from p2p.node import coordination_log
 from p2p.node.coordination_log import NAME, BoundedHandler, FileHandler, SecretsFilter, logging_to
-from p2p.node.running import log
+from p2p.node.node_server import log
 from ringrift_core.errors import StorageError
 
 logger = logging.getLogger("tests.coordination")

@@ -16,7 +16,8 @@ from managers.events.outcomes import OutcomeLine
 from managers.report.status_records import Status
 from managers.state.commands import Promote
 from managers.state.tally import promotions_of
-from p2p.node.running import log, running_node
+from p2p.node.node_server import log
+from p2p.node.running import running_node
 from p2p.node.stop import Stop, notices
 from tests.commanded import GAME, alone, digest, rollback
 

@@ -18,7 +18,8 @@ from p2p.membership.bootstrap import Contact, Entry, EntryKind
 from p2p.net.node_key import NodeKey
 from p2p.node import cluster_link
 from p2p.node.data_folder import ConsensusMode, NodeBasics
-from p2p.node.orchestrator import expected, linked, whole_node
+from p2p.node.joining import linked
+from p2p.node.orchestrator import expected, whole_node
 from ringrift_core.errors import RulesError, StorageError
 
 

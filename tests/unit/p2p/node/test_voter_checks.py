@@ -34,10 +34,12 @@ class Node:
         self.others = SimpleNamespace(sightings=self.sightings, troubles={}, gossip=observed)
         self.heartbeat = SimpleNamespace(answer=None, trouble="")
         consensus = SimpleNamespace(engine=self.engine, state=state_of("abc"))
-        given: Any = (self, consensus, self.others, self.heartbeat)
         self.published: list[tuple[str, str]] = []
-        self.checks = VoterChecks("a", *given, lambda: self.leads, LEASE_S, lambda: self.now)
-        self.checks.publish_outdated = lambda node, why: self.published.append((node, why))
+        self.name, self.membership = "a", self.others
+        self.settings = SimpleNamespace(jobs=SimpleNamespace(lease_seconds=LEASE_S))
+        self.events = SimpleNamespace(publish_replaced=lambda node, why: self.published.append((node, why)))
+        given: Any = (self, self, consensus, self.heartbeat)
+        self.checks = VoterChecks(*given, lambda: self.now)
 
     async def ask(self, node: str, *_: object, **__: object) -> bytes:
         raise self.answers.get(node, CallTimedOut(node, "no complete response within 3 s"))

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -16,7 +17,7 @@ from managers.state.machine import StateMachine
 from p2p.consensus.effects import RaftRole, VoterStatus
 from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.membership.voter_view import Chooser
+from p2p.membership.resting import FOLLOWS_FACT
 from p2p.net.node_key import NodeKey
 from p2p.node.voter_sync import VoterSync, peers_of, remove_group, remove_local_log
 from ringrift_core.errors import RulesError
@@ -119,12 +120,16 @@ def looked(
     """What one look changes of the seat; `follows` where it was kept."""
     seat, kept = FakeSeat(state, engine), list[str]()
 
-    async def follows() -> None:
+    async def follows(facts: dict[str, bool]) -> None:
+        assert facts == {FOLLOWS_FACT: True}
         kept.append("follows")
 
-    removal = Removed(removed, "they have gone on")
-    chooser = Chooser(lambda: leads, str, dict, lambda: better)
-    voting = VoterSync(seat, node, Made(), NodeFolder(folder), chooser, follows, removal)  # type: ignore[arg-type]
+    link: Any = Made()
+    link.consensus, link.moved_addresses = seat, dict
+    link.basics = SimpleNamespace(kept=SimpleNamespace(save_state=follows))
+    status = SimpleNamespace(better_leader=better)
+    local: Any = SimpleNamespace(name=node, folder=NodeFolder(folder), leads=leads, status=status)
+    voting = VoterSync(local, link, Removed(removed, "they have gone on"))  # type: ignore[arg-type]
     asyncio.run(voting.reconcile())
     return seat.changes + kept
 

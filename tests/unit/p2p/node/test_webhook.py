@@ -41,7 +41,11 @@ async def promoted(url: str, done: Callable[[], bool], monkeypatch: pytest.Monke
     """A champion is promoted while the service runs; ends when `done`, which is asked for at most 20 s."""
     monkeypatch.setattr(webhook, "LOOK_S", 0.02)
     statuses: Iterator[Status] = iter((BEFORE, AFTER))
-    hook = Webhook(url, lambda: next(statuses, AFTER), lambda: "http://gpu-1:8770/", (0.0, 0.01, 0.01))
+
+    class Board:
+        status = property(lambda _: next(statuses, AFTER))
+
+    hook = Webhook(url, Board(), lambda: "http://gpu-1:8770/", (0.0, 0.01, 0.01))
     running = asyncio.create_task(hook.run(lambda: None))
     async with asyncio.timeout(20):
         while not done():

@@ -1,6 +1,7 @@
 """When a rented machine ends itself, and when it does not."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,12 +18,11 @@ class Machine:
     def __init__(self, *faults: str):
         self.now = 1000.0
         self.heard: set[str] = set()
-        self.trouble = "no voter has responded"
+        self.write_problem = "no voter has responded"
         self.faults = [*faults]
         self.done: list[str] = []
-        self.guard = LostCluster(
-            VAST, self.observations, lambda: self.trouble, self.hand_over, lambda: self.now, self.end
-        )
+        node = SimpleNamespace(membership=SimpleNamespace(gossip=self), consensus=self)
+        self.guard = LostCluster(VAST, node, self.hand_over, lambda: self.now, self.end)
 
     def observations(self):
         return {node: Observation(1, is_heard=node in self.heard) for node in (OWNERS, RENTED)}
@@ -53,7 +53,7 @@ def test_a_machine_that_hears_nobody_for_thirty_minutes_gives_its_files_away_and
 
 def test_without_gossip_a_voter_that_answers_is_a_sign_of_the_cluster():
     machine = Machine()
-    machine.trouble = ""
+    machine.write_problem = ""
     assert machine.live(60) == []
 
 
@@ -83,7 +83,7 @@ def test_an_end_that_fails_is_tried_again():
 @pytest.mark.parametrize("missing", VAST)
 def test_other_machines_have_no_such_guard(missing):
     def services(environment):
-        return [it.name for it in lost_cluster_services(environment, dict, str, Machine().hand_over)]
+        return [it.name for it in lost_cluster_services(environment, None, Machine().hand_over)]
 
     assert services(VAST) == ["LOST_CLUSTER"]
     assert services({name: it for name, it in VAST.items() if name != missing}) == []

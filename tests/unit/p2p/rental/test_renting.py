@@ -1,6 +1,7 @@
 """Which node rents, and with which ledger it goes on."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,13 +11,12 @@ from config.sections import NodeSettings
 from managers.rental.costs import BudgetForm
 from managers.rental.ledger import Ledger
 from managers.state.cluster_role import LEASE_S
-from managers.state.commands import Join
+from managers.state.commands import Join, SetVoters
 from managers.state.members import RENTER
-from p2p.membership.bootstrap import Contact
 from p2p.net.credentials import Token
 from p2p.net.node_calls import CallError
 from p2p.rental.ledger_file import LedgerFile
-from p2p.rental.own_cluster import ClusterTools, OwnCluster
+from p2p.rental.own_cluster import OwnCluster
 from p2p.rental.own_package import Package
 from p2p.rental.reachability import is_reached
 from p2p.rental.renting import Renting
@@ -39,12 +39,9 @@ class Nodes:
             self.cluster.join(name)
 
     async def start(self, name: str, session: int = 1) -> Renting:
-        async def write(body):
-            return self.cluster.ask(body, client=f"{name}/{session}/X")
-
-        tools = ClusterTools(StandIn(self.cluster, name, session, settings=Settings(rental=RENTAL)), write, tuple, None)
-        path = self.folder / f"{name}.json"
-        self.running[name] = renting = Renting(tools, KEYS, path, self)
+        folder = SimpleNamespace(rental=self.folder / f"{name}.json")
+        node = StandIn(self.cluster, name, session, settings=Settings(rental=RENTAL), folder=folder)
+        self.running[name] = renting = Renting(node, None, KEYS, self)
         await renting.__aenter__()
         return renting
 
@@ -177,9 +174,10 @@ def test_rented_machines_get_only_addresses_that_they_may_reach(address: str, re
 def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: dict, obstacle: str):
     cluster = Commanded()
     cluster.do(Join(node="a", session=1, cores=1, addresses=(own,)))
-    contacts = [Contact(node="v", address=voter)]
-    tools = ClusterTools(StandIn(cluster, settings=Settings(**settings)), None, lambda: contacts, None)
-    view = OwnCluster(tools, [RentalSettings().vast_url], Package(b"", "0" * 64)).view()
+    cluster.do(Join(node="v", session=1, cores=1, addresses=(voter,), raft_address="v:1"))
+    cluster.do(SetVoters(voters=("v",)))
+    node = StandIn(cluster, settings=Settings(**settings))
+    view = OwnCluster(node, None, [RentalSettings().vast_url], Package(b"", "0" * 64)).view()
     assert view.obstacle.partition(":")[0] == obstacle.partition(":")[0]
 
 

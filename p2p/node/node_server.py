@@ -1,0 +1,249 @@
+"""NodeServer: serves a node over HTTP, keeps its status, and runs the services that need the server."""
+
+import logging
+import secrets
+import time
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+
+from config.sections import NodeSettings
+from managers.events.outcomes import OutcomeLine
+from managers.jobs.move_workers import MoveWorkers
+from managers.jobs.play_process import play_process
+from managers.report.status_board import StatusBoard
+from managers.runtime.every import every
+from managers.runtime.service import Beat, Service
+from managers.state.machine import StateMachine
+from p2p.api.access import Access
+from p2p.api.admin_api import admin_handlers
+from p2p.api.advice_api import advice_handlers
+from p2p.api.cluster_api import cluster_handlers
+from p2p.api.cluster_join_api import cluster_join_handlers
+from p2p.api.cluster_reach_api import cluster_reach_handlers
+from p2p.api.cluster_voters_api import cluster_voters_handlers
+from p2p.api.cluster_watch_api import cluster_watch_handlers
+from p2p.api.curves_api import curves_handlers
+from p2p.api.dashboard_api import dashboard_handlers
+from p2p.api.distribution_api import distribution_handlers
+from p2p.api.elsewhere import Elsewhere
+from p2p.api.event_stream import EventStreams
+from p2p.api.events_api import event_handlers
+from p2p.api.forwarding import Forwarder, forwarded
+from p2p.api.games_api import Games
+from p2p.api.gossip_api import gossip_handlers
+from p2p.api.guard import Gate
+from p2p.api.heartbeat_api import heartbeat_handlers
+from p2p.api.jobs_api import job_handlers
+from p2p.api.learning_api import LearningApi
+from p2p.api.members_api import member_handlers, own_first
+from p2p.api.models_api import model_handlers
+from p2p.api.new_shards_api import new_shards_handlers
+from p2p.api.node_api import table_handlers
+from p2p.api.node_champions import NodeChampions
+from p2p.api.node_facade import NodeFacade
+from p2p.api.nodes_api import NodeTable, nodes_handlers
+from p2p.api.order_translation import OrderTranslation
+from p2p.api.play_api import PlayApi
+from p2p.api.promotion_api import promotion_handlers
+from p2p.api.relay_api import relay_handlers
+from p2p.api.request_metrics import RequestMetrics
+from p2p.api.run_copies_api import run_copies_handlers
+from p2p.api.server import ServerParts, listening
+from p2p.api.session_api import session_handlers
+from p2p.api.spread_api import spread_handlers
+from p2p.api.status_api import status_handlers
+from p2p.api.sync_api import sync_handlers
+from p2p.api.tokens_api import token_handlers
+from p2p.api.training_api import training_handlers
+from p2p.api.unfinished_games_api import unfinished_games_handlers
+from p2p.client.attached import attach, detach
+from p2p.consensus.watch import WatchFeed
+from p2p.membership.admin_token import AdminToken
+from p2p.membership.heartbeat import Clocks
+from p2p.membership.peer_calls import PeerCalls, ProofCalls
+from p2p.membership.reach import ReachTrials
+from p2p.net.cluster_tokens import ClusterTokens
+from p2p.net.envelope import Verifier
+from p2p.net.json_answer import Handlers
+from p2p.net.member_keys import MemberKeys
+from p2p.node.cluster_link import wall
+from p2p.node.http_watch import HttpWatch
+from p2p.node.local_services import local_services
+from p2p.node.orchestrator import Node
+from p2p.node.screen import NodeScreen
+from p2p.node.webhook import Webhook
+from p2p.rental.costs_api import costs_handlers
+
+REFRESH_S = 5.0  # between two updates of the status that nobody asks for
+LIVE_REFRESH_S = 1.0  # the same while a live screen shows it
+REFRESH_TIMEOUT_S = 30.0
+CALLS = {"gauntlet": "run_gauntlet", "training": "run_training", "selfplay": "run_gpu_selfplay_job"}  # for grep
+
+logger = logging.getLogger(__name__)
+
+
+class NodeServer:
+    """Connects a node with its users and with the requests of other nodes."""
+
+    def __init__(self, node: Node, access: Access, screen: NodeScreen, provenance: Mapping[str, str]) -> None:
+        """`provenance` says where each setting comes from, by path."""
+        self.node, self._access, self._screen = node, access, screen
+        self._local = local = node.local
+        self.board = StatusBoard(node.pipeline, node, self._on_outcome, time.monotonic)
+        self._facade = NodeFacade(node.pipeline, self.board, provenance)
+        self._tokens = ClusterTokens(access.credentials, local.name, local, wall)
+        self._forwarder = Forwarder(local, node.voters, node.link.calls.tls, access.credentials, self._tokens)
+        self._streams = EventStreams(local.router.journal)
+        self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
+        self.play = play_process(local.settings, local.folder)
+        self.moves = MoveWorkers(1, log=local.folder.logs / "moves.log", on_demand=True)
+
+    @asynccontextmanager
+    async def serving(self, ports: NodeSettings, *, must_listen: bool = False) -> AsyncIterator[None]:
+        """Serve HTTP and keep the status up to date until the block ends; accessors of `p2p.client` use this node."""
+        node, link, gate = self.node, self.node.link, self.gate()
+        metrics = RequestMetrics(gate.refusals.counts, lambda: link.relays.relay.bytes)
+        try:
+            services = await self._services(gate, metrics)
+            parts = ServerParts(
+                self.handlers(gate, metrics), self._access, gate, metrics, self._streams, link.take_voter, link.relays,
+                members=lambda: len(link.state.members),
+            )  # fmt: skip
+            async with (
+                self._forwarder,
+                node.renting,
+                listening(parts, ports, self._note, must_listen=must_listen) as found,
+            ):
+                self.board.addresses = found.addresses
+                for text in (self._access.warning, link.basics.kept.note):
+                    if text:
+                        self._note(text)
+                if (halt := link.state.halt) is not None:
+                    self._screen.show_message(
+                        f"halted by {halt.by}: {halt.reason}; resume with `ringrift loop --resume`"
+                    )
+                async with self._local.supervise(services):
+                    attach(node.pipeline)
+                    yield
+        finally:
+            detach(node.pipeline)
+            gate.refusals.flush()
+            self.board.close()
+
+    def gate(self) -> Gate:
+        """Create the gate that checks requests: signed calls are accepted from members whose keys are in the state."""
+        local, cluster = self._local, self._local.state.cluster_id
+        keys = MemberKeys(lambda: local.state, local.name)
+        verifier = Verifier(cluster, local.name, keys, since=wall()) if cluster else None
+        return self._access.gate(
+            wall, time.monotonic, verifier=verifier, epoch=lambda: local.state.epoch, cluster=self._tokens
+        )
+
+    def handlers(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
+        """The handlers of all routes, by route; those that only the leader can answer are forwarded to it."""
+        handlers = {**self._for_users(gate, metrics), **self._for_nodes()}
+        translations = OrderTranslation(self._facade, self.node.exchange.catalogue).by_route
+        return own_first(forwarded(handlers, self._forwarder, translations), self.node.life)
+
+    def _for_users(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
+        node, facade = self.node, self._facade
+        elsewhere, machines = Elsewhere(node.local.name, node.link.calls), NodeTable(facade, time.monotonic)
+        games = Games(self.play, node.exchange, facade)
+        return {
+            **status_handlers(facade, metrics),
+            **event_handlers(facade.journal, node.local.router, self._streams),
+            **cluster_handlers(facade, time.monotonic),
+            **nodes_handlers(facade, elsewhere, machines),
+            **curves_handlers(facade),
+            **job_handlers(facade, elsewhere, self._streams),
+            **model_handlers(facade, elsewhere, node.exchange.peers, time.monotonic),
+            **admin_handlers(facade),
+            **promotion_handlers(facade),
+            **distribution_handlers(facade),
+            **training_handlers(facade),
+            **token_handlers(facade),
+            **advice_handlers(facade, self._forwarder.wrap, machines.rows),
+            **PlayApi(facade, self.play, games).handlers,
+            **NodeChampions(facade).handlers(self.moves),
+            **games.handlers,
+            **LearningApi(self.play, games).handlers,
+            **member_handlers(node.orders, node.life),
+            **sync_handlers(node.exchange),
+            **costs_handlers(node.renting, elsewhere),
+            **session_handlers(gate, secrets.token_bytes),
+            **table_handlers(),
+            **dashboard_handlers(),
+        }
+
+    def _for_nodes(self) -> Handlers:
+        node, link, exchange = self.node, self.node.link, self.node.exchange
+        trials = ReachTrials(ProofCalls(link.basics.tls), link.addresses_of_key, time.monotonic)
+        return {
+            **cluster_join_handlers(node.admission),
+            **cluster_reach_handlers(link.basics.key, trials),
+            **cluster_voters_handlers(node.voters, node.state_check),
+            **cluster_watch_handlers(self._facade, node.voters, self._feed, wall),
+            **heartbeat_handlers(self._facade, Clocks(wall, time.monotonic)),
+            **gossip_handlers(node.gossip, node.event_spread),
+            **relay_handlers(link.relays.relay),
+            **exchange.handlers,
+            **spread_handlers(exchange.plans),
+            **unfinished_games_handlers(exchange.unfinished),
+            **new_shards_handlers(exchange.shards),
+            **run_copies_handlers(exchange.runs),
+        }
+
+    async def _services(self, gate: Gate, metrics: RequestMetrics) -> list[Service]:
+        node, local = self.node, self._local
+        services = [
+            Service(name="STATUS_BOARD", run=self._keep_status, progress_s=10 * REFRESH_S),
+            *await local_services(local, node.link, self.board),
+            HttpWatch(metrics, gate.refusals, node.link.basics.kept).service,
+            self.play.service,
+            self.moves.service,
+            *node.services,
+            AdminToken(local, node.voters, self._tokens).service,
+        ]
+        if local.settings.node.peers:
+            services.append(Service(name="PEERS", run=self._watch_peers, progress_s=10 * REFRESH_TIMEOUT_S))
+        if (hook := local.settings.notify.url) is not None:
+            services.append(Webhook(hook.get_secret_value(), self.board, self._url).service)
+        return services
+
+    async def _keep_status(self, beat: Beat) -> None:
+        async def refresh_status() -> None:
+            await self.board.refresh(0.0 if self._screen.live else self.board.unasked_s)
+            self._screen.show(self.board.status)
+
+        interval_s = LIVE_REFRESH_S if self._screen.live else REFRESH_S
+        await every(interval_s, refresh_status, timeout_s=REFRESH_TIMEOUT_S, beat=beat)
+
+    async def _watch_peers(self, beat: Beat) -> None:
+        async with PeerCalls(self._access.credentials.cluster, self._access.trust) as calls:
+            await self.node.peer_watch.run(calls, beat)
+
+    def _url(self) -> str:
+        """The URL at which people reach this node; "" if it has no port."""
+        member = self._local.state.members.get(self._local.name)
+        published = () if member is None else member.addresses
+        address = next(iter((*published, *self.board.addresses)), None)
+        scheme = "http" if self._access.tls is None else "https"
+        return "" if address is None else f"{scheme}://{address}/"
+
+    def _on_outcome(self, outcome: OutcomeLine) -> None:
+        log(outcome)
+        self._screen.show_outcome(outcome)
+
+    def _note(self, text: str) -> None:
+        self.board.note(text)
+        self._screen.show_message(text)
+
+
+def log(outcome: OutcomeLine) -> None:
+    """Write an outcome to the node's log."""
+    level = logging.ERROR if outcome.weight == "trouble" else logging.INFO
+    names = (("game", outcome.game), ("job", outcome.job), ("node", outcome.node))
+    where = "".join(f" {name}={value}" for name, value in names if value)
+    call = next((call for kind, call in CALLS.items() if (outcome.job or "").startswith(f"{kind}-")), None)
+    fields = {} if call is None else {"call": call}
+    logger.log(level, "%s%s: %s", outcome.event, where, outcome.text, extra={"fields": fields})

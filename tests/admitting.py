@@ -1,0 +1,14 @@
+"""A member that admits nodes to the cluster of a test."""
+
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any
+
+from p2p.membership.admission import Admission
+from tests.lone_node import StandIn
+
+
+def admission_of(cluster: Any, name: str, wall: Callable[[], float], voters: Any = None) -> Admission:
+    """The admission of a member whose state has version 7; without `voters` it is a voter."""
+    node: Any = StandIn(cluster, name, consensus=SimpleNamespace(version=7))
+    return Admission(node, voters or SimpleNamespace(is_voter=True), wall, lambda: 0.0)
