@@ -17,7 +17,7 @@ from p2p.exchange.arriving import ArrivingFiles
 from p2p.exchange.blob_api import blob_handlers
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import HolderLimits
-from p2p.exchange.download_installer import Admit, DownloadInstaller
+from p2p.exchange.download_installer import Admit
 from p2p.exchange.fetcher import Fetcher
 from p2p.exchange.send_speed import SendSpeed
 from p2p.net.errors import Handler
@@ -148,7 +148,7 @@ def catalogue_of(folder: NodeFolder, monotonic: Callable[[], float]) -> Catalogu
 def fetcher_of(calls: NodeCalls, root: Path, patience: HolderLimits = SOON) -> Fetcher:
     """A fetcher into a folder."""
     folder = NodeFolder(root)
-    return Fetcher(calls, folder, DownloadInstaller(folder, intake_of(folder)), patience)
+    return Fetcher(calls, catalogue_of(folder, fresh()), intake_of(folder), patience)
 
 
 def intake_of(folder: NodeFolder) -> Admit:

@@ -13,6 +13,7 @@ from weakref import WeakKeyDictionary
 
 import numpy as np
 
+from managers.runtime.service import Beat, Service
 from ringrift_core.errors import RulesError
 
 _ORIGINS: WeakKeyDictionary[asyncio.AbstractEventLoop, float] = WeakKeyDictionary()  # where each grid begins
@@ -20,7 +21,7 @@ _ORIGINS: WeakKeyDictionary[asyncio.AbstractEventLoop, float] = WeakKeyDictionar
 
 async def every(
     interval_s: float,
-    action: Callable[[], Awaitable[None]],
+    action: Callable[[], Awaitable[object]],
     *,
     timeout_s: float,
     jitter: float = 0.0,
@@ -52,6 +53,23 @@ async def every(
         await _wait(wake, due)
         if (early := began + min_interval_s - time()) > 0:
             await asyncio.sleep(early)
+
+
+def periodic(
+    name: str,
+    interval_s: float,
+    action: Callable[[], Awaitable[object]],
+    *,
+    timeout_s: float,
+    wake: asyncio.Event | None = None,
+    min_interval_s: float = 0.0,
+) -> Service:
+    """A service that does nothing but run `action` as `every` does."""
+
+    async def run(beat: Beat) -> None:
+        await every(interval_s, action, timeout_s=timeout_s, wake=wake, min_interval_s=min_interval_s, beat=beat)
+
+    return Service(name=name, run=run, progress_s=interval_s + timeout_s)
 
 
 async def wait_for_beat(interval_s: float) -> float:

@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 
 from p2p.exchange.partial_file import PartialFile
-from p2p.exchange.refs import ChunkList
 
 LINGER_S = 10.0
 
@@ -19,11 +18,12 @@ LINGER_S = 10.0
 class ArrivingFile:
     """A file of which some chunks are here and verified."""
 
-    def __init__(self, content: ChunkList, here: Collection[int], handle: int) -> None:
-        """`handle` is an open file descriptor, which this object closes."""
-        self.content = content
+    def __init__(self, file: PartialFile, here: Collection[int]) -> None:
+        """It holds the file open until `close`."""
+        self.file = file
+        self.content = file.content
         self.here = set(here)
-        self._handle = handle
+        self._handle = os.open(file.path, os.O_RDONLY | os.O_CLOEXEC)
         self._changed = asyncio.Event()  # set when the next chunk arrives
 
     @property
@@ -67,24 +67,22 @@ class ArrivingFiles:
         return self._files.get(sha256)
 
     @asynccontextmanager
-    async def receive(
-        self, sha256: str, content: ChunkList, file: PartialFile, *, lingers: bool
-    ) -> AsyncIterator[ArrivingFile]:
+    async def receive(self, file: PartialFile, *, lingers: bool) -> AsyncIterator[ArrivingFile]:
         """Offer the chunks of a file that the block fetches, and with `lingers` for a while longer.
 
         StorageError when there is no room for it.
         """
         here = await asyncio.to_thread(file.open)
-        arriving = self._files[sha256] = ArrivingFile(content, here, os.open(file.path, os.O_RDONLY | os.O_CLOEXEC))
+        arriving = self._files[file.sha256] = ArrivingFile(file, here)
         try:
             yield arriving
         finally:
             if lingers:
-                asyncio.get_running_loop().call_later(LINGER_S, self._forget, sha256, arriving)
+                asyncio.get_running_loop().call_later(LINGER_S, self._forget, arriving)
             else:  # thousands of shards may come one after the other, and each has a file open
-                self._forget(sha256, arriving)
+                self._forget(arriving)
 
-    def _forget(self, sha256: str, arriving: ArrivingFile) -> None:
-        if self._files.get(sha256) is arriving:
-            del self._files[sha256]
+    def _forget(self, arriving: ArrivingFile) -> None:
+        if self._files.get(arriving.file.sha256) is arriving:
+            del self._files[arriving.file.sha256]
         arriving.close()

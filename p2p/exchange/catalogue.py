@@ -47,7 +47,8 @@ class Catalogue:
     """The files that this node offers. It reads the disk: for any number of threads, but not the event loop's."""
 
     def __init__(self, folder: NodeFolder, shards: ShardTable, monotonic: Callable[[], float]) -> None:
-        self._shards = shards
+        self.folder = folder
+        self.shards = shards
         self._listed_shards: tuple[Ref, ...] = ()
         self._monotonic = monotonic
         self._registry = ModelRegistry(folder.models)
@@ -69,7 +70,7 @@ class Catalogue:
     def read_contents(self) -> Contents:
         """Return the current files, as of a scan at most SCAN_S old. Files that cannot be read are left out."""
         with self._lock:
-            shards = self._shards.read_refs()
+            shards = self.shards.read_refs()
             if self._scan_folders() or shards is not self._listed_shards:
                 before, self._contents, self._listed_shards = self._contents, _contents(self._folders, shards), shards
                 self.changes.add(before.root, before.refs, self._contents.refs)
@@ -94,9 +95,9 @@ class Catalogue:
 
     def path(self, sha256: str) -> Path | None:
         """Return the path of a file that other nodes may fetch; None when it is not here."""
-        if (path := self._shards.path(sha256) or self.latest.paths.get(sha256)) is not None:
+        if (path := self.shards.path(sha256) or self.latest.paths.get(sha256)) is not None:
             return path
-        return self.read_contents().paths.get(sha256) or self._shards.path(sha256) or self.unlisted.get(sha256)
+        return self.read_contents().paths.get(sha256) or self.shards.path(sha256) or self.unlisted.get(sha256)
 
     def chunks(self, sha256: str, chunk_bytes: int = CHUNK_BYTES) -> tuple[int, tuple[str, ...]] | None:
         """Return the size of a file and the digests of its chunks; None when it is missing or damaged."""

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 
 from p2p.exchange.arriving import ArrivingFile
 from p2p.exchange.chunk_queue import ChunkQueue
-from p2p.exchange.partial_file import PartialFile
 from p2p.net.node_calls import CallError, NodeCalls
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import RingriftError
@@ -52,20 +51,11 @@ async def unpaced(_size: int) -> None:
 class Download:
     """Fetches the missing chunks of a file."""
 
-    def __init__(
-        self,
-        calls: NodeCalls,
-        sha256: str,
-        file: PartialFile,
-        arriving: ArrivingFile,
-        limits: HolderLimits,
-        throttle: Throttle,
-    ) -> None:
-        """`arriving` knows which chunks of `file` are here, and learns of each that comes."""
+    def __init__(self, calls: NodeCalls, arriving: ArrivingFile, limits: HolderLimits, throttle: Throttle) -> None:
+        """`arriving` knows which chunks are here, and learns of each that comes."""
         self._calls = calls
-        self._sha256 = sha256
+        self._sha256 = arriving.file.sha256
         self._content = arriving.content
-        self._file = file
         self._arriving = arriving
         self._limits = limits
         self._throttle = throttle
@@ -73,7 +63,6 @@ class Download:
         self._holders = 1
         self._progress = asyncio.Condition()
         self.failed: dict[str, str] = {}  # holders that are no longer asked, and why
-        self.received: dict[str, int] = {}  # chunks, by holder
 
     async def run(self, holders: Sequence[str]) -> bool:
         """Fetch what is missing; False when all holders failed before that. StorageError when the disk fails."""
@@ -139,9 +128,8 @@ class Download:
             holder, path, first, stop, timeout_s=limit_s, silence_s=self._limits.silence_s
         ) as parts:
             count = 0
-            async for index in stored_chunks(parts, run.start, self._file, self._arriving, self._throttle):
+            async for index in stored_chunks(parts, run.start, self._arriving, self._throttle):
                 self._queue.mark_received(index)
-                self.received[holder] = self.received.get(holder, 0) + 1
                 async with self._progress:
                     self._progress.notify_all()
                 count += 1
@@ -150,7 +138,7 @@ class Download:
 
 
 async def stored_chunks(
-    parts: AsyncIterator[bytes], first: int, file: PartialFile, arriving: ArrivingFile, throttle: Throttle
+    parts: AsyncIterator[bytes], first: int, arriving: ArrivingFile, throttle: Throttle
 ) -> AsyncIterator[int]:
     """Verify and store the chunks that come, from number `first` on; yield the number of each.
 
@@ -158,7 +146,7 @@ async def stored_chunks(
     """
     index = first
     async for chunk in joined_chunks(parts, arriving.content.chunk_bytes, throttle):
-        if not await asyncio.to_thread(file.put, index, chunk):
+        if not await asyncio.to_thread(arriving.file.put, index, chunk):
             raise WrongChunk(f"chunk {index} does not match its digest")
         arriving.note(index)
         yield index

@@ -1,4 +1,4 @@
-"""Arrivals: verifies a finished download and moves it into place."""
+"""DownloadInstaller: verifies a finished download and moves it into place."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
@@ -89,9 +89,7 @@ class DownloadInstaller:
         target = target_of(self._folder, sha256, kind, game)
         if manifest is not None:
             file.move(target)
-            write_whole(
-                target.with_suffix(MANIFEST), manifest
-            )  # last: a shard counts as complete once it has a manifest
+            write_whole(target.with_suffix(MANIFEST), manifest)  # last: a shard is complete once it has a manifest
             sync_folder(target.parent)
             return target
         aside = self._folder.incoming / target.name  # the file is checked under its final name

@@ -15,19 +15,19 @@ is missing after that, and any other file, comes from the holders.
 import asyncio
 import hashlib
 import logging
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 from pydantic import ValidationError
 
 from managers.files.ref import SIZE_MAX, Kind, Ref
-from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.arriving import ArrivingFiles
+from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import Download, FetchError, HolderLimits, Throttle, unpaced
-from p2p.exchange.download_installer import DownloadInstaller, ReadFirst, check_manifest, local_path
+from p2p.exchange.download_installer import Admit, DownloadInstaller, ReadFirst, check_manifest, local_path
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.refs import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkList
 from p2p.exchange.spread_download import SpreadDownload
@@ -69,27 +69,21 @@ class Fetcher:
     def __init__(
         self,
         calls: NodeCalls,
-        folder: NodeFolder,
-        arrivals: DownloadInstaller,
+        catalogue: Catalogue,
+        admit: Admit,
         limits: HolderLimits = HOLDER_LIMITS,
         plans: SpreadPlans | None = None,
-        on_net: Callable[[str, ChunkList], None] = lambda _sha256, _content: None,
-        on_copy: Callable[[Ref], None] = lambda _ref: None,
     ) -> None:
-        """Without `plans`, every file comes from its holders. `on_net` gets the chunks of a net that is now whole.
-
-        `on_copy` gets what is known of a shard before it is put in place; it may block on the disk.
-        """
+        """`admit` registers a net that has been downloaded. Without `plans`, every file comes from its holders."""
         self._calls = calls
-        self._folder = folder
-        self._arrivals = arrivals
+        self._catalogue = catalogue
+        self._folder = catalogue.folder
+        self._installer = DownloadInstaller(catalogue.folder, admit)
         self._limits = limits
         self._plans = plans
-        self._on_net = on_net
-        self._on_copy = on_copy
         self.arriving = ArrivingFiles()
         self._slots = TransferSlots(FETCHES_MAX)
-        self._locks: dict[str, tuple[asyncio.Lock, list[None]]] = {}  # by digest: its lock, and an item for each caller
+        self._locks = WeakValueDictionary[str, asyncio.Lock]()  # by digest, as long as it has callers
 
     async def fetch(
         self,
@@ -106,7 +100,7 @@ class Fetcher:
         A shard is kept only if `read` accepts it.
         FetchError when no holder has it or what they send is invalid; StorageError when the disk fails.
         """
-        async with self._turn(sha256):
+        async with self._locks.setdefault(sha256, asyncio.Lock()):
             known = await asyncio.to_thread(local_path, self._folder, sha256, kind, game)
             if known is not None:
                 return known
@@ -122,19 +116,19 @@ class Fetcher:
         async for content, group in self._groups(wanted, holders, problems):
             room = self._folder.incoming_nets if kind == "net" else self._folder.incoming
             file = PartialFile(room, sha256, content)
-            async with self.arriving.receive(sha256, content, file, lingers=kind == "net") as arriving:
+            async with self.arriving.receive(file, lingers=kind == "net") as arriving:
                 if kind == "net" and self._plans is not None:
                     ask = partial(self._plans.ask, sha256, group, len(content.chunks))
-                    await SpreadDownload(self._calls, sha256, file, arriving, self._limits, ask).run()
-                download = Download(self._calls, sha256, file, arriving, self._limits, self._pace(kind, throttle))
+                    await SpreadDownload(self._calls, arriving, self._limits, ask).run()
+                download = Download(self._calls, arriving, self._limits, self._pace(kind, throttle))
                 complete = await download.run(group)
                 problems |= download.failed
                 if complete and await asyncio.to_thread(file.whole):
                     if kind == "net":
-                        self._on_net(sha256, content)
+                        self._catalogue.note_download(sha256, content)
                     if kind == "shard" and wanted.ref is not None:
-                        await asyncio.to_thread(self._on_copy, wanted.ref)
-                    return await self._arrivals.install(file, sha256, kind, game, beside, wanted.read)
+                        await asyncio.to_thread(self._catalogue.shards.guests.note_copy, wanted.ref)
+                    return await self._installer.install(file, sha256, kind, game, beside, wanted.read)
             for holder in group if complete else ():
                 problems[holder] = "it reports chunk digests that do not match the file"
                 logger.warning("blob %s: no longer asking %s: %s", sha256[:16], holder, problems[holder])
@@ -236,16 +230,3 @@ class Fetcher:
             )
         except CallError:
             return b""
-
-    @asynccontextmanager
-    async def _turn(self, sha256: str) -> AsyncIterator[None]:
-        """Hold the lock of a digest, so that it is fetched by one caller at a time."""
-        lock, wanting = self._locks.setdefault(sha256, (asyncio.Lock(), []))
-        wanting.append(None)
-        try:
-            async with lock:
-                yield
-        finally:
-            wanting.pop()
-            if not wanting:
-                del self._locks[sha256]

@@ -8,27 +8,19 @@ log, and the training takes another.
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
 from managers.cluster.size import is_large
-from managers.deciders.trust import maker_of
-from managers.files.shard_table import ShardTable
-from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.members import is_guest
 from managers.state.ports import LaunchError
-from managers.state.tasks import (
-    TrainingTask,
-    nets_of,
-)
+from managers.state.tasks import TrainingTask, nets_of
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
-from p2p.exchange.fetcher import Fetcher
-from p2p.exchange.model_keeper import net_holders
-from p2p.exchange.peer_manifests import PeerManifests
+from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.replicas import nodes_of
 from p2p.exchange.run_mover import RunMover
 from ringrift_core.errors import StorageError
 from ringrift_core.training.run_folder import WINDOW, window_shards
@@ -45,28 +37,13 @@ logger = logging.getLogger(__name__)
 class ExchangeInputs:
     """Implements JobInputs with the exchange."""
 
-    def __init__(
-        self,
-        folder: NodeFolder,
-        table: ShardTable,
-        peers: PeerManifests,
-        fetcher: Fetcher,
-        state: Callable[[], ClusterState],
-        others: Callable[[], frozenset[str]],
-        runs: RunMover,
-    ) -> None:
-        """`others` gives the nodes that are alive, without this one."""
-        self._folder = folder
-        self._table = table
-        self._peers = peers
-        self._fetcher = fetcher
-        self._state = state
-        self._others = others
+    def __init__(self, files: NodeFiles, runs: RunMover) -> None:
+        self._files, self._node = files, files.node
         self._runs = runs
 
     async def fetch(self, job: Job) -> None:
         """Fetch the inputs that are not here; LaunchError says what cannot be fetched, and from whom."""
-        is_alone = not self._others()
+        is_alone = not self._files.others()
         try:
             async with asyncio.timeout(READY_S):
                 for sha256 in () if is_alone else nets_of(job.task):
@@ -82,18 +59,14 @@ class ExchangeInputs:
 
     async def net(self, game: str, sha256: str, holder: str | None = None) -> None:
         """Fetch a net that is not here, first from `holder`; FetchError when no node sends it."""
-        if await asyncio.to_thread(local_path, self._folder, sha256, "net", game) is not None:
-            return
-        state = self._state()
-        holders = net_holders(sha256, holder or maker_of(state, game, sha256), state, self._peers, self._others())
-        await self._fetcher.fetch(sha256, "net", game, holders)
+        await self._files.fetch_net(game, sha256, holder)
 
     async def _net_of(self, job: Job, sha256: str) -> None:
         """Fetch a net of a job; in a large cluster, ask all nodes who has it if the usual ones do not."""
         try:
             await self.net(job.game, sha256)
         except FetchError:
-            if job.kind == "selfplay" or not is_large(self._state()):  # all nodes play, and must not all ask
+            if job.kind == "selfplay" or not is_large(self._node.state):  # all nodes play, and must not all ask
                 raise
             await self._refresh()
             await self.net(job.game, sha256)
@@ -105,7 +78,7 @@ class ExchangeInputs:
         """
         lost = list[str]()
         try:
-            missing = await asyncio.to_thread(self._missing_in, self._folder.run(job.id), job.game)
+            missing = await asyncio.to_thread(self._missing_in, self._node.folder.run(job.id), job.game)
         except StorageError as error:
             missing, lost = [], [str(error)]
         if missing:
@@ -123,15 +96,15 @@ class ExchangeInputs:
     def _missing_in(self, run: Path, game: str) -> list[str] | None:
         """Return the shards that a run reads and that are not here; None if no run has begun in this folder."""
         named = dict.fromkeys(it for path in run.rglob(WINDOW) for it in window_shards(path.parent))
-        return [it for it in named if local_path(self._folder, it, "shard", game) is None] if named else None
+        return [it for it in named if local_path(self._node.folder, it, "shard", game) is None] if named else None
 
     async def _choose_shards(self, task: TrainingTask) -> None:
         """Fetch the shards that a new training will choose and that are not here."""
         await self._refresh()
-        listed = self._peers.holders_by_digest("shard", task.game)
+        listed = self._files.peers.holders_by_digest("shard", task.game)
         # Those that only guests hold have not been read yet.
         places = {sha256: found for sha256, found in listed.items() if not is_guest(found[0][0])}
-        mine = {ref.sha256: ref for ref in await self._table.refs() if ref.game == task.game}
+        mine = {ref.sha256: ref for ref in await self._files.table.refs() if ref.game == task.game}
         known = {**{sha256: found[0][1] for sha256, found in places.items()}, **mine}
         choice = ShardChoice.of(task)
         chosen = await asyncio.to_thread(lambda: choice.choose(choice.in_order(known.values())))  # of 100,000 or more
@@ -141,20 +114,21 @@ class ExchangeInputs:
     async def _refresh(self) -> None:
         """Ask the other nodes what they hold; a slow one does not delay a training: its last manifest is used."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(REFRESH_S + REFRESH_EACH_S * len(self._others())):
-                await self._peers.refresh()
+            async with asyncio.timeout(REFRESH_S + REFRESH_EACH_S * len(self._files.others())):
+                await self._files.peers.refresh()
 
     async def _fetch_shards(self, game: str, wanted: Iterable[str]) -> list[str]:
         """Fetch shards by their digests; return what was wrong with those that do not come."""
-        places = self._peers.holders_by_digest("shard", game)
+        places = self._files.peers.holders_by_digest("shard", game)
         gate, lacks = asyncio.Semaphore(AT_ONCE), list[str]()
 
         async def fetch(sha256: str) -> None:
             found = places.get(sha256, [])
             async with gate:
                 try:
-                    holders, ref = [node for node, _ in found], found[0][1] if found else None
-                    await self._fetcher.fetch(sha256, "shard", game, holders, ref)
+                    await self._files.fetcher.fetch(
+                        sha256, "shard", game, nodes_of(found), found[0][1] if found else None
+                    )
                 except FetchError as error:
                     lacks.append(str(error))
 

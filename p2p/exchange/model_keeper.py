@@ -10,7 +10,7 @@ AUTO_PROMOTION reads the gauntlets; both wait for what is not here.
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
@@ -21,18 +21,15 @@ from managers.cluster.size import is_large
 from managers.deciders.promotion_controller import promotable
 from managers.deciders.trust import maker_of
 from managers.files.ref import Kind
-from managers.runtime.every import every
+from managers.runtime.every import periodic
 from managers.runtime.node_folder import NodeFolder
-from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
-from managers.state.members import LEADER
 from managers.state.tasks import GauntletOutcome
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
-from p2p.exchange.fetcher import Fetcher
+from p2p.exchange.node_files import NodeFiles, champions_of, leader_of
 from p2p.exchange.pass_tracker import PassTracker
-from p2p.exchange.peer_manifests import PeerManifests
 from p2p.exchange.planned_file import PlannedFile
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
@@ -61,33 +58,17 @@ class ModelKeeper:
 
     what = "models"
 
-    def __init__(
-        self,
-        node: str,
-        folder: NodeFolder,
-        peers: PeerManifests,
-        fetcher: Fetcher,
-        state: Callable[[], ClusterState],
-        others: Callable[[], frozenset[str]],
-    ) -> None:
-        """`others` gives the nodes that are alive, without this one."""
-        self._node = node
-        self._folder = folder
-        self._peers = peers
-        self._fetcher = fetcher
-        self._state = state
-        self._others = others
+    def __init__(self, files: NodeFiles) -> None:
+        self._files, self._node = files, files.node
         self._paused: dict[MissingFile, int] = {}
         self._problems: dict[MissingFile, str] = {}  # why the latest attempt to fetch a file failed
         self._here: frozenset[str] = frozenset()  # the champions' nets that are here, as of the latest pass
         self._complete: ClusterState | None = None  # the state of which every file is here
         self._refused_since: dict[str, float] = {}  # when nodes first failed to send a net, in monotonic seconds
         self.passes = PassTracker()
-
-    @property
-    def service(self) -> Service:
-        """The service that looks for missing files every PASS_S."""
-        return Service(name="MODEL_SYNC", run=self._run, progress_s=STEP_S)
+        self.service = periodic(
+            "MODEL_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S, wake=self.passes.wake, min_interval_s=0.2
+        )
 
     async def fetch_missing(self) -> int:
         """Fetch what is missing; return how many files came."""
@@ -95,10 +76,10 @@ class ModelKeeper:
         return self.passes.end(await self._fetch_missing())
 
     async def _fetch_missing(self) -> int:
-        state = self._state()
+        state = self._node.state
         if state is self._complete and self.passes.started % REST_PASSES:
             return 0
-        others = self._others()
+        others = self._files.others()
         missing = await asyncio.to_thread(self._missing, state)
         nets = {it.name for it in missing if it.kind == "net"}
         self._refused_since = {net: at for net, at in self._refused_since.items() if net in nets}
@@ -122,42 +103,33 @@ class ModelKeeper:
 
     def planned(self) -> Iterator[PlannedFile]:
         """Yield the files that the next passes will fetch; works on the disk."""
-        for file in self._missing(self._state()):
-            nodes = self._peers.holders_by_stem(file.name) or ((file.maker,) if file.maker else ())
+        for file in self._missing(self._node.state):
+            nodes = self._files.peers.holders_by_stem(file.name) or ((file.maker,) if file.maker else ())
             yield PlannedFile(kind=file.kind, game=file.game, name=file.name, nodes=nodes)
 
     def awaited(self, sha256: str) -> AwaitedNet:
         """How much of a champion's net is here, and why the latest attempt to fetch it failed."""
-        file = self._fetcher.arriving.get(sha256)
+        file = self._files.fetcher.arriving.get(sha256)
         share = 1.0 if sha256 in self._here else 0.0 if file is None else file.share
         problem = next((problem for file, problem in self._problems.items() if file.name == sha256), "")
         return AwaitedNet(share=share, problem=problem)
 
-    async def _run(self, beat: Beat) -> None:
-        async def run_pass() -> None:
-            await self.fetch_missing()
-
-        await every(PASS_S, run_pass, timeout_s=STEP_S, wake=self.passes.wake, min_interval_s=0.2, beat=beat)
-
     def _missing(self, state: ClusterState) -> list[MissingFile]:
         wanted = missing_files(state)
-        if _leader_of(state) == self._node:
-            wanted = chain(wanted, files_of_leader(state, self._folder))
-        elif is_large(state) and self._node not in state.voters:  # it cannot be the next leader
+        if leader_of(state) == self._node.name:
+            wanted = chain(wanted, files_of_leader(state, self._node.folder))
+        elif is_large(state) and self._node.name not in state.voters:  # it cannot be the next leader
             wanted = (file for file in wanted if file.kind == "net")
-        return [file for file in dict.fromkeys(wanted) if not self._is_here(file)]
-
-    def _is_here(self, file: MissingFile) -> bool:
-        if file.kind == "net":
-            return local_path(self._folder, file.name, "net", file.game) is not None
-        if file.kind == "match":
-            return (self._folder.results(file.game) / f"{file.name}.json").exists()
-        return self._folder.gauntlet(file.game, file.name).exists()
+        return [
+            file
+            for file in dict.fromkeys(wanted)
+            if local_path(self._node.folder, file.name, file.kind, file.game) is None
+        ]
 
     async def _fetch(self, file: MissingFile, others: frozenset[str]) -> bool:
         try:
             if file.kind == "net":
-                await self._net(file, others)
+                await self._net(file)
             else:
                 await self._result(file, others)
         except (FetchError, StorageError) as error:
@@ -171,26 +143,24 @@ class ModelKeeper:
         logger.info("MODEL_SYNC: received %s %s of %s from another node", file.kind, file.name[:16], file.game)
         return True
 
-    async def _net(self, file: MissingFile, others: frozenset[str]) -> None:
+    async def _net(self, file: MissingFile) -> None:
         """Fetch a net; after a failure the leader asks all nodes who has it, so that others can get it from there."""
-        state = self._state()
-        if file in self._problems and _leader_of(state) == self._node:
-            await self._peers.refresh()
-        holders = net_holders(file.name, file.maker, state, self._peers, others)
-        await self._fetcher.fetch(file.name, "net", file.game, holders)
+        if file in self._problems and leader_of(self._node.state) == self._node.name:
+            await self._files.peers.refresh()
+        await self._files.fetch_net(file.game, file.name)
 
     async def _result(self, file: MissingFile, others: frozenset[str]) -> None:
         """Fetch a gauntlet or a match."""
-        found = self._peers.find_by_stem(file.kind, file.game, file.name)
+        found = self._files.peers.find_by_stem(file.kind, file.game, file.name)
         for asked in (others & {file.maker}, others):
             if found is None:
-                await self._peers.refresh(asked)
-                found = self._peers.find_by_stem(file.kind, file.game, file.name)
+                await self._files.peers.refresh(asked)
+                found = self._files.peers.find_by_stem(file.kind, file.game, file.name)
         if found is None:
             raise FetchError(f"{file.kind} {file.name} of {file.game} was not found on {', '.join(sorted(others))}")
         ref, holders = found
         ordered = sorted(holders, key=lambda node: node != file.maker)
-        await self._fetcher.fetch(ref.sha256, file.kind, file.game, ordered, ref)
+        await self._files.fetcher.fetch(ref.sha256, file.kind, file.game, ordered, ref)
 
 
 def missing_files(state: ClusterState) -> Iterator[MissingFile]:
@@ -215,27 +185,6 @@ def files_of_leader(state: ClusterState, folder: NodeFolder) -> Iterator[Missing
         with suppress(StorageError):  # it is not here yet
             for row in read_gauntlet(folder.gauntlet(learner.game, net.gauntlet)).rows:
                 yield MissingFile("match", learner.game, row.match, _judge_of(state, net.gauntlet))
-
-
-def champions_of(state: ClusterState) -> dict[str, str]:
-    """Return the digests of the present champions, by configuration. Pure."""
-    return {it.game: it.champion for it in state.learners.values() if it.champion is not None}
-
-
-def net_holders(
-    sha256: str, maker: str | None, state: ClusterState, peers: PeerManifests, others: frozenset[str]
-) -> list[str]:
-    """Return the nodes to ask for a net: its maker, the leader, and those that report holding it.
-
-    The leader has the nets that people submit, and fetches the current ones. In a small cluster all others follow.
-    """
-    holders = [maker, _leader_of(state), *peers.holders(sha256), *(() if is_large(state) else sorted(others))]
-    return [node for node in dict.fromkeys(holders) if node is not None and node in others]
-
-
-def _leader_of(state: ClusterState) -> str | None:
-    leadership = state.roles.get(LEADER)
-    return None if leadership is None else leadership.node
 
 
 def _judge_of(state: ClusterState, stem: str) -> str | None:

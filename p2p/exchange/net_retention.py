@@ -5,16 +5,15 @@ Every training makes a net, and every node that plays with it fetches it. What b
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from functools import partial
 
-from config.schema import Settings
-from managers.runtime.every import every
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.service import Beat, Service
+from managers.local_node import LocalNode
+from managers.runtime.every import periodic
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
 from managers.state.tasks import nets_of
-from p2p.exchange.retention import GB, free_bytes, lowest_free_bytes
+from p2p.exchange.retention import GB, lacking_bytes
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, Stage
 
@@ -28,34 +27,21 @@ logger = logging.getLogger(__name__)
 class NetRetention:
     """Keeps the nets of one node within their quota."""
 
-    def __init__(
-        self,
-        settings: Settings,
-        folder: NodeFolder,
-        state: Callable[[], ClusterState],
-        free: Callable[[], int] | None = None,
-    ) -> None:
-        """`free` gives the free bytes of the disk."""
-        self._quota = int(settings.exchange.nets_gb * GB)
-        self._free_wanted = lowest_free_bytes(settings)
-        self._registry = ModelRegistry(folder.models)
-        self._state = state
-        self._free = free or (lambda: free_bytes(folder))
-
-    @property
-    def service(self) -> Service:
-        """The service that looks every LOOK_S."""
-        return Service(name="NET_RETENTION", run=self._run, progress_s=2 * LOOK_S)
+    def __init__(self, node: LocalNode) -> None:
+        self._node = node
+        self._registry = ModelRegistry(node.folder.models)
+        delete = partial(asyncio.to_thread, self.delete_unneeded)
+        self.service = periodic("NET_RETENTION", LOOK_S, delete, timeout_s=LOOK_S)
 
     def delete_unneeded(self) -> int:
         """Delete the oldest nets beyond the quota, all of them if the disk is nearly full; return how many."""
-        state = self._state()
+        state = self._node.state
         unneeded = unneeded_nets(state)
         versions = (it for game in state.learners for it in self._registry.versions(ConfigKey.parse(game)))
         old = (it for it in versions if it.sha256 in unneeded and it.stage is not Stage.PRODUCTION)
         found = sorted(old, key=lambda it: it.registered_at)
         left, deleted = sum(it.size_bytes for it in found), 0
-        quota = self._quota if self._free() >= self._free_wanted else 0
+        quota = 0 if lacking_bytes(self._node) > 0 else int(self._node.settings.exchange.nets_gb * GB)
         for version in found:
             if left <= quota:
                 break
@@ -64,12 +50,6 @@ class NetRetention:
         if deleted:
             logger.info("NET_RETENTION: deleted %d old nets that are no longer needed", deleted)
         return deleted
-
-    async def _run(self, beat: Beat) -> None:
-        async def run_pass() -> None:
-            await asyncio.to_thread(self.delete_unneeded)
-
-        await every(LOOK_S, run_pass, timeout_s=LOOK_S, beat=beat)
 
 
 def unneeded_nets(state: ClusterState) -> frozenset[str]:

@@ -6,19 +6,17 @@ those that are finished and here. A chunk that cannot be fetched is not offered,
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 from managers.deciders.gauntlet_parts import parts_of
-from managers.runtime.every import every
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.service import Beat, Service
+from managers.runtime.every import periodic
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job
 from managers.state.tasks import PartOutcome, PartTask
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import target_of
-from p2p.exchange.fetcher import Fetcher
+from p2p.exchange.node_files import NodeFiles
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.part_offer import PARTS_MAX, OfferedPart, PartOffer, write_offer
 from ringrift_core.game.config_key import CONFIG_KEYS
@@ -35,33 +33,17 @@ logger = logging.getLogger(__name__)
 class PartKeeper:
     """Fetches finished parts from other nodes, and tells this node's gauntlets which parts they need not play."""
 
-    def __init__(
-        self,
-        node: str,
-        folder: NodeFolder,
-        fetcher: Fetcher,
-        state: Callable[[], ClusterState],
-        others: Callable[[], frozenset[str]],
-    ) -> None:
-        """`others` gives the nodes that are alive, without this one."""
-        self._node = node
-        self._folder = folder
-        self._fetcher = fetcher
-        self._state = state
-        self._others = others
+    def __init__(self, files: NodeFiles) -> None:
+        self._files, self._node = files, files.node
         self._offers: dict[str, PartOffer] = {}  # as last written, by gauntlet
         self._tries: dict[str, int] = {}  # failed fetches, by digest
         self._passes = 0
-
-    @property
-    def service(self) -> Service:
-        """The service that looks for finished parts every PASS_S."""
-        return Service(name="PART_SYNC", run=self._run, progress_s=STEP_S)
+        self.service = periodic("PART_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S)
 
     async def fetch_missing(self) -> int:
         """Fetch the finished parts of this node's gauntlets; return how many files came."""
-        state, came = self._state(), 0
-        mine = [job for job in state.jobs.on(self._node) if job.kind == "gauntlet"]
+        state, came = self._node.state, 0
+        mine = [job for job in state.jobs.on(self._node.name) if job.kind == "gauntlet"]
         self._offers = {job.id: self._offers[job.id] for job in mine if job.id in self._offers}
         needed = {_digest(part) for job in mine for part in parts_of(state, job)}
         self._tries = {digest: tries for digest, tries in self._tries.items() if digest in needed}
@@ -75,31 +57,25 @@ class PartKeeper:
             came += sum(arrived)
         self._passes += 1
         if self._passes % CLEAN_PASSES == 0:
-            await asyncio.to_thread(self.clean, self._state())
+            await asyncio.to_thread(self.clean, self._node.state)
         return came
 
     def clean(self, state: ClusterState) -> int:
         """Remove the parts of gauntlets that have ended; return how many. Works on the disk."""
-        if any(job.kind == "part" for job in state.jobs.on(self._node)):
+        if any(job.kind == "part" for job in state.jobs.on(self._node.name)):
             return 0  # a part may have been written that is not in the state yet
         under_way = (job for job in state.jobs.active.values() if job.kind == "gauntlet")
         needed = {self._path(part) for job in under_way for part in parts_of(state, job)}
-        there = (path for game in CONFIG_KEYS for path in self._folder.parts(str(game)).glob("*"))
+        there = (path for game in CONFIG_KEYS for path in self._node.folder.parts(str(game)).glob("*"))
         useless = [path for path in there if path not in needed]
         for path in useless:
             path.unlink(missing_ok=True)
         return len(useless)
 
-    async def _run(self, beat: Beat) -> None:
-        async def run_pass() -> None:
-            await self.fetch_missing()
-
-        await every(PASS_S, run_pass, timeout_s=STEP_S, beat=beat)
-
     async def _offer(self, job: Job, parts: tuple[Job, ...]) -> None:
         """Write the file that lists a gauntlet's parts at other nodes, if the list has changed."""
         offer = await asyncio.to_thread(lambda: PartOffer(parts=tuple(self._offered(parts))[-PARTS_MAX:]))
-        path = self._folder.offered_parts(job.id)
+        path = self._node.folder.offered_parts(job.id)
         if offer == self._offers.get(job.id) or not await asyncio.to_thread(path.parent.exists):
             return
         try:
@@ -125,7 +101,7 @@ class PartKeeper:
     def _path(self, part: Job) -> Path | None:
         """Return where the file of a finished part is or will be; None before it is finished."""
         digest = _digest(part)
-        return None if digest is None else target_of(self._folder, digest, "part", part.game)
+        return None if digest is None else target_of(self._node.folder, digest, "part", part.game)
 
     def _is_missing(self, part: Job) -> bool:
         path = self._path(part)
@@ -134,7 +110,7 @@ class PartKeeper:
     def _can_fetch(self, part: Job) -> bool:
         """Whether a part's file may still be fetched: its node is alive, and fewer than TRIES_MAX tries failed."""
         digest = _digest(part)
-        return digest is not None and part.node in self._others() and self._tries.get(digest, 0) < TRIES_MAX
+        return digest is not None and part.node in self._files.others() and self._tries.get(digest, 0) < TRIES_MAX
 
     async def _fetch(self, part: Job) -> bool:
         digest, holder = _digest(part), part.node
@@ -142,7 +118,7 @@ class PartKeeper:
             return False
         try:
             async with asyncio.timeout(FETCH_S):
-                await self._fetcher.fetch(digest, "part", part.game, [holder])
+                await self._files.fetcher.fetch(digest, "part", part.game, [holder])
         except (FetchError, StorageError, TimeoutError) as error:
             self._tries[digest] = self._tries.get(digest, 0) + 1
             logger.info("PART_SYNC: %s: %s", part.id, error)

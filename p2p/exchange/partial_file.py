@@ -23,10 +23,8 @@ class PartialFile:
 
     def __init__(self, folder: Path, sha256: str, content: ChunkList) -> None:
         self.path = folder / f"{sha256}{SUFFIX}"
-        self._sha256 = sha256
-        self._size = content.size_bytes
-        self._chunks = content.chunks
-        self._chunk_bytes = content.chunk_bytes
+        self.sha256 = sha256
+        self.content = content
         self._unflushed = 0  # bytes, about: several threads write
 
     def open(self) -> frozenset[int]:
@@ -36,9 +34,9 @@ class PartialFile:
             known = self.path.stat().st_size if self.path.exists() else 0
             self._make_room(known)
             with self.path.open("ab") as file:
-                file.truncate(self._size)
+                file.truncate(self.content.size_bytes)
             with self.path.open("rb") as file:
-                read = iter(lambda: file.read(self._chunk_bytes), b"") if known else iter(())
+                read = iter(lambda: file.read(self.content.chunk_bytes), b"") if known else iter(())
                 return frozenset(index for index, chunk in enumerate(read) if self._right(index, chunk))
 
     def put(self, index: int, chunk: bytes) -> bool:
@@ -46,7 +44,7 @@ class PartialFile:
         if not self._right(index, chunk):
             return False
         with _disk(self.path), self.path.open("r+b") as file:
-            file.seek(index * self._chunk_bytes)
+            file.seek(index * self.content.chunk_bytes)
             file.write(chunk)
             self._unflushed += len(chunk)
             if self._unflushed >= FLUSHED_BYTES:
@@ -59,7 +57,7 @@ class PartialFile:
         """Return whether the complete file has the digest in its name; if not, it is removed."""
         with _disk(self.path):
             with self.path.open("rb") as file:
-                right = hashlib.file_digest(file, "sha256").hexdigest() == self._sha256
+                right = hashlib.file_digest(file, "sha256").hexdigest() == self.sha256
             if not right:
                 self.path.unlink()
         return right
@@ -70,14 +68,14 @@ class PartialFile:
         move_whole(self.path, path)
 
     def _right(self, index: int, chunk: bytes) -> bool:
-        return index < len(self._chunks) and hashlib.sha256(chunk).hexdigest() == self._chunks[index]
+        return index < len(self.content.chunks) and hashlib.sha256(chunk).hexdigest() == self.content.chunks[index]
 
     def _make_room(self, known: int) -> None:
-        free, needed = shutil.disk_usage(self.path.parent).free, ROOM_FACTOR * self._size - known
+        free, needed = shutil.disk_usage(self.path.parent).free, ROOM_FACTOR * self.content.size_bytes - known
         if free < needed:
             raise StorageError(
                 f"{self.path.parent}: {free >> 20} MiB free, but {needed >> 20} are needed for a file of "
-                f"{self._size >> 20} MiB from another node: free some space"
+                f"{self.content.size_bytes >> 20} MiB from another node: free some space"
             )
 
 

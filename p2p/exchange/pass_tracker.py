@@ -1,4 +1,4 @@
-"""Looks: counts the passes of a service that looks for missing files, and lets others request one and wait for it."""
+"""PassTracker: counts the passes of a service that fetches files, and lets others request one and wait for it."""
 
 import asyncio
 from dataclasses import dataclass, field

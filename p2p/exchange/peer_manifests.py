@@ -141,9 +141,7 @@ class PeerManifests:
         self._alike = {bounds: {it for it in others if _bounds(it) is bounds} for bounds in (OWN, OF_GUESTS)}
         asked = others if nodes is None else others.intersection(nodes)
         async with asyncio.TaskGroup() as group:
-            for node in sorted(
-                asked, key=lambda it: it in self._manifests
-            ):  # unknown lists first, in case of a timeout
+            for node in sorted(asked, key=self._manifests.__contains__):  # unknown lists first, in case of a timeout
                 group.create_task(self._ask(node))
         if before.keys() != self._manifests.keys() or any(
             self._manifests[it].refs is not before[it].refs for it in before

@@ -1,9 +1,9 @@
-"""Pace: limits the speed of all downloads that share it, together."""
+"""RateLimiter: limits the speed of all downloads that share it, together."""
 
 import asyncio
 import math
-from collections.abc import Callable
 
+MBIT_BYTES = 125_000
 LEAST_BYTES_S = 1_000_000  # a slower download would exceed the time limits for a holder
 BURST_S = 1.0
 
@@ -11,15 +11,13 @@ BURST_S = 1.0
 class RateLimiter:
     """Called with the number of bytes received; returns when more may come. At 0 bytes a second there is no limit."""
 
-    def __init__(self, bytes_s: float, now: Callable[[], float] | None = None) -> None:
-        """`now` returns monotonic seconds; the default is the clock of the running loop."""
+    def __init__(self, bytes_s: float) -> None:
         self._bytes_s = max(bytes_s, LEAST_BYTES_S) if bytes_s > 0 else 0.0
-        self._now = now
         self._free_at = -math.inf  # time from which the bytes received so far fit the limit
 
     async def __call__(self, size: int) -> None:
         """Wait as long as this many bytes take."""
-        wait_s = self.wait_s(size, self._now() if self._now else asyncio.get_running_loop().time())
+        wait_s = self.wait_s(size, asyncio.get_running_loop().time())
         if wait_s > 0:
             await asyncio.sleep(wait_s)
 

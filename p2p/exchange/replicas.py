@@ -81,6 +81,11 @@ class LivingNodes:
         return bool(chosen - self.spot) or self.keeping <= self.spot
 
 
+def nodes_of(places: Iterable[tuple[str, Ref]]) -> list[str]:
+    """Return the nodes among the holders of a file."""
+    return [node for node, _ in places]
+
+
 def keepers(key: str, makers: Collection[str], alive: LivingNodes) -> tuple[str, ...]:
     """Return the nodes that should hold a shard: living makers, then others in the order of a key.
 
@@ -106,15 +111,15 @@ def takers(ref: Ref, places: Sequence[tuple[str, Ref]], alive: LivingNodes) -> t
     Of a shard that only guests hold one other node takes the first copy.
     """
     if alive.ring is not None:
-        found = alive.ring.keepers_of(node for node, _ in places)
-        is_unread = alive.guests.issuperset(node for node, _ in places)
+        found = alive.ring.keepers_of(nodes_of(places))
+        is_unread = alive.guests.issuperset(nodes_of(places))
         return tuple(found - alive.guests if is_unread and alive.trusted else found)
     makers = [node for node, it in places if it.own]
     if own := [node for node in makers if node not in alive.guests]:
         key = f"{min(own)} {ref.at // DAY_S}"
     else:  # one node counts all games of a guest, whatever it says of them
         key = min(makers, default=ref.sha256)
-    if alive.trusted and alive.guests.issuperset(node for node, _ in places):
+    if alive.trusted and alive.guests.issuperset(nodes_of(places)):
         return (max(alive.trusted, key=lambda node: _weight(key, node)),)
     return keepers(key, makers, alive)
 
@@ -126,7 +131,7 @@ def wanted_here(known: Holders, mine: Collection[str], alive: LivingNodes) -> li
     """
     found = []
     for sha256, places in known.items():
-        if sha256 in mine or alive.enough([node for node, _ in places]):
+        if sha256 in mine or alive.enough(nodes_of(places)):
             continue
         ref = places[0][1]
         if alive.me in takers(ref, places, alive):
@@ -134,25 +139,24 @@ def wanted_here(known: Holders, mine: Collection[str], alive: LivingNodes) -> li
     return sorted(found, key=lambda ref: ref.order)
 
 
-def merged_shards(mine: Iterable[Ref], others: Holders, alive: LivingNodes) -> list[tuple[Ref, list[str]]]:
+def merged_shards(
+    mine: Iterable[Ref], others: Holders, alive: LivingNodes, wrong: Collection[str] = ()
+) -> list[tuple[Ref, list[str]]]:
     """Return the merged shards that enough nodes hold, with these nodes.
 
-    `mine`: the shards that are here; `others`: those of the other living nodes, by digest.
+    `mine`: the shards that are here; `others`: those of the other living nodes, by digest. Those in `wrong`
+    are left out: they lack games of the shards that they name.
     """
     merged = {ref.sha256: (ref, [alive.me]) for ref in mine if ref.parts}
     for sha256, places in others.items():
         if sha256 in merged or places[0][1].parts:
-            merged.setdefault(sha256, (places[0][1], []))[1].extend(node for node, _ in places)
-    return [(ref, nodes) for ref, nodes in merged.values() if alive.safe(nodes)]
+            merged.setdefault(sha256, (places[0][1], []))[1].extend(nodes_of(places))
+    return [(ref, nodes) for ref, nodes in merged.values() if ref.sha256 not in wrong and alive.safe(nodes)]
 
 
 def replaced(mine: Iterable[Ref], others: Holders, alive: LivingNodes, wrong: Collection[str] = ()) -> frozenset[str]:
-    """Return the names of the shards whose games should also be in a merged shard that enough nodes hold.
-
-    `wrong`: merged shards that lack games of those that they name.
-    """
-    found = merged_shards(mine, others, alive)
-    return frozenset(stem for ref, _ in found if ref.sha256 not in wrong for stem in ref.parts)
+    """Return the names of the shards whose games should also be in a merged shard that enough nodes hold."""
+    return frozenset(stem for ref, _ in merged_shards(mine, others, alive, wrong) for stem in ref.parts)
 
 
 def affordable(held: Iterable[Ref], wanted: Iterable[Ref], quota_bytes: int) -> tuple[list[Ref], list[Ref]]:

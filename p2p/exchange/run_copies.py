@@ -7,22 +7,16 @@ training asks the others for such a copy (run_mover.py).
 
 import asyncio
 import logging
-from collections.abc import Callable
 from dataclasses import replace
 
 from managers.runtime.every import every
-from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.ports import Report
-from p2p.exchange.catalogue import Catalogue
-from p2p.exchange.download import Throttle
-from p2p.exchange.fetcher import Fetcher
+from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.refs import RunRef
-from p2p.exchange.replicas import LivingNodes, keepers
+from p2p.exchange.replicas import keepers
 from p2p.exchange.run_store import RunStore
-from p2p.net.node_calls import CallError, NodeCalls
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import discard_unfinished
 from ringrift_core.training.run_copy import read_run_copy
@@ -32,7 +26,6 @@ STEP_S = 3600.0  # for all runs that wait
 OFFER_S = 1200.0  # for one copy to be downloaded
 COPIED_BYTES_S = 1_000_000  # a nano net is copied after each saved state, one with a state of 400 MB every 7 minutes
 ASKED_MAX = 3  # nodes, until one takes a copy
-ANSWER_BYTES_MAX = 1000
 
 logger = logging.getLogger(__name__)
 
@@ -40,35 +33,15 @@ logger = logging.getLogger(__name__)
 class RunCopies:
     """Gives copies of this node's trainings to others, and keeps those of theirs."""
 
-    def __init__(
-        self,
-        folder: NodeFolder,
-        catalogue: Catalogue,
-        calls: NodeCalls,
-        fetcher: Fetcher,
-        state: Callable[[], ClusterState],
-        alive: Callable[[], LivingNodes],
-        throttle: Throttle,
-    ) -> None:
-        """`throttle` limits the speed at which this node downloads copies."""
-        self.store = RunStore(folder)
-        self._folder = folder
-        self._catalogue = catalogue
-        self._calls = calls
-        self._fetcher = fetcher
-        self._state = state
-        self._alive = alive
-        self._throttle = throttle
+    def __init__(self, files: NodeFiles) -> None:
+        self._files, self._node = files, files.node
+        self.store = RunStore(self._node.folder)
         self._assignees: dict[str, str] = {}  # the node that has each training, or had it last
         self._saved: set[str] = set()  # jobs with a state that no other node has
         self._next_at: dict[str, float] = {}  # when the next copy of a running job may be made
         self._offering = asyncio.Lock()
         self._wake = asyncio.Event()
-
-    @property
-    def service(self) -> Service:
-        """The service that offers copies after each saved state, and deletes those of ended jobs."""
-        return Service(name="RUN_COPIES", run=self._run, progress_s=2 * STEP_S)
+        self.service = Service(name="RUN_COPIES", run=self._run, progress_s=2 * STEP_S)
 
     def on_report(self, job: Job, report: Report) -> None:
         """Offer the state that a training reports as saved."""
@@ -88,7 +61,7 @@ class RunCopies:
                 if job is None:
                     self._saved.discard(name)
                     self._next_at.pop(name, None)
-                elif at_once or job.node != self._alive().me or now >= self._next_at.get(name, 0.0):
+                elif at_once or job.node != self._files.alive().me or now >= self._next_at.get(name, 0.0):
                     await self._offer(job)
 
     async def newest(self, name: str) -> RunRef | None:
@@ -98,7 +71,7 @@ class RunCopies:
             return None
         ref = await asyncio.to_thread(self.store.newest, job)
         if ref is not None:
-            self._catalogue.serve_unlisted(ref.sha256, self.store.path(ref.sha256))
+            self._files.catalogue.serve_unlisted(ref.sha256, self.store.path(ref.sha256))
         return ref
 
     async def take(self, node: str, name: str, ref: RunRef) -> None:
@@ -109,7 +82,7 @@ class RunCopies:
         job = self._trainings().get(name)
         if job is None or self._assignees.get(name) != node:
             raise StorageError(f"{name} is not a training job assigned to {node}")
-        path = await self._fetcher.fetch(ref.sha256, "run", job.game, [node], throttle=self._throttle)
+        path = await self._files.fetcher.fetch(ref.sha256, "run", job.game, [node], throttle=self._files.pace)
         if (await asyncio.to_thread(read_run_copy, path)).job != name:
             await asyncio.to_thread(self.store.delete, ref.sha256)
             raise StorageError(f"the copied training run does not belong to job {name}")
@@ -118,20 +91,20 @@ class RunCopies:
     async def _run(self, beat: Beat) -> None:
         async def look() -> None:
             self._trainings()
-            await asyncio.to_thread(self.store.discard_ended, self._state())
+            await asyncio.to_thread(self.store.discard_ended, self._node.state)
             await self.offer()
 
-        await asyncio.to_thread(discard_unfinished, self._folder.run_copies)
+        await asyncio.to_thread(discard_unfinished, self._node.folder.run_copies)
         await every(LOOK_S, look, timeout_s=STEP_S, wake=self._wake, min_interval_s=1.0, beat=beat)
 
     def _trainings(self) -> dict[str, Job]:
         """Return the trainings that have not ended, and note who has them."""
-        found = {name: job for name, job in self._state().jobs.active.items() if job.kind == "training"}
+        found = {name: job for name, job in self._node.state.jobs.active.items() if job.kind == "training"}
         self._assignees = {name: job.node or self._assignees.get(name, "") for name, job in found.items()}
         return found
 
     async def _offer(self, job: Job) -> None:
-        alive = self._alive()
+        alive = self._files.alive()
         if alive.nodes == {alive.me}:
             return
         self._saved.discard(job.id)
@@ -146,12 +119,6 @@ class RunCopies:
         path, body = f"/cluster/runs/{job.id}", ref.model_dump_json().encode()
         for _ in range(ASKED_MAX):
             node = next((it for it in keepers(job.id, [alive.me], alive) if it != alive.me), None)
-            if node is None:
+            if node is None or await self._files.offer(f"the run of {job.id}", [node], path, body, OFFER_S):
                 return
-            try:
-                await self._calls.ask(node, "POST", path, body, timeout_s=OFFER_S, bytes_max=ANSWER_BYTES_MAX)
-            except CallError as error:  # versions without this request refuse it
-                logger.info("%s did not copy the run of %s: %s", node, job.id, error)
-                alive = replace(alive, nodes=alive.nodes - {node})
-            else:
-                return
+            alive = replace(alive, nodes=alive.nodes - {node})

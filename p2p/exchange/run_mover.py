@@ -8,19 +8,17 @@ import asyncio
 import logging
 import shutil
 import sys
-from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from pydantic import ValidationError
 
 from managers.jobs.job_spec import spec_of
-from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
 from p2p.exchange.download import FetchError
-from p2p.exchange.fetcher import Fetcher
+from p2p.exchange.node_files import ANSWER_BYTES_MAX, NodeFiles
 from p2p.exchange.refs import RunRef
-from p2p.exchange.run_copies import ANSWER_BYTES_MAX, RunCopies
-from p2p.net.node_calls import CallError, NodeCalls
+from p2p.exchange.run_store import RunStore
+from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.training.run_folder import saved_step
 
@@ -37,31 +35,18 @@ logger = logging.getLogger(__name__)
 class RunMover:
     """Finds the newest copy of a run and puts it into the folder of the job."""
 
-    def __init__(
-        self,
-        folder: NodeFolder,
-        calls: NodeCalls,
-        fetcher: Fetcher,
-        copies: RunCopies,
-        others: Callable[[], frozenset[str]],
-        command: Sequence[str] = COMMAND,
-    ) -> None:
-        """`others` gives the other living nodes; `command` starts the child process, with its arguments appended."""
-        self._folder = folder
-        self._calls = calls
-        self._fetcher = fetcher
-        self._copies = copies
-        self._others = others
-        self._command = tuple(command)
+    def __init__(self, files: NodeFiles, store: RunStore) -> None:
+        self._files, self._node = files, files.node
+        self._store = store
 
     async def bring(self, job: Job) -> None:
         """Replace the run in the folder of a training by the newest copy, if that has come further."""
-        here = await asyncio.to_thread(saved_step, self._folder.run(job.id))
+        here = await asyncio.to_thread(saved_step, self._node.folder.run(job.id))
         for ref, holders in await self._found(job):
             if ref.step <= here:
                 return
             try:
-                await self._take_over(job, await self._fetcher.fetch(ref.sha256, "run", job.game, holders))
+                await self._take_over(job, await self._files.fetcher.fetch(ref.sha256, "run", job.game, holders))
             except (FetchError, StorageError) as error:
                 logger.warning("%s cannot continue from step %d: %s", job.id, ref.step, error)
             else:
@@ -75,20 +60,20 @@ class RunMover:
 
     async def begin_anew(self, job: Job) -> None:
         """Remove the run of a training that cannot continue, and the copies of it."""
-        await asyncio.to_thread(shutil.rmtree, self._folder.run(job.id), ignore_errors=True)
-        await asyncio.to_thread(self._copies.store.keep_only, job.id, None)
+        await asyncio.to_thread(shutil.rmtree, self._node.folder.run(job.id), ignore_errors=True)
+        await asyncio.to_thread(self._store.keep_only, job.id, None)
 
     async def _found(self, job: Job) -> list[tuple[RunRef, list[str]]]:
         """Return the copies of a run, the newest first, each with the other nodes that have it."""
         found: dict[RunRef, list[str]] = {}
-        if (own := await asyncio.to_thread(self._copies.store.held, job.id)) is not None:
+        if (own := await asyncio.to_thread(self._store.held, job.id)) is not None:
             found[own] = []
         gate = asyncio.Semaphore(ASKED_AT_ONCE)
 
         async def ask(node: str) -> None:
             async with gate:
                 try:
-                    answer = await self._calls.ask(
+                    answer = await self._files.calls.ask(
                         node, "GET", f"/cluster/runs/{job.id}", timeout_s=ASK_S, bytes_max=ANSWER_BYTES_MAX
                     )
                     ref = RunRef.model_validate_json(answer)
@@ -97,7 +82,7 @@ class RunMover:
             found.setdefault(ref, []).append(node)
 
         async with asyncio.TaskGroup() as group:
-            for node in self._others():
+            for node in self._files.others():
                 group.create_task(ask(node))
         return sorted(found.items(), key=lambda it: it[0].step, reverse=True)
 
@@ -106,9 +91,9 @@ class RunMover:
 
         StorageError if that fails; a copy from which the job cannot continue is deleted.
         """
-        spec = spec_of(job, self._folder, cores=1, seed=0).model_dump_json()
+        spec = spec_of(job, self._node.folder, cores=1, seed=0).model_dump_json()
         process = await asyncio.create_subprocess_exec(
-            *self._command, spec, str(copy),
+            *COMMAND, spec, str(copy),
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
         )  # fmt: skip
         try:
@@ -120,7 +105,7 @@ class RunMover:
             if process.returncode is None:
                 process.kill()
         if process.returncode == REFUSED:
-            await asyncio.to_thread(self._copies.store.delete, copy.stem)
+            await asyncio.to_thread(self._store.delete, copy.stem)
         if process.returncode:
             lines = errors.decode(errors="replace").strip().splitlines() or ["the reader process failed"]
             raise StorageError(lines[-1].removeprefix("error: ")[:TEXT_CHARS_MAX])

@@ -7,25 +7,19 @@ shard that was announced once stays so. Shards that only guests hold are read fi
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
-from config.schema import Settings
 from managers.files.ref import Ref
-from managers.files.shard_table import ShardTable
-from managers.runtime.every import every
-from managers.runtime.service import Beat, Service
-from p2p.exchange.catalogue import Catalogue
+from managers.runtime.every import periodic
 from p2p.exchange.download import FetchError
 from p2p.exchange.missing import missing_of
+from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.pass_tracker import PassTracker
-from p2p.exchange.peer_manifests import PeerManifests
 from p2p.exchange.planned_file import PlannedFile
-from p2p.exchange.rate_limiter import RateLimiter
-from p2p.exchange.replicas import Holders, LivingNodes, affordable, replaced, takers, wanted_here
+from p2p.exchange.replicas import Holders, LivingNodes, affordable, nodes_of, replaced, takers, wanted_here
 from p2p.exchange.shard_source import ShardSource
 from ringrift_core.errors import StorageError
 
-MBIT_BYTES = 125_000
 GB = 1_000_000_000
 FETCHED_AT_ONCE = 2
 FETCHED_PER_PASS = 64  # then the newest shards are determined again
@@ -43,39 +37,18 @@ class ShardKeeper:
 
     what = "games"
 
-    def __init__(
-        self,
-        settings: Settings,
-        table: ShardTable,
-        catalogue: Catalogue,
-        peers: PeerManifests,
-        source: ShardSource,
-        alive: Callable[[], LivingNodes],
-        members: Callable[[], Collection[str]],
-        reading: Callable[[], bool],
-    ) -> None:
-        """`reading` returns whether a job reads the fetched shards, so that none may be removed."""
-        self._table = table
-        self._catalogue = catalogue
-        self._peers = peers
+    def __init__(self, files: NodeFiles, source: ShardSource) -> None:
+        self._files, self._node = files, files.node
+        self._table = files.table
         self._source = source
         self._replaced = frozenset[str]()  # shards whose games are in merged ones, as of the last pass
-        self._alive = alive
-        self._members = members
-        self._reading = reading
-        # called after a pass with each configuration of which it has fetched shards, and the number of their games
-        self.on_copied: Callable[[str, int], None] = lambda _game, _games: None
-        self._interval_s = settings.exchange.interval_seconds
-        self._quota = int(settings.exchange.shards_gb * GB)
-        self.pace = RateLimiter(settings.exchange.bandwidth_mbit * MBIT_BYTES)
         self._paused: dict[str, int] = {}  # passes before a shard is tried again, by digest
         self._settled: tuple[object, ...] | None = None  # what a pass saw that found nothing to do
         self.passes = PassTracker()
-
-    @property
-    def service(self) -> Service:
-        """The service that looks for new shards periodically."""
-        return Service(name="SHARD_SYNC", run=self._run, progress_s=PASS_MAX_S)
+        interval_s, wake = self._node.settings.exchange.interval_seconds, self.passes.wake
+        self.service = periodic(
+            "SHARD_SYNC", interval_s, self._look, timeout_s=PASS_MAX_S, wake=wake, min_interval_s=0.2
+        )
 
     async def fetch_missing(self) -> int:
         """Compare manifests with the other nodes and fetch shards, once; return how many came."""
@@ -83,13 +56,13 @@ class ShardKeeper:
         return self.passes.end(await self._fetch_missing())
 
     async def _fetch_missing(self) -> int:
-        alive = self._alive()
+        alive = self._files.alive()
         if alive.neighbours:
-            await self._catalogue.contents()  # others ask for this list when gossip reports that it has changed
-        await self._peers.follow(alive.neighbours)
-        await asyncio.to_thread(self._source.withdrawn.restore)
-        here, withdrawn = await self._table.refs(), self._source.withdrawn
-        seen = here, self._peers.version, alive, frozenset(self._members()), withdrawn.known
+            await self._files.catalogue.contents()  # others ask for this list when gossip reports that it has changed
+        await self._files.peers.follow(alive.neighbours)
+        await asyncio.to_thread(self._files.withdrawn.restore)
+        here, withdrawn = await self._table.refs(), self._files.withdrawn
+        seen = here, self._files.peers.version, alive, frozenset(self._node.state.members), withdrawn.known
         if seen == self._settled:
             return 0
         if unused := [ref for ref in here if ref.guest in withdrawn]:
@@ -99,12 +72,13 @@ class ShardKeeper:
         holders = await asyncio.to_thread(self._holders, alive)
         await asyncio.to_thread(self._announce, mine, holders, alive)
         there = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in mine)}
-        silent, self._replaced = self._peers.files_of_silent(self._members()), self._merged(mine, holders, alive)
+        self._replaced = self._merged(mine, holders, alive)
+        silent = self._files.peers.files_of_silent(self._node.state.members)
         silent = {node: files for node, files in silent.items() if node not in withdrawn}
         self._table.missing = await asyncio.to_thread(missing_of, silent, there, self._replaced)
         wanted = [ref for ref in self._wanted(mine, holders, alive) if not self._is_paused(ref.sha256)]
         fetch, drop = self._affordable(mine, wanted, holders, alive)
-        if drop and not self._reading():
+        if drop and not any(it.job.kind == "training" for it in self._node.jobs.running.values()):
             await asyncio.to_thread(self._table.delete, drop)
         elif drop:
             fetch = []  # there is room again once nobody reads them
@@ -113,26 +87,26 @@ class ShardKeeper:
 
     async def copy(self, ref: Ref, holder: str) -> bool:
         """Fetch a shard that another node has just written; return whether it is here."""
-        places, alive = [(holder, ref)], self._alive()
-        if holder in self._source.withdrawn:
+        places, alive = [(holder, ref)], self._files.alive()
+        if holder in self._files.withdrawn:
             return False
         if holder in alive.guests:
-            is_known = ref.stem in self._replaced or not alive.guests.issuperset(self._peers.holders(ref.sha256))
+            is_known = ref.stem in self._replaced or not alive.guests.issuperset(self._files.peers.holders(ref.sha256))
             if is_known or alive.me not in takers(ref, places, alive):
                 return False  # its games have counted, or another node takes it and counts them
         return await self._fetch_all([ref], {ref.sha256: places}) == 1
 
     def planned(self) -> Iterator[PlannedFile]:
         """Yield the shards that the next passes will fetch, as of the last look at other nodes."""
-        alive = self._alive()
+        alive = self._files.alive()
         mine, holders = self._table.read_refs(), self._holders(alive)
         fetch, _ = self._affordable(mine, self._wanted(mine, holders, alive), holders, alive)
         for ref in fetch:
-            nodes = tuple(node for node, _ in holders[ref.sha256])
+            nodes = tuple(nodes_of(holders[ref.sha256]))
             yield PlannedFile(kind="shard", game=ref.game, name=ref.sha256, size_bytes=ref.size_bytes, nodes=nodes)
 
     def _holders(self, alive: LivingNodes) -> Holders:
-        holders = self._source.in_use(self._peers.holders_by_digest("shard", among=alive.neighbours))
+        holders = self._source.in_use(self._files.peers.holders_by_digest("shard", among=alive.neighbours))
         if alive.ring is None:
             return holders
         return self._source.without_counted(holders, alive.guests & alive.ring.kept_by({alive.me}))
@@ -160,25 +134,20 @@ class ShardKeeper:
         """Return which shards to fetch and which ones to remove for that, but none for those that only guests have."""
         offered, others, held = list[Ref](), list[Ref](), [ref for ref in mine if not ref.own]
         for ref in wanted:
-            (offered if alive.guests.issuperset(_nodes(holders[ref.sha256])) else others).append(ref)
-        fetch, drop = affordable(held, others, self._quota)
-        return [*fetch, *affordable([*held, *others], offered, self._quota)[0]], drop
+            (offered if alive.guests.issuperset(nodes_of(holders[ref.sha256])) else others).append(ref)
+        quota = int(self._node.settings.exchange.shards_gb * GB)
+        fetch, drop = affordable(held, others, quota)
+        return [*fetch, *affordable([*held, *others], offered, quota)[0]], drop
 
-    async def _run(self, beat: Beat) -> None:
-        async def run_pass() -> None:
-            await self.fetch_missing()
-            is_new = self.passes.started < SOON_PASSES and not self._table.announced
-            if is_new and self._alive().ring is None:
-                asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
-
-        await every(
-            self._interval_s, run_pass, timeout_s=PASS_MAX_S, wake=self.passes.wake, min_interval_s=0.2, beat=beat
-        )
+    async def _look(self) -> None:
+        await self.fetch_missing()
+        if self.passes.started < SOON_PASSES and not self._table.announced and self._files.alive().ring is None:
+            asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
 
     def _announce(self, mine: Iterable[Ref], holders: Holders, alive: LivingNodes) -> None:
         """Announce the own shards that enough nodes hold."""
         pending = (ref for ref in mine if ref.own and ref.stem not in self._table.announced)
-        self._table.announce(it.stem for it in pending if alive.safe([alive.me, *_nodes(holders.get(it.sha256, ()))]))
+        self._table.announce(it.stem for it in pending if alive.safe([alive.me, *nodes_of(holders.get(it.sha256, ()))]))
 
     async def _fetch_all(self, refs: Iterable[Ref], holders: Holders) -> int:
         gate, fetched = asyncio.Semaphore(FETCHED_AT_ONCE), list[Ref]()
@@ -192,12 +161,12 @@ class ShardKeeper:
             for ref in refs:
                 group.create_task(fetch(ref))
         for game in sorted({ref.game for ref in fetched}):
-            self.on_copied(game, sum(ref.games for ref in fetched if ref.game == game))
+            self._node.events.publish_copied(game, sum(ref.games for ref in fetched if ref.game == game))
         return len(fetched)
 
     async def _fetch(self, ref: Ref, holders: Holders) -> bool:
         try:
-            await self._source.fetch(ref, holders, self._alive().guests, self.pace)
+            await self._source.fetch(ref, holders, self._files.alive().guests, self._files.pace)
         except (FetchError, StorageError) as error:
             self._paused[ref.sha256] = REFUSED_PASSES
             self.passes.note(str(error))
@@ -210,7 +179,3 @@ class ShardKeeper:
         if left > 1:
             self._paused[sha256] = left - 1
         return left > 0
-
-
-def _nodes(places: Iterable[tuple[str, Ref]]) -> list[str]:
-    return [node for node, _ in places]

@@ -4,33 +4,37 @@ Selfplay writes a shard every half minute or more often, so that no game is lost
 thousands, which every node lists. A child process merges them, because it decompresses and packs games.
 
 Merged shards replace their parts at once, but a training that has begun before may have parts in its window. It needs
-them too if it moves to another node, so they are deleted when it has ended.
+them too if it moves to another node, so they are deleted when it has ended. What a merged shard says of its parts is
+only a claim of the node that made it, so it is first compared with the parts that are here.
 """
 
 import asyncio
 import logging
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from math import inf
 
-from managers.files.shard_table import ShardTable
-from managers.runtime.every import every
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.service import Beat, Service
-from managers.state.cluster_state import ClusterState
-from managers.state.proposer import Clock
-from p2p.exchange.merged_parts import MergedParts
-from p2p.exchange.peer_manifests import PeerManifests
-from p2p.exchange.replicas import LivingNodes, merged_shards
+from managers.files.ref import Ref
+from managers.runtime.every import periodic
+from p2p.exchange.download import FetchError
+from p2p.exchange.download_installer import local_path
+from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.replicas import merged_shards
+from p2p.exchange.shard_reader import ShardReader
+from p2p.exchange.shard_source import ShardSource
+from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.merge_limits import is_due
+from ringrift_core.selfplay.reading import Question
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
 LOOK_S = 300.0
 AGE_S = 1800.0  # of shards that are merged; by then other nodes have copied them
 NEW_PART = 20  # with many shards a merge, which reads all their manifests, waits until a 20th of them can be merged
 MERGE_S = 3600.0  # for all shards of a configuration
+READ_MAX = 100  # merged shards that are compared with their parts in one pass
+FALSE_MAX = 10_000  # merged shards that are remembered because they lack games
 
 logger = logging.getLogger(__name__)
 
@@ -38,41 +42,22 @@ logger = logging.getLogger(__name__)
 class ShardMerger:
     """Keeps the number of shards on one node small."""
 
-    def __init__(
-        self,
-        folder: NodeFolder,
-        table: ShardTable,
-        peers: PeerManifests,
-        alive: Callable[[], LivingNodes],
-        clock: Clock,
-        state: Callable[[], ClusterState],
-        parts: MergedParts,
-        command: Sequence[str] = COMMAND,
-    ) -> None:
-        """`command` starts the child process, with its arguments appended."""
-        self._folder = folder
-        self._table = table
-        self._peers = peers
-        self._alive = alive
-        self._clock = clock
-        self._state = state
-        self._parts = parts
-        self._command = tuple(command)
+    def __init__(self, files: NodeFiles, source: ShardSource, reader: ShardReader) -> None:
+        self._files, self._node = files, files.node
+        self._source = source
+        self._reader = reader
         self._replaced_at: dict[str, float] = {}  # when this node has first seen that a shard is in a merged one
         self._left: dict[str, int] = {}  # old shards that the last merge could not use, by configuration
-
-    @property
-    def service(self) -> Service:
-        """The service that looks every LOOK_S."""
-        return Service(name="SHARD_MERGER", run=self._run, progress_s=2 * MERGE_S)
+        self.service = periodic("SHARD_MERGER", LOOK_S, self.merge_old, timeout_s=2 * MERGE_S)
 
     async def merge_old(self) -> None:
         """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""
-        mine = await self._table.refs()
-        before = self._clock() - AGE_S
-        alive = self._alive()
-        merged = merged_shards(mine, self._peers.holders_by_digest("shard", among=alive.neighbours), alive)
-        there = {stem for ref, _ in merged if ref.sha256 not in self._parts.false for stem in ref.parts}
+        mine = await self._files.table.refs()
+        before = self._node.clock() - AGE_S
+        alive = self._files.alive()
+        holders = self._files.peers.holders_by_digest("shard", among=alive.neighbours)
+        merged = merged_shards(mine, holders, alive, self._files.table.false_merges)
+        there = {stem for ref, _ in merged for stem in ref.parts}
         for game in sorted({ref.game for ref in mine}):
             own = [ref for ref in mine if ref.game == game and ref.own]
             newest = max((ref.at for ref in own), default=0)
@@ -80,22 +65,47 @@ class ShardMerger:
             count = sum(ref.stem not in there for ref in due)
             if count >= self._left.get(game, 0) + max(PARTS_MAX, len(own) // NEW_PART):
                 self._left[game] = count - PARTS_MAX * await self._merge(game, before)
-        now = self._clock()
+        now = self._node.clock()
         self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in there}
-        useless = [ref for ref in mine if self._replaced_at.get(ref.stem, inf) < self._oldest_training(ref.game)]
-        await asyncio.to_thread(self._table.delete, await self._parts.found(useless, merged))
+        useless = {it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_training(it.game)}
+        found = list[Ref]()
+        for ref, nodes in [it for it in merged if not useless.keys().isdisjoint(it[0].parts)][:READ_MAX]:
+            found += await self._found_in(ref, nodes, [useless[stem] for stem in ref.parts if stem in useless])
+        await asyncio.to_thread(self._files.table.delete, found)
 
     def _oldest_training(self, game: str) -> float:
         """When the oldest training that has not ended was queued; infinity if there is none."""
-        return min((job.queued_at for job in self._state().jobs.of_game(game, "training")), default=inf)
+        return min((job.queued_at for job in self._node.state.jobs.of_game(game, "training")), default=inf)
 
-    async def _run(self, beat: Beat) -> None:
-        await every(LOOK_S, self.merge_old, timeout_s=2 * MERGE_S, beat=beat)
+    async def _found_in(self, merged: Ref, nodes: list[str], parts: Sequence[Ref]) -> Sequence[Ref]:
+        """Return the parts whose games are all in a merged shard, which is fetched from `nodes` if it is not here."""
+        is_here = (
+            await asyncio.to_thread(local_path, self._node.folder, merged.sha256, "shard", merged.game) is not None
+        )
+        paths = tuple(path for it in parts if (path := self._files.table.path(it.sha256)) is not None)
+        try:
+            path = await self._source.fetch(merged, {merged.sha256: [(node, merged) for node in nodes]}, ())
+            answer = await self._reader.ask(Question(shard=path, parts=paths))
+        except (FetchError, StorageError) as error:
+            logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
+            return ()
+        if not is_here:
+            await asyncio.to_thread(self._files.table.delete, [merged])
+        found = [part for part in parts if part.stem in answer.found]
+        if len(found) < len(parts):
+            if len(self._files.table.false_merges) < FALSE_MAX:
+                self._files.table.false_merges.add(merged.sha256)
+            logger.warning(
+                "SHARD_MERGER: merged shard %s of %s is missing games from %d shards that it lists; keeping "
+                "those shards: %s",
+                *(merged.stem, ", ".join(nodes), len(parts) - len(found), answer.problem or "they differ"),
+            )
+        return found
 
     async def _merge(self, game: str, before: float) -> int:
         """Merge the shards of a configuration that were made before a time; returns how many merged ones there are."""
         process = await asyncio.create_subprocess_exec(
-            *self._command, str(self._folder.shards(game)), datetime.fromtimestamp(before, UTC).isoformat(),
+            *COMMAND, str(self._node.folder.shards(game)), datetime.fromtimestamp(before, UTC).isoformat(),
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
         )  # fmt: skip
         try:

@@ -6,7 +6,6 @@ The process is started for the first question and ended when none has come for a
 import asyncio
 import logging
 import sys
-from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -30,16 +29,11 @@ logger = logging.getLogger(__name__)
 class ShardReader:
     """Asks one question at a time; `close` or the end of its service ends the process."""
 
-    def __init__(self, command: Sequence[str] = COMMAND) -> None:
-        self._command = tuple(command)
+    def __init__(self) -> None:
         self._turn = asyncio.Lock()
         self._process: asyncio.subprocess.Process | None = None
         self._asked = asyncio.Event()
-
-    @property
-    def service(self) -> Service:
-        """The service that ends the process when it is idle."""
-        return Service(name="SHARD_READER", run=self._run)
+        self.service = Service(name="SHARD_READER", run=self._end_when_idle)
 
     async def ask(self, question: Question) -> Answer:
         """Have files read; StorageError when the process fails, which says nothing about the files."""
@@ -60,7 +54,7 @@ class ShardReader:
         async with self._turn:
             await self._end()
 
-    async def _run(self, _beat: Beat) -> None:
+    async def _end_when_idle(self, _beat: Beat) -> None:
         try:
             while True:
                 await self._asked.wait()
@@ -84,7 +78,7 @@ class ShardReader:
     async def _started(self) -> asyncio.subprocess.Process:
         inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}
         process = await asyncio.create_subprocess_exec(
-            *self._command,
+            *COMMAND,
             env={**inherited, **dict.fromkeys(THREADS, "1"), DEVICES: ""},
             limit=LINE_BYTES_MAX,
             stdin=asyncio.subprocess.PIPE,

@@ -12,24 +12,19 @@ do not replay, is accused: its games are no longer used (withdrawn_guests.py), a
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from managers.files.guest_games import GuestGames
 from managers.files.ref import Ref
-from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState
 from managers.state.learners import DataCount
 from managers.state.members import is_guest
-from managers.state.proposer import Clock
 from p2p.exchange.download import FetchError, Throttle, unpaced
 from p2p.exchange.download_installer import local_path
-from p2p.exchange.fetcher import Fetcher
+from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_reader import ShardReader
-from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from ringrift_core.errors import StorageError
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay.manifest import Manifest
@@ -45,49 +40,35 @@ WITHOUT_NETS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # p
 class ShardSource:
     """The other nodes as a source of shards."""
 
-    def __init__(
-        self,
-        folder: NodeFolder,
-        fetcher: Fetcher,
-        reader: ShardReader,
-        state: Callable[[], ClusterState],
-        clock: Clock,
-        fetch_net: Callable[[str, str], Awaitable[None]],
-        games: GuestGames,
-        withdrawn: WithdrawnGuests,
-    ) -> None:
-        """`fetch_net` gets a configuration and a digest; FetchError if no node sends that net."""
-        self._folder = folder
-        self._fetcher = fetcher
+    def __init__(self, files: NodeFiles, reader: ShardReader) -> None:
+        self._files, self._node = files, files.node
         self._reader = reader
-        self._state = state
-        self._clock = clock
-        self._fetch_net = fetch_net
         self._compared: dict[str, Comparison] = defaultdict(Comparison)  # the games of each guest with second searches
         self._until: dict[str, float] = {}  # when each guest that is left alone is asked again
         self._counted_until: dict[str, dict[str, float]] = {}  # by guest and configuration; see `without_counted`
-        self._games = games
-        self.withdrawn = withdrawn
 
     @property
     def left_alone(self) -> frozenset[str]:
         """The guests of which no shard is fetched now."""
-        now = self._clock()
-        return frozenset(guest for guest, until in self._until.items() if until > now) | self.withdrawn.accused.keys()
+        now = self._node.clock()
+        return (
+            frozenset(guest for guest, until in self._until.items() if until > now)
+            | self._files.withdrawn.accused.keys()
+        )
 
     def in_use(self, holders: Holders) -> Holders:
         """The same without the shards of withdrawn guests, as far as this node knows them; reads the disk."""
-        if not self.withdrawn.known:
+        if not self._files.withdrawn.known:
             return holders
         makers = ((sha256, self._maker_of(places)) for sha256, places in holders.items())
-        return {sha256: holders[sha256] for sha256, maker in makers if maker not in self.withdrawn}
+        return {sha256: holders[sha256] for sha256, maker in makers if maker not in self._files.withdrawn}
 
     def without_counted(self, holders: Holders, guests: Collection[str]) -> Holders:
         """The same without the shards that only one of `guests` lists, and that counted before this node kept it.
 
         In a large cluster the node that has counted them may no longer be a neighbour, and they must not count twice.
         """
-        learners = self._state().learners.values()
+        learners = self._node.state.learners.values()
         self._counted_until = counted = {
             guest: self._counted_until[guest]
             if guest in self._counted_until
@@ -104,19 +85,19 @@ class ShardSource:
         """The guest that made a shard, if one did."""
         node, ref = places[0]  # guests come last
         own = node if ref.own and is_guest(node) else None
-        return ref.guest or own or self._games.maker_of(ref.game, ref.stem)
+        return ref.guest or own or self._files.table.guests.maker_of(ref.game, ref.stem)
 
     async def fetch(self, ref: Ref, holders: Holders, guests: Collection[str], throttle: Throttle = unpaced) -> Path:
         """Fetch a shard from its holders; FetchError or StorageError if it is not here after that."""
         places = holders[ref.sha256]
         nodes = [node for node, _ in places]
         if not set(guests).issuperset(nodes):
-            return await self._fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle)
+            return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle)
         guest, ref = next(((node, it) for node, it in places if it.own), places[0])
         try:
             await self._fetch_parts(ref, holders, guests)
             read = partial(self._read, guest, ref)
-            return await self._fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle, read)
+            return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle, read)
         except (FetchError, StorageError):
             self._leave_alone(guest, SILENT_S)
             raise
@@ -130,7 +111,7 @@ class ShardSource:
                 await self.fetch(ref, holders, guests)
 
     def _parts_here(self, merged: Ref) -> tuple[Path, ...]:
-        paths = (local_path(self._folder, stem, "shard", merged.game) for stem in merged.parts)
+        paths = (local_path(self._node.folder, stem, "shard", merged.game) for stem in merged.parts)
         return tuple(path for path in paths if path is not None)
 
     async def _read(self, guest: str, ref: Ref, path: Path, manifest: bytes) -> None:
@@ -161,14 +142,14 @@ class ShardSource:
             if wrong := Suspicion().accuses(found):
                 await self._accuse(guest, ref, wrong)
             self._compared[guest] = Suspicion().remembered(found)
-            newest_at = min(ref.at, self._clock())
+            newest_at = min(ref.at, self._node.clock())
             made = DataCount(games=answer.games, rows=answer.rows, evaluations=answer.evaluations, newest_at=newest_at)
-        known = self._state().learner(ref.game).data.get(guest, DataCount())
-        await asyncio.to_thread(self._games.add, ref, guest, made, known)
+        known = self._node.state.learner(ref.game).data.get(guest, DataCount())
+        await asyncio.to_thread(self._files.table.guests.add, ref, guest, made, known)
 
     async def _accuse(self, guest: str, ref: Ref, wrong: str) -> NoReturn:
         self._compared.pop(guest, None)
-        await asyncio.to_thread(self.withdrawn.add, guest, wrong)
+        await asyncio.to_thread(self._files.withdrawn.add, guest, wrong)
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {wrong}")
 
     async def _player_of(self, game: str, manifest: Manifest) -> str:
@@ -176,10 +157,10 @@ class ShardSource:
         sha256 = manifest.head.players[0].sha256
         if sha256 in WITHOUT_NETS:
             return WITHOUT_NETS[sha256]
-        if sha256 not in self._state().learner(game).nets:
+        if sha256 not in self._node.state.learner(game).nets:
             raise FetchError(f"shard {manifest.stem} contains games played by an unknown {game} net")
-        await self._fetch_net(game, sha256)
-        return str(self._folder.net(sha256))
+        await self._files.fetch_net(game, sha256)
+        return str(self._node.folder.net(sha256))
 
     def _difference(self, ref: Ref, manifest: Manifest) -> str:
         """What is wrong with the manifest of a guest's shard; "" if nothing."""
@@ -188,10 +169,10 @@ class ShardSource:
         there = (manifest.blob.size_bytes, made_at, counts.samples, counts.games, parts)
         if there != (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts):
             return "it does not match its node's file list"
-        return "its date is in the future" if made_at > self._clock() + AHEAD_S else ""
+        return "its date is in the future" if made_at > self._node.clock() + AHEAD_S else ""
 
     def _leave_alone(self, guest: str, for_s: float) -> None:
         """Fetch no shard of a guest for a while."""
-        now = self._clock()
+        now = self._node.clock()
         self._until = {name: until for name, until in self._until.items() if until > now}
         self._until[guest] = max(now + for_s, self._until.get(guest, 0.0))

@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from p2p.exchange.arriving import ArrivingFile
 from p2p.exchange.blob_api import NOT_HERE_YET
 from p2p.exchange.download import HolderLimits, WrongChunk, stored_chunks, unpaced
-from p2p.exchange.partial_file import PartialFile
 from p2p.net.node_calls import CallError, CallRefused, NodeCalls
 
 WAIT_S = 5  # for a node that does not have the next chunk yet, before the plan is asked again
@@ -24,18 +23,9 @@ AskPlan = Callable[[Sequence[str]], Awaitable[str | None]]  # from the nodes tha
 class SpreadDownload:
     """Fetches the missing chunks of a file."""
 
-    def __init__(
-        self,
-        calls: NodeCalls,
-        sha256: str,
-        file: PartialFile,
-        arriving: ArrivingFile,
-        limits: HolderLimits,
-        ask_plan: AskPlan,
-    ) -> None:
+    def __init__(self, calls: NodeCalls, arriving: ArrivingFile, limits: HolderLimits, ask_plan: AskPlan) -> None:
         self._calls = calls
-        self._sha256 = sha256
-        self._file = file
+        self._sha256 = arriving.file.sha256
         self._arriving = arriving
         self._limits = limits
         self._ask_plan = ask_plan
@@ -77,7 +67,7 @@ class SpreadDownload:
             silence_s=WAIT_S + self._limits.silence_s,
             wait_s=WAIT_S,
         ) as parts:
-            async for _ in stored_chunks(parts, run.start, self._file, self._arriving, unpaced):
+            async for _ in stored_chunks(parts, run.start, self._arriving, unpaced):
                 self._came_at = self._time()
 
     def _time(self) -> float:

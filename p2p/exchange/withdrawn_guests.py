@@ -7,14 +7,12 @@ write the file are not for the event loop's thread.
 """
 
 import logging
-from collections.abc import Callable, Mapping
-from pathlib import Path
+from collections.abc import Mapping
 from threading import Lock
 
 from pydantic import TypeAdapter, ValidationError
 
-from managers.state.members import Member
-from managers.state.proposer import Clock
+from managers.local_node import LocalNode
 from p2p.exchange.refs import WITHDRAWALS_MAX, Withdrawal, Withdrawals
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import make_folder, read_bounded, write_whole
@@ -29,10 +27,9 @@ logger = logging.getLogger(__name__)
 class WithdrawnGuests:
     """The withdrawals that one node knows, kept in a file."""
 
-    def __init__(self, path: Path, clock: Clock, members: Callable[[], Mapping[str, Member]]) -> None:
-        self._path = path
-        self._clock = clock
-        self._members = members
+    def __init__(self, node: LocalNode) -> None:
+        self._node = node
+        self._path = node.folder.withdrawn
         self._lock = Lock()
         self.known: Mapping[str, Withdrawal] = self._read()  # by guest, the oldest first; replaced, never changed
 
@@ -48,13 +45,13 @@ class WithdrawnGuests:
     @property
     def accused(self) -> dict[str, str]:
         """The withdrawn guests that are still members, and why."""
-        members = self._members()
+        members = self._node.state.members
         return {guest: it.why for guest, it in self.known.items() if it.why and guest in members}
 
     def add(self, guest: str, why: str) -> None:
         """Withdraw the games of a guest; with an empty reason they are used again."""
         known = self.known.get(guest)
-        at = self._clock() if known is None else max(self._clock(), known.at + 1)
+        at = self._node.clock() if known is None else max(self._node.clock(), known.at + 1)
         self.take({guest: Withdrawal(at=at, why=why)})
 
     def take(self, told: Mapping[str, Withdrawal]) -> None:
@@ -73,7 +70,7 @@ class WithdrawnGuests:
 
     def restore(self) -> None:
         """Use the games of accused guests again once a person has restored them."""
-        now, members = self._clock(), self._members()
+        now, members = self._node.clock(), self._node.state.members
         for guest in self.accused:
             if not members[guest].draining and now - self.known[guest].at > LET_GO_S:
                 self.add(guest, "")

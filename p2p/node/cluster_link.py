@@ -19,8 +19,7 @@ from managers.state.machine import StateMachine
 from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.following import FollowingConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, Voter
-from p2p.exchange.rate_limiter import RateLimiter
-from p2p.exchange.shard_keeper import MBIT_BYTES
+from p2p.exchange.rate_limiter import MBIT_BYTES, RateLimiter
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact
 from p2p.membership.gossip_service import GossipService
 from p2p.membership.peer_calls import ProofCalls

@@ -220,7 +220,7 @@ def test_every_node_knows_how_far_a_champion_is_on_the_others_and_why_it_does_no
         content = ChunkList(size_bytes=blob.size_bytes, chunks=digests)
         part = PartialFile(second_folder := world["n2"].folder.incoming_nets, blob.sha256, content)
         make_folder(second_folder)
-        async with second.fetcher.arriving.receive(blob.sha256, content, part, lingers=False) as file:
+        async with second.fetcher.arriving.receive(part, lingers=False) as file:
             version = first.peers.version
             file.note(1)
             found = await told()

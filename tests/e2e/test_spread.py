@@ -11,7 +11,6 @@ from aiohttp import web
 
 from p2p.api.spread_api import spread_handlers
 from p2p.exchange.download import FetchError
-from p2p.exchange.download_installer import DownloadInstaller
 from p2p.exchange.fetcher import Fetcher
 from p2p.exchange.send_speed import SendSpeed
 from p2p.exchange.spread_download import STARVED_S
@@ -44,7 +43,7 @@ class Swarm:
         holder = self.holders[name]
         calls: NodeCalls = await stack.enter_async_context(self.mesh.calls(name))
         plans = SpreadPlans(name, calls, lambda: self.mesh.state, SendSpeed())
-        fetcher = Fetcher(calls, holder.folder, DownloadInstaller(holder.folder, intake_of(holder.folder)), SOON, plans)
+        fetcher = Fetcher(calls, holder.catalogue, intake_of(holder.folder), SOON, plans)
         holder.arriving = fetcher.arriving
         self.fetchers[name] = fetcher
         handlers = {**holder.handlers(), **spread_handlers(plans), **({"GET /blobs/{sha256}": blob} if blob else {})}

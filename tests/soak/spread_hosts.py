@@ -34,7 +34,6 @@ from p2p.api.node_api import node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.spread_api import spread_handlers
 from p2p.exchange.download import HolderLimits
-from p2p.exchange.download_installer import DownloadInstaller
 from p2p.exchange.fetcher import Fetcher
 from p2p.exchange.send_speed import SendSpeed
 from p2p.exchange.spread_plans import SpreadPlans
@@ -80,8 +79,7 @@ async def exchange(names: Sequence[str], name: str, folder: Path, file: Path, sh
     async with AsyncExitStack() as stack:
         calls = await stack.enter_async_context(mesh.calls(name))
         plans = SpreadPlans(name, calls, lambda: mesh.state, SendSpeed())
-        installer = DownloadInstaller(holder.folder, intake_of(holder.folder))
-        fetcher = Fetcher(calls, holder.folder, installer, HolderLimits(), plans if spreads else None)
+        fetcher = Fetcher(calls, holder.catalogue, intake_of(holder.folder), HolderLimits(), plans if spreads else None)
         holder.arriving = fetcher.arriving
         app = node_app({**holder.handlers(), **spread_handlers(plans)}, mesh.gate(name), RequestMetrics({}))
         runner = web.AppRunner(app)

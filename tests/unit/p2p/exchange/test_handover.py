@@ -1,17 +1,18 @@
 """What only nodes have that may soon be gone is copied, and what only one node has is found."""
 
 from collections.abc import Sequence
-from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
-from managers.deciders.trust import Trust
+from config.schema import Settings
 from managers.files.ref import Kind, Ref
+from p2p.exchange import handover
 from p2p.exchange.download import FetchError
-from p2p.exchange.handover import Handover, is_expected
+from p2p.exchange.handover import Handover
 from p2p.exchange.replicas import LivingNodes
 from tests.commanded import Commanded
+from tests.lone_node import StandIn
 from tests.virtual_time import run_virtual
 
 ALL = frozenset("abc")
@@ -29,8 +30,10 @@ class Files:
         self.alive = alive
         self.broken: set[str] = set()
         self.fetched: list[str] = []
-        self.unneeded: set[str] = set()
-        self.handover = Handover(self, self, self, lambda: self.alive, lambda: self.unneeded)  # type: ignore[arg-type]
+        self.cluster = Commanded("a")
+        node = StandIn(self.cluster, "b", settings=Settings())
+        parts = SimpleNamespace(node=node, catalogue=self, peers=self, fetcher=self, alive=lambda: self.alive)
+        self.handover = Handover(parts)  # type: ignore[arg-type]
 
     async def contents(self) -> object:
         """Of the catalogue."""
@@ -82,9 +85,9 @@ def test_nets_of_nodes_that_stay_are_not_copied():
     assert Files(LivingNodes("b", ALL, draining=frozenset("ab")), a=[ref("1")]).looks() == "", "b is leaving too"
 
 
-def test_nets_that_nobody_needs_may_get_lost():
+def test_nets_that_nobody_needs_may_get_lost(monkeypatch: pytest.MonkeyPatch):
     files = Files(LivingNodes("b", frozenset("ab"), draining=frozenset("a")), a=[ref("1"), ref("2")])
-    files.unneeded = {"1" * 64}
+    monkeypatch.setattr(handover, "unneeded_nets", lambda _state: frozenset({"1" * 64}))
     assert files.only_at("a") == "2"
     assert files.looks() == "2"
 
@@ -107,12 +110,10 @@ def test_what_only_one_node_has_is_found():
 
 @pytest.mark.parametrize(("guest", "copied"), [("guest.00123456", "1"), ("guest.12345678", "134")])
 def test_a_guest_hands_over_only_what_its_jobs_can_have_made(guest: str, copied: str):
-    cluster = Commanded("a")
-    cluster.join()
-    cluster.trained("1" * 64)
     alive = LivingNodes("b", frozenset({"b", guest}), spot=frozenset({guest}), guests=frozenset({guest}))
     files = Files(alive, **{guest: [ref("1"), ref("2"), ref("3", "match"), ref("4", "gauntlet")]})
-    files.handover = Handover(files, files, files, lambda: alive, tuple, partial(is_expected, cluster.state, Trust()))
+    files.cluster.join()
+    files.cluster.trained("1" * 64)
     assert files.only_at(guest) == copied
     assert files.looks() == copied
     assert files.only_at(guest) == "", "its machine may be switched off"

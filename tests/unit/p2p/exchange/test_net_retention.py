@@ -1,8 +1,10 @@
 """Which nets a node deletes, so that it can learn for months."""
 
+import shutil
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,6 +19,7 @@ from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
 from tests.commanded import GAME, Commanded, alone, digest
 from tests.exchange_files import version_of
+from tests.lone_node import StandIn
 
 MB = 1_000_000
 
@@ -44,7 +47,7 @@ def test_nets_stay_that_were_champion_play_are_new_or_belong_to_a_job(loop: Comm
     ("quota_mb", "free_gb", "left"), [(3, 5.0, 8), (1, 5.0, 6), (0, 5.0, 5), (3, 4.9, 5)]
 )  # fmt: skip
 def test_the_oldest_are_deleted_beyond_the_quota_and_all_when_the_disk_is_nearly_full(
-    tmp_path: Path, loop: Commanded, quota_mb: int, free_gb: float, left: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, loop: Commanded, quota_mb: int, free_gb: float, left: int
 ):
     folder = NodeFolder(tmp_path)
     registry = ModelRegistry(folder.models)
@@ -59,7 +62,8 @@ def test_the_oldest_are_deleted_beyond_the_quota_and_all_when_the_disk_is_nearly
     settings = Settings(
         node=NodeSettings(data_dir=tmp_path, disk_floor_gb=2), exchange=ExchangeSettings(nets_gb=quota_mb / 1000)
     )
-    retention = NetRetention(settings, folder, lambda: loop.state, lambda: int(free_gb * 1e9))
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=int(free_gb * 1e9)))
+    retention = NetRetention(StandIn(loop, settings=settings, folder=folder))
     assert retention.delete_unneeded() == 8 - left
     kept = [int(path.stem, 16) for path in registry.files.blobs()]
     assert kept == [number for number in range(1, 10) if number not in (1, 3, 5)[: 8 - left]]

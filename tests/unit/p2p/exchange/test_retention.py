@@ -1,7 +1,9 @@
 """Which games a node deletes when its disk gets full."""
 
 import asyncio
+import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,9 +12,13 @@ from config.sections import NodeSettings
 from managers.files.ref import Ref
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
+from managers.state.commands import CountData
+from managers.state.learners import DataCount
 from p2p.exchange import retention
 from p2p.exchange.retention import Retention, unneeded
+from tests.commanded import alone
 from tests.exchange_files import GAME, content_of, put_shard
+from tests.lone_node import StandIn
 
 ROWS = 100_000  # of a shard; a window has 250,000 at least
 
@@ -50,7 +56,11 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
         put_shard(folder.shards(GAME), content_of(0.1, seed=it), hour=it, rows=ROWS)
     settings = Settings(node=NodeSettings(data_dir=tmp_path, disk_floor_gb=2))
     table = ShardTable(folder)
-    kept = Retention(settings, folder, table, Peers(), lambda _: 250_000, lambda: int(free_gb * 1e9))
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=int(free_gb * 1e9)))
+    cluster = alone()
+    cluster.do(CountData(game=GAME, node=next(iter(cluster.state.members)), count=DataCount(games=1, rows=250_000)))
+    node = StandIn(cluster, settings=settings, folder=folder)
+    kept = Retention(SimpleNamespace(node=node, table=table, peers=Peers()))
     asyncio.run(kept.delete_old())
     assert len(refs_in(folder)) == left
     assert bool(table.deleted_until) == (left < 8)

@@ -1,0 +1,102 @@
+"""NodeFiles: what all services of the exchange share: this node's files, those of the others, and ways to move one."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+
+from managers.cluster.size import is_large
+from managers.deciders.trust import maker_of
+from managers.files.shard_table import ShardTable
+from managers.local_node import LocalNode
+from managers.state.cluster_state import ClusterState
+from managers.state.members import LEADER, is_guest, is_invitation
+from p2p.exchange.catalogue import Catalogue
+from p2p.exchange.download_installer import Admit, local_path
+from p2p.exchange.fetcher import Fetcher
+from p2p.exchange.peer_manifests import PeerManifests
+from p2p.exchange.rate_limiter import MBIT_BYTES, RateLimiter
+from p2p.exchange.replicas import LivingNodes
+from p2p.exchange.send_speed import SendSpeed
+from p2p.exchange.spread_plans import SpreadPlans
+from p2p.exchange.withdrawn_guests import WithdrawnGuests
+from p2p.net.node_calls import CallError, NodeCalls
+
+ANSWER_BYTES_MAX = 1000
+
+logger = logging.getLogger(__name__)
+
+
+class NodeFiles:
+    """The files of a cluster, as one node sees them. It starts nothing."""
+
+    def __init__(self, node: LocalNode, calls: NodeCalls, admit: Admit, monotonic: Callable[[], float]) -> None:
+        """`admit` registers a net that has been downloaded."""
+        self.node = node
+        self.calls = calls
+        self.table = ShardTable(node.folder, monotonic)
+        self.catalogue = Catalogue(node.folder, self.table, monotonic)
+        self.withdrawn = WithdrawnGuests(node)
+        self.peers = PeerManifests(
+            calls, self.others, node.membership.files_of, lambda: champions_of(node.state), self.withdrawn.take
+        )
+        self.speed = SendSpeed()
+        self.plans = SpreadPlans(node.name, calls, lambda: node.state, self.speed)
+        self.fetcher = Fetcher(calls, self.catalogue, admit, plans=self.plans)
+        self.pace = RateLimiter(node.settings.exchange.bandwidth_mbit * MBIT_BYTES)  # of copies in the background
+
+    def alive(self) -> LivingNodes:
+        """Return this node and all members that are alive."""
+        node = self.node
+        members, silent = node.state.members, node.silent
+        others = (it.node for it in members.values() if it.node not in silent and not is_invitation(it))
+        nodes = frozenset(others) | {node.name}
+        # Nodes that tell everybody of their files by gossip are of an older version, and copy as in a small cluster.
+        on_ring = (it for it in nodes if not node.membership.files_of(it)) if is_large(node.state) else ()
+        known = [members[it] for it in nodes if it in members]
+        return LivingNodes(
+            node.name,
+            nodes,
+            spot=frozenset(it.node for it in known if it.spot or is_guest(it.node)),
+            draining=frozenset(it.node for it in known if it.draining),
+            guests=frozenset(filter(is_guest, nodes)),
+            on_ring=frozenset(on_ring),
+        )
+
+    def others(self) -> frozenset[str]:
+        """Return the nodes that can be asked now: the same without this one."""
+        return self.alive().nodes - {self.node.name}
+
+    async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
+        """Fetch a net that is not here; FetchError when no node sends it.
+
+        First `holder` is asked, by default the maker; then the leader, which has the nets that people submit and
+        fetches the current ones; then those that report holding it. In a small cluster all others follow.
+        """
+        if await asyncio.to_thread(local_path, self.node.folder, sha256, "net", game) is not None:
+            return
+        state, others = self.node.state, self.others()
+        likely = [holder or maker_of(state, game, sha256), leader_of(state), *self.peers.holders(sha256)]
+        asked = dict.fromkeys([*likely, *(() if is_large(state) else sorted(others))])
+        await self.fetcher.fetch(sha256, "net", game, [node for node in asked if node is not None and node in others])
+
+    async def offer(self, what: str, nodes: Iterable[str], path: str, body: bytes, timeout_s: float) -> bool:
+        """Ask one node after the other to download a file from this one; return whether one has done so."""
+        for node in nodes:
+            try:
+                await self.calls.ask(node, "POST", path, body, timeout_s=timeout_s, bytes_max=ANSWER_BYTES_MAX)
+            except CallError as error:  # versions without the request refuse it
+                logger.info("%s did not copy %s: %s", node, what, error)
+            else:
+                return True
+        return False
+
+
+def champions_of(state: ClusterState) -> dict[str, str]:
+    """Return the digests of the present champions, by configuration. Pure."""
+    return {it.game: it.champion for it in state.learners.values() if it.champion is not None}
+
+
+def leader_of(state: ClusterState) -> str | None:
+    """Return the node that leads, as the state says. Pure."""
+    leadership = state.roles.get(LEADER)
+    return None if leadership is None else leadership.node
