@@ -33,13 +33,13 @@ def test_a_net_that_nobody_can_send_is_lost_until_its_machine_is_back(world: Wor
             world.mesh.cluster.trained(sha256)
             assert world.mesh.state.learner(GAME).current == sha256
             assert await leader.models.fetch_missing() == 0
-            assert leader.files.lost() == {sha256}
+            assert leader.lost == {sha256}
             assert await other.models.fetch_missing() == 0
-            assert not other.files.lost(), "only the leader looks for it"
+            assert not other.lost, "only the leader looks for it"
             away.rename(path)
             for _ in range(model_keeper.PAUSE_PASSES + 2):
                 await leader.models.fetch_missing()
-            assert not leader.files.lost()
+            assert not leader.lost
             assert world["n1"].folder.net(sha256).read_bytes() == content
 
     asyncio.run(story())

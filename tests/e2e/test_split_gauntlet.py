@@ -20,7 +20,7 @@ class Judged:
 
     def __init__(self, world: World) -> None:
         self.world, self.cluster = world, world.mesh.cluster
-        job = self.cluster.gauntlet(digest(2))
+        job = self.cluster.candidate(digest(2))
         self.fence = self.leased(job, "n1")
         self.job = self.cluster.job(job)
         self.offered_parts = world["n1"].folder.offered_parts(job)
