@@ -49,7 +49,6 @@ class LocalStatus:
 
     waits: dict[str, tuple[Wait, ...]] = field(default_factory=dict)  # by controller
     findings: tuple[Finding, ...] = ()
-    write_problem: str = ""  # why the state cannot be written; "" when it can
     silent_s: Mapping[str, float] = field(default_factory=dict)  # by silent member; set while leading
     voters_wait: str = ""  # set while leading: what a change of voters waits for
     dangers: tuple[Finding, ...] = ()  # what endangers the state of the cluster

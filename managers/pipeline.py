@@ -120,6 +120,7 @@ class Pipeline:
         self.consensus, self.router, self.journal = consensus, node.router, node.router.journal  # documented names
         self._wakes: set[asyncio.Event] = set()
         self._was_member = False
+        self._write_problem = ""  # why the latest decision could not be written
         self._worked_at = time.monotonic()  # when a job last ran here
         self._settled: object = None  # what the state said of champions when they were all installed
         self._done_at = {"job folders": time.monotonic()}  # by task; not at the start: the state may lack jobs then
@@ -194,11 +195,11 @@ class Pipeline:
         yield from lost_findings(self.node.state, self.lost)
 
     def _note_write_problem(self, why: str) -> None:
-        if why and not self.node.status.write_problem:
+        if why and not self._write_problem:
             logger.error(
                 "cannot save the cluster state; no new decisions will be made until saving works again: %s", why
             )
-        self.node.status.write_problem = why
+        self._write_problem = why
 
     # ---- services ----
 

@@ -5,13 +5,14 @@ import json
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
+from types import SimpleNamespace
 
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
 from config.schema import Settings
 from config.sections import NodeSettings
-from managers.cluster.sightings import NOTHING
+from managers.cluster.sightings import NOTHING, Seen
 from managers.deciders.decision import Wait
 from managers.deciders.room import NodeCapacity
 from managers.events.event_journal import EventJournal
@@ -23,7 +24,7 @@ from managers.runtime.health import Health
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import ServiceStatus, State
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Cancel
+from managers.state.commands import Body, HaltAll, ResumeAll
 from p2p.api.access import Access
 from p2p.api.admin_api import admin_handlers
 from p2p.api.advice_api import advice_handlers
@@ -52,11 +53,12 @@ SETTINGS = Settings(node=NodeSettings(node_id=NODE), games=(GAME,))
 
 
 class FakeDoor:
-    """A NodeFacade that remembers its orders."""
+    """A NodeFacade, with its LocalNode and its StatusBoard, that remembers its orders."""
 
     def __init__(
         self, loop: Commanded | None = None, models: Path = Path("/nonexistent"), folder: Path = Path("/nonexistent")
     ) -> None:
+        self.local = self.board = self.rollback = self
         self.loop = loop or alone()
         self.settings = SETTINGS
         self.provenance: Mapping[str, str] = {"games": "command line"}
@@ -65,13 +67,14 @@ class FakeDoor:
         self.work: Mapping[str, JobActivity] = {}
         self.silent: Mapping[str, str] = {}
         self.unfit: Mapping[str, str] = {}
-        self.doubted: Mapping[str, str] = {}
+        self.membership = SimpleNamespace(reliance=SimpleNamespace(doubted={}))
         self.machines: Mapping[str, NodeCapacity] = {}
-        self.known_nodes = NOTHING
+        self.seen = NOTHING
         self.uptime_s = 12.5
         self.waits: tuple[Wait, ...] = ()
         self.folder = NodeFolder(folder)
         self.running: set[str] = set()
+        self.jobs = SimpleNamespace(running=self.running)
         self.asked: list[tuple[str, str]] = []  # other nodes, and the paths that they were asked for
         self.elsewhere: dict[tuple[str, str], object] = {}  # what other nodes answer, by node and path
         self.files: dict[str, tuple[str, ...]] = {}  # nodes that hold a file, by its digest or stem
@@ -96,11 +99,8 @@ class FakeDoor:
     def baseline_elo(self, _game: str) -> None:
         return None
 
-    def runs_here(self, job: str) -> bool:
-        return job in self.running
-
-    async def cancel(self, job: str, reason: str) -> Result:
-        return self.loop.ask(Cancel(job=job, reason=reason))
+    def known_nodes(self) -> Seen:
+        return self.seen
 
     async def ask(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
@@ -127,14 +127,16 @@ class FakeDoor:
     def health(self) -> Health:
         return self.is_well
 
-    async def halt(self, reason: str) -> Result:
-        self.orders.append(reason)
+    async def write(self, body: Body) -> Result:
+        if isinstance(body, ResumeAll):
+            raise TimeoutError
+        if not isinstance(body, HaltAll):
+            return self.loop.ask(body)
+        self.orders.append(body.reason)
         return Result(accepted=len(self.orders) == 1, seq=7, reason="" if len(self.orders) == 1 else "halted already")
 
-    async def resume(self) -> Result:
-        raise TimeoutError
-
-    def daemons(self) -> Mapping[str, ServiceStatus]:
+    @property
+    def services(self) -> Mapping[str, ServiceStatus]:
         return {
             name: ServiceStatus(name, state, False, 0, None, 1.0, 1.0, False, ()) for name, state in self.states.items()
         }

@@ -29,11 +29,12 @@ class NoSharedFiles:
 
 
 class StandIn:
-    """Stands for a LocalNode over the state of a test's cluster; `more` are the other attributes that a part reads."""
+    """Stands for a LocalNode or NodeFacade over the state of a test's cluster; `more` are what else a part reads."""
 
     def __init__(self, cluster: Any, name: str = "a", session: int = 1, **more: Any) -> None:
         self._cluster, self.name, self.session = cluster, name, session
         self.silent: dict[str, str] = {}
+        self.local = self
         vars(self).update(more)
 
     @property

@@ -10,12 +10,15 @@ from aiohttp import web
 
 from managers.report.status import daemon_row
 from managers.state.cluster_state import Result
+from managers.state.commands import HaltAll, ResumeAll
 from p2p.api.answers import DaemonAnswer, DaemonsAnswer, OrderAnswer
 from p2p.api.forms import NO_REASON, EmptyForm, HaltForm
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.principals import Principal
 
+ADMIN = Principal.ADMIN.value  # recorded in the replicated state as who gave a command
 ACTIONS = ("start", "stop", "restart")
 
 
@@ -24,27 +27,27 @@ def admin_handlers(node: NodeFacade) -> Handlers:
 
     async def halt(request: web.Request) -> web.Response:
         form = await body_of(request, HaltForm)
-        return answer_of(await node.halt(form.reason.strip() or NO_REASON))
+        return answer_of(await node.local.write(HaltAll(by=ADMIN, reason=form.reason.strip() or NO_REASON)))
 
     async def resume(request: web.Request) -> web.Response:
         await body_of(request, EmptyForm)
-        return answer_of(await node.resume())
+        return answer_of(await node.local.write(ResumeAll(by=ADMIN)))
 
     async def daemons(_request: web.Request) -> web.Response:
-        return json_answer(DaemonsAnswer(daemons={name: daemon_row(it) for name, it in node.daemons().items()}))
+        return json_answer(DaemonsAnswer(daemons={name: daemon_row(it) for name, it in node.local.services.items()}))
 
     async def order(request: web.Request) -> web.Response:
         await body_of(request, EmptyForm)
         name, action = request.match_info["name"], request.match_info["action"]
         if action not in ACTIONS:
             raise RequestError(f"unknown order {action}; use {', '.join(ACTIONS)}", 404)
-        if name not in node.daemons():
-            raise RequestError(f"unknown daemon {name}; choose one of {', '.join(node.daemons())}", 404)
+        if name not in node.local.services:
+            raise RequestError(f"unknown daemon {name}; choose one of {', '.join(node.local.services)}", 404)
         if action != "start":
             await node.stop(name)
         if action != "stop":
             await node.start(name)
-        return json_answer(DaemonAnswer(name=name, **dict(daemon_row(node.daemons()[name]))))
+        return json_answer(DaemonAnswer(name=name, **dict(daemon_row(node.local.services[name]))))
 
     return {
         "POST /admin/halt": halt,

@@ -32,8 +32,8 @@ def advice_handlers(source: NodeFacade, by_leader: Wrap, machines: Machines) -> 
 
     async def own(_request: web.Request) -> web.Response:
         nonlocal made
-        await source.freshen()
-        status, rows = source.status, await machines()
+        await source.board.freshen()
+        status, rows = source.board.status, await machines()
         if made is None or made[0] is not status or made[1] is not rows:
             made = status, rows, advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
         return serialized_answer(made[2])
@@ -43,12 +43,12 @@ def advice_handlers(source: NodeFacade, by_leader: Wrap, machines: Machines) -> 
     async def best(request: web.Request) -> web.StreamResponse:
         with suppress(RequestError, TimeoutError, ValidationError):  # an older version has no advice, or another form
             async with asyncio.timeout(LEADER_S):
-                answer, _ = await asyncio.gather(ask_leader(request), source.freshen())
+                answer, _ = await asyncio.gather(ask_leader(request), source.board.freshen())
             if isinstance(answer, web.Response) and answer.status == 200 and isinstance(answer.body, bytes):
                 if made is not None and answer.body is made[2]:
                     return answer  # this node leads
                 from_leader = Advice.model_validate_json(answer.body)
-                return json_answer(merged(from_leader, advice(source.status), source.status.node_id))
+                return json_answer(merged(from_leader, advice(source.board.status), source.board.status.node_id))
         return await own(request)
 
     return {"GET /advice": best}

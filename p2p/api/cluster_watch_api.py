@@ -46,7 +46,7 @@ def cluster_watch_handlers(
 
     async def propose(request: web.Request) -> web.Response:
         _must_vote(voters)
-        command, consensus = await body_of(request, Command), node.consensus
+        command, consensus = await body_of(request, Command), node.local.consensus
         made_at = number_of(request, "version")
         if await consensus.changed(made_at - 1, BEHIND_S) < made_at:
             raise RequestError(

@@ -16,6 +16,7 @@ def curves_handlers(source: NodeFacade) -> Handlers:
 
     async def curves(request: web.Request) -> web.Response:
         game = game_of(request) or source.settings.games[0]
-        return await made(partial(curves_of, source.state, game, source.samples(game), gate_form(source.settings)))
+        samples = source.board.samples(game)
+        return await made(partial(curves_of, source.state, game, samples, gate_form(source.settings)))
 
     return {"GET /curves": curves}

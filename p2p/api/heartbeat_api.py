@@ -15,20 +15,21 @@ from p2p.net.json_answer import Handlers, serialized_answer
 
 def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
     """The handler, by route."""
+    membership = leader.local.membership
 
     async def heartbeat(request: web.Request) -> web.Response:
         report, node = await body_of(request, NodeReport), request[SENDER]
         if excess := excess_of(report):
             raise RequestError(f"the heartbeat of {node} is implausible: {excess}", code=OUT_OF_BOUNDS)
-        if not leader.leads:
+        if not leader.local.leads:
             raise RequestError("this node is not the leader", 409, code="not_leader")
         state, at = leader.state, clocks.monotonic()
         member, known = state.members.get(node), is_session(state, node, report.session)
-        if member is not None and leader.membership.sightings.twins.hear(member, report.session, at):
+        if member is not None and membership.sightings.twins.hear(member, report.session, at):
             raise RequestError(f"another process is running as {node}, with a copy of its data folder", 409, code=TWIN)
         if known:
-            leader.membership.hear_report(node, report, at)
-        word, is_asked = leader.membership.summary(state, at), GAUGES in request.query
+            membership.hear_report(node, report, at)
+        word, is_asked = membership.summary(state, at), GAUGES in request.query
         answer = HeartbeatAnswer(epoch=state.epoch, wall=clocks.wall(), known=known, word=word, reads_gauges=is_asked)
         left_out = None if is_asked else {"word": {"jobs": {"__all__": {"gauge"}}}}
         return serialized_answer(answer.model_dump_json(exclude=left_out))

@@ -15,6 +15,7 @@ from managers.jobs.job_log import read_log
 from managers.report.job_view import ENDED, JobFilter, Surroundings, after_cancelling, job_detail, job_rows, place_of
 from managers.report.status import JobActivity, outlook_of
 from managers.runtime.node_folder import NodeFolder
+from managers.state.commands import Cancel
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import TrainingOutcome, TrainingTask
 from p2p.api.answers import CurveAnswer, CurveRow, JobAnswer, JobLogAnswer, JobsAnswer
@@ -75,7 +76,7 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere, streams: EventStreams
 
     async def cancel(request: web.Request) -> web.Response:
         found, form = known_job(source, request), await body_of(request, CancelForm)
-        result = await source.cancel(found.id, form.reason.strip() or NO_REASON)
+        result = await source.local.write(Cancel(job=found.id, reason=form.reason.strip() or NO_REASON))
         if not result.accepted:
             raise RequestError(result.reason, 409)
         ended = source.state.jobs.get(found.id) or found
@@ -107,7 +108,7 @@ class JobLogs:
         node = place(source, job)
         if self._elsewhere.must_ask(request, node):
             return await self._elsewhere.read(node, f"/jobs/{name}/log?from={first}", JobLogAnswer)
-        is_over = job.status in ENDED and not source.runs_here(name)
+        is_over = job.status in ENDED and name not in source.local.jobs.running
         path = source.folder.job_logs / f"{name}.log"
         found = await in_thread(lambda: read_log(path, first, is_over=is_over))
         own = source.settings.node.node_id
@@ -166,7 +167,8 @@ def place(source: NodeFacade, job: Job) -> str:
 
 def _detail(source: NodeFacade, job: Job) -> Callable[[], JobAnswer]:
     """A function for a thread that makes the answer from what is known now."""
-    around = Surroundings(source.state, source.clock(), source.unfit, source.machines, source.settings, source.doubted)
+    local, doubted = source.local, source.local.membership.reliance.doubted
+    around = Surroundings(source.state, source.clock(), local.unfit, local.machines, source.settings, doubted)
     work, entries = source.work.get(job.id), source.journal.latest(KEPT_MAX)
     return lambda: JobAnswer(**dict(job_detail(job, work, around, entries)))
 

@@ -75,8 +75,8 @@ class NodeTable:
 
     def _maker(self, state: ClusterState) -> Callable[[], tuple[NodeRow, ...]]:
         source = self._source
-        own, silent = source.settings.node.node_id, source.silent
-        place = Place(state, source.known_nodes, source.clock(), source.waits)
+        own, silent = source.settings.node.node_id, source.local.silent
+        place = Place(state, source.board.known_nodes(), source.clock(), source.local.waits)
         return lambda: explained(node_rows(state, own, silent, PRESENT, place.seen), place)
 
 

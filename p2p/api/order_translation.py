@@ -42,7 +42,7 @@ class OrderTranslation:
     def __init__(self, node: NodeFacade, catalogue: Catalogue) -> None:
         self._node = node
         self._catalogue = catalogue
-        self._installer = node.installer
+        self._installer = node.local.installer
 
     @property
     def by_route(self) -> Mapping[str, Translation]:

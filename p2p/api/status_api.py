@@ -31,12 +31,13 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
     def metrics_of(status: Status, state: ClusterState, counts: RequestCounts) -> bytes:
         baselines = {}
         with suppress(StorageError):  # a damaged registry is reported elsewhere
-            baselines = {game: elo for game in status.champions if (elo := source.baseline_elo(game)) is not None}
+            stored = {game: source.rollback.baseline_elo(game) for game in status.champions}
+            baselines = {game: elo for game, elo in stored.items() if elo is not None}
         return metrics_text(status, state, counts, baselines)
 
     async def health(_request: web.Request) -> web.Response:
-        found = source.health()
-        answer = HealthAnswer(**dict(found), node_id=source.status.node_id, uptime_s=source.uptime_s)
+        found = source.board.health()
+        answer = HealthAnswer(**dict(found), node_id=source.board.status.node_id, uptime_s=source.board.uptime_s)
         return json_answer(answer, 503 if found.status == "failing" else 200)
 
     async def status(request: web.Request) -> web.Response:
@@ -45,19 +46,19 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
             raise RequestError(
                 f"query parameter `peers` is {peers[:20]!r}; use `full`, or omit it" if peers else "peers is empty"
             )
-        await source.freshen()
+        await source.board.freshen()
         if peers is None:
-            return serialized_answer(source.content)
+            return serialized_answer(source.board.content)
         async with asyncio.timeout(THREAD_S):
             return serialized_answer(
-                await asyncio.to_thread(with_all_peers, source.status, source.state, source.silent)
+                await asyncio.to_thread(with_all_peers, source.board.status, source.state, source.local.silent)
             )
 
     async def scrape(_request: web.Request) -> web.Response:
-        await source.freshen()
+        await source.board.freshen()
         counts = metrics.snapshot(len(asyncio.all_tasks()))
         async with asyncio.timeout(THREAD_S):
-            text = await asyncio.to_thread(metrics_of, source.status, source.state, counts)
+            text = await asyncio.to_thread(metrics_of, source.board.status, source.state, counts)
         return web.Response(body=text, headers={"Content-Type": METRICS_TYPE})
 
     async def stored_state(_request: web.Request) -> web.Response:

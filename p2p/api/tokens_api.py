@@ -28,7 +28,7 @@ def token_handlers(leader: NodeFacade) -> Handlers:
             raise RequestError("no other machine can reach this cluster: start its nodes with --host", 409)
         for _ in range(form.uses):
             record, token = make_view_token(until) if form.look else invite(leader.state, contacts, until)
-            result = await leader.write(record)
+            result = await leader.local.write(record)
             if not result.accepted:
                 raise RequestError(f"no token was created: {result.reason}", 409)
             rows.append(TokenRow(node=record.node, until=float(record.session), token=token, look=form.look))

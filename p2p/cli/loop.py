@@ -264,7 +264,7 @@ def ordered(settings: "Settings", name: str, reason: str, url: str | None = None
     refuse_stranger(settings)
     from managers.state.commands import HaltAll, ResumeAll
     from managers.state.reason_text import reason_text
-    from p2p.api.node_facade import ADMIN
+    from p2p.api.admin_api import ADMIN
 
     command = HaltAll(by=ADMIN, reason=reason) if name == "halt" else ResumeAll(by=ADMIN)
     result = answer_of(written(settings, command))

@@ -19,9 +19,9 @@ from config.loading import load
 from config.schema import Settings
 from config.yaml_file import Plain
 from managers.events.outcomes import OutcomeLine
+from managers.report.status_board import StatusBoard
 from managers.report.status_records import Status
 from p2p.api.access import Access
-from p2p.api.node_facade import NodeFacade
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials
 from p2p.node.node_server import NodeServer
@@ -168,8 +168,8 @@ def test_no_question_order_or_service_of_a_node_blocks_its_loop(tmp_path: Path, 
             watch.end()
             calls, watch.calls = watch.calls, []
             assert calls == []
-            health = NodeFacade.health
-            monkeypatch.setattr(NodeFacade, "health", lambda door: (Path(__file__).read_text(), health(door))[1])
+            health = StatusBoard.health
+            monkeypatch.setattr(StatusBoard, "health", lambda door: (Path(__file__).read_text(), health(door))[1])
             watch.begin()
             await asyncio.to_thread(asked, port, "GET", "/health")
             watch.end()

@@ -29,7 +29,7 @@ async def voter(*, serves: bool = True) -> AsyncIterator[tuple[LocalConsensus[Cl
     async with LocalConsensus(machine, None) as consensus:
         consensus._install(mesh.state, 3)
         feed = WatchFeed(consensus, machine.dump)
-        node = SimpleNamespace(consensus=consensus, clock=lambda: WALL)
+        node = SimpleNamespace(local=SimpleNamespace(consensus=consensus), clock=lambda: WALL)
         handlers = cluster_watch_handlers(node, SimpleNamespace(is_voter=serves, copies=set()), feed, lambda: WALL)
         async with mesh.serving("v", handlers), mesh.calls("w") as calls:
             yield consensus, calls

@@ -28,7 +28,7 @@ def door_of(*nodes: str, leader: str = "") -> FakeDoor:
         loop.do(TakeRole(role=LEADER, node=leader, session=1, lease_s=60.0))
     door = FakeDoor(loop)
     hot = NodeReport(session=1, versions=PRESENT, machine=HOT)
-    door.known_nodes = Seen({"c": hot, "a": hot}, outputs={"a": NodeOutput(30.0), "b": NodeOutput(70.0)})
+    door.seen = Seen({"c": hot, "a": hot}, outputs={"a": NodeOutput(30.0), "b": NodeOutput(70.0)})
     return door
 
 
