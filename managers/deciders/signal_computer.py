@@ -24,11 +24,6 @@ class Urgency(StrEnum):
     CRITICAL = "critical"
 
 
-INTENSITY = {
-    Urgency.NONE: 0.5, Urgency.LOW: 0.75, Urgency.NORMAL: 1.0, Urgency.HIGH: 1.5, Urgency.CRITICAL: 2.0,
-}  # fmt: skip
-
-
 @dataclass(frozen=True, slots=True)
 class Signals:
     """The figures of one configuration."""

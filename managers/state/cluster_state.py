@@ -88,3 +88,9 @@ class ClusterState(StateRecord):
         """The seq at which the present leadership began; 0 before the first."""
         leadership = self.roles.get(LEADER)
         return 0 if leadership is None else leadership.seq
+
+    @property
+    def acting_voters(self) -> tuple[str, ...]:
+        """The voters; in a cluster without a list of them, the leader alone."""
+        leadership = self.roles.get(LEADER)
+        return self.voters or (() if leadership is None else (leadership.node,))

@@ -10,7 +10,7 @@ from enum import StrEnum
 from pydantic import Field
 
 from managers.state.record import CommandRefused, Count, Name, StateRecord, Text, Time, with_newest
-from managers.state.tasks import GauntletOutcome, GauntletTask, JobOutcome, PartTask, SelfplayTask, Task, TrainingTask
+from managers.state.tasks import GauntletOutcome, GauntletTask, JobOutcome, PartTask, SelfplayTask, Task
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
 QUEUED_MAX = 10_000  # jobs that have not ended
@@ -221,8 +221,3 @@ def _end(jobs: Jobs, job: Job, status: JobStatus, now: float, **changes: object)
     del active[job.id]
     finished = with_newest(jobs.finished, job.id, ended, FINISHED_MAX)
     return jobs.model_copy(update={"active": active, "finished": finished})
-
-
-def training_of(jobs: Jobs, game: str) -> TrainingTask | None:
-    """The task of a configuration's training job that is queued or runs, if any."""
-    return next((job.task for job in jobs.of_game(game, "training") if isinstance(job.task, TrainingTask)), None)

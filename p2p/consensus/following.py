@@ -155,10 +155,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
     @property
     def voters(self) -> tuple[str, ...]:
         """The nodes to ask: the voters, or else the leader, or else the contacts; never this node."""
-        state = self._state
-        found = state.voters
-        if not found and (leadership := state.roles.get(LEADER)) is not None:
-            found = (leadership.node,)
+        found = self._state.acting_voters
         return tuple(it for it in found if it != self._node) or tuple(it for it in self._contacts if it != self._node)
 
     # ---- proposals ----

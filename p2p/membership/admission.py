@@ -17,7 +17,7 @@ from managers.cluster.versions import PROTOCOL, PROTOCOL_OLDEST
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
-from managers.state.members import LEADER, MEMBERS_MAX, Member, is_guest
+from managers.state.members import MEMBERS_MAX, Member, is_guest
 from managers.state.record import Address, ClusterId, Count, PublicKey, StateRecord, Text
 from p2p.membership.bootstrap import CONTACTS_MAX, LIFE_BYTES, Card, Contact, NodeName
 from p2p.membership.budget import Rate, SiteBudget
@@ -223,9 +223,8 @@ def contacts_in(state: ClusterState) -> tuple[Contact, ...]:
 
 def _asked_first(state: ClusterState) -> tuple[str, ...]:
     """The nodes that should be asked first: the voters, else the leader, else all that are not guests."""
-    leadership = state.roles.get(LEADER)
     others = (node for node in state.members if not is_guest(node))  # guests must not see the cluster token
-    return state.voters or (tuple(others) if leadership is None else (leadership.node,))
+    return state.acting_voters or tuple(others)
 
 
 def _cards(state: ClusterState) -> list[MemberCard]:

@@ -14,7 +14,7 @@ from pydantic import Field
 from managers.deciders.voter_policy import is_able
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Drain, Leave, SetVoters
-from managers.state.members import LEADER, Member, is_guest
+from managers.state.members import Member, is_guest
 from managers.state.record import Name, StateRecord, Text
 from p2p.consensus.following import Calls
 from p2p.net.errors import RequestError
@@ -142,7 +142,7 @@ class MemberOrders:
     def _refuse_last_voter(self, node: str) -> None:
         """RequestError if the cluster could not continue without a node."""
         others = self._others(node)
-        if len(others) == len(self._voters()):
+        if len(others) == len(self._local.state.acting_voters):
             return
         silent = self._local.silent
         heard = [it for it in others if it not in silent]
@@ -162,14 +162,8 @@ class MemberOrders:
                 code="no_majority",
             )
 
-    def _voters(self) -> tuple[str, ...]:
-        """The voters; in a cluster without a list of them it is the leader alone."""
-        state = self._local.state
-        leadership = state.roles.get(LEADER)
-        return state.voters or (() if leadership is None else (leadership.node,))
-
     def _others(self, node: str) -> tuple[str, ...]:
-        return tuple(it for it in self._voters() if it != node)
+        return tuple(it for it in self._local.state.acting_voters if it != node)
 
     def _substitutes(self, state: ClusterState) -> list[str]:
         """Nodes that VoterPolicy can make voters."""

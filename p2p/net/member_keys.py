@@ -3,7 +3,6 @@
 from collections.abc import Callable
 
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER
 from p2p.net.envelope import MemberIdentity
 from p2p.net.node_key import decode_base64url
 from p2p.net.principals import Principal
@@ -29,7 +28,4 @@ class MemberKeys:
 
 def votes(state: ClusterState, node: str) -> bool:
     """Whether a node is a voter; in a cluster without a list of voters, the leader is the only one."""
-    if state.voters:
-        return node in state.voters
-    leadership = state.roles.get(LEADER)
-    return leadership is not None and leadership.node == node
+    return node in state.acting_voters

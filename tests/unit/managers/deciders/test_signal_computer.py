@@ -3,7 +3,6 @@
 import pytest
 
 from managers.deciders.signal_computer import (
-    INTENSITY,
     Signals,
     UnifiedSignalComputer,
     Urgency,
@@ -126,8 +125,3 @@ def test_the_samples_of_the_current_net_are_set_against_the_rows(cluster: Comman
     cluster.trained(A, samples=3000)
     cluster.counted(50)  # 1500 rows
     assert signals(cluster).rows_per_new_row == 2.0
-
-
-def test_the_more_urgent_the_more_intense():
-    values = [INTENSITY[urgency] for urgency in Urgency]
-    assert values == sorted(values)

@@ -296,8 +296,6 @@ def test_the_jobs_of_a_node_and_of_a_configuration(cluster: Commanded):
     assert [job.id for job in jobs.on("n1")] == [mine]
     assert [job.id for job in jobs.of_game(GAME)] == [mine, waiting]
     assert [job.id for job in jobs.of_game(GAME, "training")] == [waiting]
-    assert queue.training_of(jobs, GAME) == training()
-    assert queue.training_of(jobs, GAME_OF_THREE) is None
 
 
 def test_a_verdict_belongs_to_the_assignment_that_counts(cluster: Commanded):
