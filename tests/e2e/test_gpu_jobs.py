@@ -46,7 +46,7 @@ async def node_with_net(tmp_path: Path, cores: int) -> AsyncIterator[tuple[Pipel
     crown = Promote(game=GAME, candidate=net.sha256, expected=None, how="manual", reason="first")
     async with node(tiny(folder.root, {"node.disable_local_tasks": True}), World()) as idle:
         for body in (added, crown):
-            assert (await idle.proposer("person").propose(body)).accepted
+            assert (await idle.node.proposer("person").propose(body)).accepted
     asked = {"node.cores": cores, "jobs.stop_seconds": 1, "training.trigger_threshold_games": 9999}
     world = World(command=(sys.executable, "-m", "tests.e2e.card_job"))
     async with node(tiny(folder.root, asked), world, session=2) as pipeline:
