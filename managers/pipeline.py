@@ -45,7 +45,7 @@ from managers.promotion.net_intake import NetIntake
 from managers.runtime.every import every
 from managers.runtime.finding import FINE, Finding
 from managers.runtime.gpu_probe import own_probe
-from managers.runtime.resource_watch import ResourceWatch
+from managers.runtime.resource_watch import Resources, ResourceWatch
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import Body
@@ -370,11 +370,14 @@ class Pipeline:
 
     async def _watch_resources(self) -> None:
         node, machine = self.node, self.node.machine
-        before, gpu_use = machine.resources, gpu_use_of(node.jobs, node.settings)
-        machine.resources = await asyncio.to_thread(self._resources.measure, gpu_use)
+        before = machine.resources
+        machine.resources = await asyncio.to_thread(self._measure)
         if machine.unfit and (before is None or not before.unfit):
             logger.error("not starting any jobs: %s", machine.unfit)
             node.events.publish_low_resources(machine.resources, str(node.folder.root))
+
+    def _measure(self) -> Resources:
+        return self._resources.measure(gpu_use_of(self.node.jobs, self.node.settings))
 
     async def _run_own_selfplay(self) -> None:
         await self.own_selfplay.update(self.node.state, self.consensus.write_problem, self._work)

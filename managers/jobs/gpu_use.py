@@ -9,7 +9,7 @@ from ringrift_core.capacity import usable_cores
 
 
 def gpu_use_of(jobs: JobManager, settings: Settings) -> GpuUse:
-    """How the jobs use the GPUs now."""
+    """How the jobs use the GPUs now; it reads files, so call it in a thread."""
     running = tuple(jobs.running.values())
     found = Counter(index for it in running if it.device for index in it.gpus)  # without those that are starting
     slots = settings.jobs.gpu_slots_per_device

@@ -18,15 +18,14 @@ import pytest
 from config.loading import load
 from config.schema import Settings
 from config.yaml_file import Plain
-from managers.events.outcomes import OutcomeLine
 from managers.report.status_board import StatusBoard
-from managers.report.status_records import Status
 from p2p.api.access import Access
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import whole_node
 from p2p.node.running import NodeWish, serve
+from p2p.node.screen import NoScreen
 from p2p.node.stop import Stop
 from tests.e2e.blocked_loop import Watch, watched_calls
 
@@ -42,19 +41,6 @@ ORDERS: tuple[tuple[str, object], ...] = (
 )  # fmt: skip
 
 
-class Silent:
-    """A screen that nobody looks at."""
-
-    def show_outcome(self, outcome: OutcomeLine) -> None:
-        """Something happened."""
-
-    def show(self, status: Status) -> None:
-        """How it stands."""
-
-    def show_message(self, text: str) -> None:
-        """A word."""
-
-
 def settings_in(folder: Path) -> Settings:
     wished: dict[str, Plain] = {
         "node.data_dir": str(folder), "node.node_id": "here", "node.disable_local_tasks": True,
@@ -68,7 +54,7 @@ async def with_node(folder: Path, use: Callable[[int], Awaitable[None]]) -> None
     """A whole node on this loop; `use` gets its port once it has started."""
     stop = Stop()
     async with whole_node(settings_in(folder)) as node:
-        shell = NodeServer(node, Access(Credentials(), None, frozenset(), None), Silent(), {})
+        shell = NodeServer(node, Access(Credentials(), None, frozenset(), None), NoScreen(), {})
         running = asyncio.create_task(serve(shell, NodeWish(must_listen=True), stop))
         try:
             async with asyncio.timeout(UP_S):

@@ -12,7 +12,7 @@ from config.loading import load
 from config.yaml_file import Plain
 from p2p.membership.whereabouts import Whereabouts
 from p2p.node.running import NodeWish, run_node
-from tests.e2e.test_loop_thread import Silent
+from p2p.node.screen import NoScreen
 
 ELSEWHERE = "198.51.100.7"
 SOON_S = 90.0
@@ -31,7 +31,7 @@ def test_the_next_record_of_a_node_names_where_it_was_reached(tmp_path: Path, mo
 
     async def run() -> int:
         async with asyncio.timeout(SOON_S):
-            return await run_node(settings, NodeWish(must_listen=True), Silent())
+            return await run_node(settings, NodeWish(must_listen=True), NoScreen())
 
     monkeypatch.setattr(Whereabouts, "check", look)
     monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "admin-token-of-the-test")
