@@ -1,31 +1,60 @@
-"""One thread for all tests: their batches are small, and the machine may be busy with other things."""
+"""What all tests share: one thread each, their order, and little time spent on garbage."""
 
+import gc
 import os
-from itertools import chain, zip_longest
+import sys
+from pathlib import Path
 
-import numba
 import pytest
 from hypothesis import settings
 
+from config.environment import let_waiting_threads_sleep
+
+TESTS = Path(__file__).parent
+WAITING = ("e2e/", "deploy/", "browser/", "conformance/test_documents.py")  # for real processes, much of their time
+LONGEST = ("test_train_command.py", "test_gpu_trial.py", "test_documents.py", "test_bootstrap.py")  # minutes each
+SHORT = ("unit/config/", "unit/managers/", "unit/p2p/")
+
 for key in ("VAST_API_KEY", "RUNPOD_API_KEY"):  # no test may spend the money of who runs it
     os.environ.pop(key, None)
+os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (os.environ.get("PYTHONPATH"), str(TESTS / "quick_exit"))))
+let_waiting_threads_sleep()  # here and in child processes: threads that spin take the cores from other tests
+os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 
 settings.register_profile("busy machine", deadline=None)
 settings.load_profile("busy machine")
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Modules and tests stay to the end: a garbage collection that looks at them takes more than half a second."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.enable()
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Files that start real processes take turns with the others: side by side they share the cores better."""
-    files = dict.fromkeys(item.path for item in items)
-    real = [path for path in files if "e2e" in path.parts]
-    others = [path for path in files if "e2e" not in path.parts]
-    order = {path: number for number, path in enumerate(chain(*zip_longest(real, others)))}
+    """Files that wait are spread evenly among those that compute; short ones are last, so workers end together."""
+    names = {path: os.path.relpath(path, TESTS) for path in dict.fromkeys(item.path for item in items)}
+    waiting = sorted((it for it in names if names[it].startswith(WAITING)), key=lambda it: it.name not in LONGEST)
+    computing = [it for it in names if not names[it].startswith(WAITING + SHORT)]
+    place = {path: number / len(paths) for paths in (waiting, computing) for number, path in enumerate(paths)}
+    order = {path: number for number, path in enumerate(sorted(names, key=lambda it: place.get(it, 1.0)))}
     items.sort(key=lambda item: order[item.path])
 
 
 @pytest.fixture(autouse=True)
 def one_thread() -> None:
+    """Batches and nets of tests are small, and sums in one order are the same to the bit."""
+    import numba  # not before the variables above are set
+
     numba.set_num_threads(1)
+    if torch := sys.modules.get("torch"):  # seconds to import, which tests without nets need not wait for
+        torch.set_num_threads(1)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -28,8 +28,8 @@ class Machine:
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.card = SeenCard(SharedCard.plug_in(folder / "cards", UUID, "NVIDIA GeForce RTX 4090"), 24 << 30)
         self._set = monkeypatch.setenv
-        for name, value in {FOLDER: folder / "cards", "PYTHONPATH": os.getcwd()}.items():
-            monkeypatch.setenv(name, str(value))
+        monkeypatch.setenv(FOLDER, str(folder / "cards"))
+        monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
         monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
         monkeypatch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", FakeNvml(self.card))
         monkeypatch.setattr("p2p.doctor.gpu.trial.Plan", SHORT)

@@ -62,7 +62,7 @@ def test_selfplay_computes_on_every_gpu_and_says_so(
     """The jobs see two cards that do not exist (tests/e2e/card_job.py)."""
     names = [f"GPU-{uuid}" for uuid in UUIDS]
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", ",".join(names))
-    monkeypatch.setenv("PYTHONPATH", os.getcwd())
+    monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
     monkeypatch.setattr(cards, "count", lambda: 2)
     monkeypatch.setattr(tuning, "choose_device", lambda _name: torch.device("cpu"))  # of this process
     monkeypatch.setattr(Workers.__init__, "__defaults__", (["-m", "tests.e2e.card_job"], ()))

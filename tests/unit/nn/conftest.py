@@ -1,17 +1,11 @@
-"""One thread for the nets of all tests here: they are small."""
+"""A folder for measured choices, and a GPU, for the tests of nets."""
 
 from pathlib import Path
 
 import pytest
-import torch
 
 from ringrift_core.nn import stored_choice
 from tests.unit.nn.timed_card import TimedCard, plug_in
-
-
-@pytest.fixture(autouse=True)
-def one_torch_thread() -> None:
-    torch.set_num_threads(1)
 
 
 @pytest.fixture

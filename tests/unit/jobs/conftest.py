@@ -1,9 +1,0 @@
-"""One thread for the nets of the jobs: sums in one order are the same to the bit."""
-
-import pytest
-import torch
-
-
-@pytest.fixture(autouse=True)
-def one_torch_thread() -> None:
-    torch.set_num_threads(1)
