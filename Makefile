@@ -70,9 +70,9 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	RINGRIFT_TEST_SCALE=25 $(BIN)/python -m pytest tests/e2e/test_faulty_nodes.py tests/e2e/test_removed_voter.py
 	$(BIN)/ringrift warmup
 	rm -rf $(OUT)/killed-loop
-	$(BIN)/python -m tests.soak.loop_killer $(OUT)/killed-loop --kills 50
+	$(BIN)/python -m tests.killer loop $(OUT)/killed-loop --kills 50
 	rm -rf $(OUT)/killed-cluster
-	$(BIN)/python -m tests.soak.cluster_killer $(OUT)/killed-cluster --kills 100
+	$(BIN)/python -m tests.killer cluster $(OUT)/killed-cluster --kills 100
 	rm -rf $(OUT)/peer-lists $(OUT)/stopped-raft
 	$(BIN)/python -m tests.soak.peer_lists $(OUT)/peer-lists
 	$(BIN)/python -m tests.soak.stopped_raft $(OUT)/stopped-raft --minutes 10
@@ -92,7 +92,7 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.soak.dashboard_load $(OUT)/dashboard/load
 	$(BIN)/python -m tests.soak.planted_causes $(OUT)/dashboard/causes
 	rm -rf $(OUT)/killed-voters
-	$(BIN)/python -m tests.soak.voters_killer $(OUT)/killed-voters --rounds 20 --writes 1000
+	$(BIN)/python -m tests.killer voters $(OUT)/killed-voters --kills 20 --writes 1000
 
 hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small internet of their own; some hours
 	$(BIN)/ringrift warmup
@@ -108,7 +108,7 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	$(BIN)/python -m tests.soak.debian $(CURDIR)/$(OUT)/hosts/debian
 	$(BIN)/python -m tests.soak.rented_from_node $(OUT)/hosts/rented
 	$(BIN)/python -m tests.soak.slurm_shared_disk $(OUT)/hosts/slurm
-	$(BIN)/python -m tests.soak.cluster_killer $(OUT)/hosts/killed --hosts --kills 100
+	$(BIN)/python -m tests.killer cluster $(OUT)/hosts/killed --hosts --kills 100
 
 fmt: $(VENV)/dev.stamp  ## format and fix what can be fixed
 	$(BIN)/ruff format .

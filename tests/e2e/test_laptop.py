@@ -8,9 +8,9 @@ import pytest
 
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.registry.model_files import digest_of
+from tests.killer.cluster import learning_settings
 from tests.mesh_cluster import Answer
 from tests.property import SCALE
-from tests.soak.cluster_killer import learning_settings
 from tests.soak.servers import GAME, Servers, crown, hindered, servers, voting
 
 COMPUTES = ("node.disable_local_tasks=false", "node.cores=1")

@@ -1,7 +1,6 @@
 """LocalLauncher with real processes: reports, endings, limits, floods, and what is left after a kill -9 of the node."""
 
 import asyncio
-import json
 import logging
 import os
 import signal
@@ -23,6 +22,7 @@ from managers.jobs.memory_kills import MemoryKills
 from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, Order, Report
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from ringrift_core.jobs.out_of_memory import is_out_of_memory
+from tests.killer import killed
 from tests.tidy import ROOT
 from tests.waiting import wait_until
 
@@ -417,21 +417,15 @@ def test_the_event_loop_starts_nothing_waits_for_nothing_and_writes_nothing(tmp_
     assert calls == {"fsync", "waitid", "wait4", "open", "Popen", "pids"}
 
 
-def killed(folder: Path, *options: str) -> list[dict[str, Any]]:
-    command = [sys.executable, "-m", "tests.e2e.launcher_killer", str(folder), *options]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=True)
-    return [json.loads(line) for line in done.stdout.splitlines()]
-
-
 def test_whenever_a_node_is_killed_the_next_one_finds_what_its_job_left(tmp_path: Path):
-    lives = killed(tmp_path)
-    assert [life for life in lives if life["after"]] == []
+    lives, end = killed("launcher", tmp_path)
+    assert end["faults"] == []
     assert len([life for life in lives if life["before"]]) >= 4  # the others die at a time, too early on a busy machine
-    assert all(life["swept"] and life["swept"][0][1] for life in lives if life["before"])
 
 
 def test_a_sweep_that_knows_only_written_numbers_is_noticed(tmp_path: Path):
-    assert [life for life in killed(tmp_path, "planted") if life["after"]]
+    _, end = killed("launcher", tmp_path, "--planted", "numbers")
+    assert any("processes are left after the sweep" in fault for fault in end["faults"])
 
 
 def test_a_job_takes_the_place_of_what_an_earlier_attempt_left(tmp_path: Path):

@@ -22,8 +22,8 @@ from typing import Any
 from managers.runtime.node_folder import NodeFolder
 from tests.browser.chromium import Page, chromium
 from tests.e2e.loop_process import GAME
+from tests.killer.cluster import learning_settings
 from tests.mesh_cluster import Answer, Cluster, agreed
-from tests.soak.cluster_killer import learning_settings
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
 

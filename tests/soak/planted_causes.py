@@ -18,8 +18,8 @@ from pathlib import Path
 from time import monotonic, sleep
 from typing import Any
 
+from tests.killer.cluster import learning_settings
 from tests.mesh_cluster import Answer, Cluster
-from tests.soak.cluster_killer import learning_settings
 from tests.soak.cluster_node import PLANTED
 from tests.tidy import ROOT
 

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from time import monotonic, sleep
 
+from tests.killer.loop import Killer
 from tests.slurm import SlurmCluster, call
-from tests.soak.loop_killer import Killer
 
 STEP_S = 900.0  # for the next step after a fault, on a busy machine
 DOWN_S = 15.0

@@ -19,8 +19,8 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from managers.jobs.local_launcher import LauncherSettings
+from tests.killer.loop import Killer, Life
 from tests.slurm import CONFIGURATION, START_S, call
-from tests.soak.loop_killer import Killer, Life
 from tests.soak.servers import hosts
 
 NET = "slurm"

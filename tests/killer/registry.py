@@ -1,20 +1,20 @@
-"""A registry whose users are killed at every touch of the disk, one after another; a line of JSON for each operation.
+"""A registry whose users are killed at every touch of the disk, one after another.
 
-`python -m tests.e2e.registry_killer FOLDER OPERATION,.. [PLANTED]`: register, install, first (the first install),
-restore, and race, in which three processes register and install at once. Planted bugs are in_place (files are written
-where they stand) and backup_again (an install that is done again makes the backup again).
+Operations are register, install, first (the first install), restore, and race, in which three processes register and
+install at once and nobody is killed. Planted bugs are in_place (files are written where they stand) and backup_again
+(an install that is done again makes the backup again).
 
 A child is forked, and an audit hook kills it with SIGKILL before its n-th open, rename, link, removal, fsync or SQLite
 connection below the folder. Then the state is looked at, and `repair` or the same call again, in turn, must finish it.
 """
 
-import json
+import argparse
 import os
 import shutil
-import signal
 import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from pathlib import Path
 from unittest import mock
 
@@ -23,11 +23,15 @@ import torch
 from ringrift_core.registry import model_files, model_registry
 from ringrift_core.registry.model_files import digest_of
 from ringrift_core.registry.model_registry import ModelRegistry
+from tests.killer import Line, say
+from tests.killer.processes import die, exit_code, fork
 from tests.unit.registry.nets import KEY, NOW, SavedNet, family, saved_net
 
 EVENTS = {"open", "os.rename", "os.symlink", "os.link", "os.remove", "os.mkdir", "sqlite3.connect"}
 POINTS_MAX = 200
 RACERS, NETS_EACH = 3, 4
+# what a kill may leave, all of which `repair` takes away
+HARMLESS = {"UNFINISHED_INSTALL", "LEFTOVER", "UNKNOWN_BLOB", "DANGLING_LINK"}
 
 
 OPERATIONS: dict[str, Callable[[ModelRegistry, list[SavedNet]], object]] = {
@@ -56,7 +60,7 @@ def die_at(point: int, root: Path, report: int) -> None:
         left[0] -= 1
         if not left[0]:
             os.write(report, what.encode())
-            os.kill(os.getpid(), signal.SIGKILL)
+            die()
 
     def hook(event: str, arguments: tuple[object, ...]) -> None:
         if event in EVENTS and any(str(root) in str(argument) for argument in arguments):
@@ -75,22 +79,21 @@ def die_at(point: int, root: Path, report: int) -> None:
 def killed(call: Callable[[], object], point: int, root: Path) -> str | None:
     """Where a child that does `call` was killed; None when it came to its end."""
     reader, writer = os.pipe()
-    child = os.fork()
-    if child == 0:
+
+    def live() -> None:
         die_at(point, root, writer)
         call()
-        os._exit(0)
+
+    child = fork(live)
     os.close(writer)
     with os.fdopen(reader) as report:
         where = report.read()
-    _, status = os.waitpid(child, 0)
-    if os.WIFSIGNALED(status):
-        return where
-    assert os.WEXITSTATUS(status) == 0, "the operation failed by itself"
-    return None
+    code = exit_code(child)
+    assert code <= 0, "the operation failed by itself"
+    return where if code else None
 
 
-def look(registry: ModelRegistry) -> dict[str, object]:
+def look(registry: ModelRegistry) -> Line:
     """What stands on the disk and in the index."""
     production = registry.production(KEY)
     return {
@@ -103,15 +106,15 @@ def look(registry: ModelRegistry) -> dict[str, object]:
     }
 
 
-def kill_everywhere(folder: Path, operation: str) -> dict[str, object]:
-    """One registry after another, each killed one touch later: beginning, end without a kill, what kills left."""
+def kill_everywhere(folder: Path, operation: str) -> list[str]:
+    """One registry after another, each killed one touch later; returns the faults."""
     nets = family(folder, 3)
     template, wanted, root = folder / "template", folder / "wanted", folder / "models"
     prepare(template, nets, operation)
     shutil.copytree(template, wanted, symlinks=True)
     OPERATIONS[operation](ModelRegistry(wanted), nets)
-    end = look(ModelRegistry(wanted))
-    kills: list[dict[str, object]] = []
+    begin, end = look(ModelRegistry(template)), look(ModelRegistry(wanted))
+    faults = [f"{operation} without a kill: {fault}" for fault in end["faults"]]
     for point in range(1, POINTS_MAX):
         shutil.rmtree(root, ignore_errors=True)
         shutil.copytree(template, root, symlinks=True)
@@ -127,28 +130,46 @@ def kill_everywhere(folder: Path, operation: str) -> dict[str, object]:
         if operation != "restore" or production is None or production.sha256 != end["production"]:
             OPERATIONS[operation](registry, nets)
         registry.repair(NOW)  # what is left then is leftovers
-        kills.append({"where": where, "left": left, "end": look(registry)})
-    return {"begin": look(ModelRegistry(template)), "wanted": end, "kills": kills}
+        wrong = faults_of(begin, left, look(registry), end)
+        say({"operation": operation, "kill": point, "where": where, "left": left["faults"], "faults": wrong})
+        faults += [f"{operation}, killed at {where}: {fault}" for fault in wrong]
+    return faults
 
 
-def race(folder: Path) -> dict[str, object]:
+def faults_of(begin: Line, left: Line, finished: Line, wanted: Line) -> list[str]:
+    """What is wrong with what a kill has left, and with what was made of that."""
+    found = set(left["faults"])
+    excused = HARMLESS | ({"UNEXPECTED_CANONICAL"} if "UNFINISHED_INSTALL" in found else set())
+    strange = [name for name in begin if name != "faults" and left[name] not in (begin[name], wanted[name])]
+    return [
+        *(f"{name} is neither as before nor as wanted" for name in strange),
+        *(f"the check finds {fault}" for fault in sorted(found - excused)),
+        *(f"{name} differs in the end" for name in wanted if finished[name] != wanted[name]),
+    ]
+
+
+def race(folder: Path) -> list[str]:
     """Three processes register the same and their own nets in one registry that nobody has made yet."""
     own = [[saved_net(folder, 10 + 10 * racer + i) for i in range(NETS_EACH)] for racer in range(RACERS)]
     shared = family(folder, 3)
-    children = []
-    for racer in range(RACERS):
-        child = os.fork()
-        if child == 0:
-            registry = ModelRegistry(folder / "models")
-            for net in [*shared, *own[racer]]:
-                registry.install(KEY, registry.register(net.path, NOW).version, NOW, "race")
-            os._exit(0)
-        children.append(child)
-    assert [os.waitpid(child, 0)[1] for child in children] == [0] * RACERS
+
+    def racer(nets: list[SavedNet]) -> None:
+        registry = ModelRegistry(folder / "models")
+        for net in [*shared, *nets]:
+            registry.install(KEY, registry.register(net.path, NOW).version, NOW, "race")
+
+    children = [fork(partial(racer, nets)) for nets in own]
+    assert [exit_code(child) for child in children] == [0] * RACERS
     registry = ModelRegistry(folder / "models")
+    found, numbers = look(registry), [version.version for version in registry.versions(KEY)]
     digests = {net.sha256 for nets in [shared, *own] for net in nets}
-    assert {version.sha256 for version in registry.versions(KEY)} == digests
-    return {"numbers": [version.version for version in registry.versions(KEY)], **look(registry)}
+    wrong = {
+        "nets are missing": set(found["versions"]) != digests,
+        f"the versions are {numbers}": numbers != list(range(1, len(shared) + RACERS * NETS_EACH + 1)),
+        "the files are not the production net": not found["canonical"] == found["production"] == found["best"],
+        f"the check finds {found['faults']}": found["faults"],
+    }
+    return [f"race: {fault}" for fault, holds in wrong.items() if holds]
 
 
 def write_in_place(path: Path, content: bytes, before: Callable[[], None] = lambda: None) -> None:
@@ -170,17 +191,20 @@ PLANTED: dict[str, AbstractContextManager[object]] = {
 }
 
 
-def main(folder: Path, operations: list[str], planted: str) -> None:
+def options(parser: argparse.ArgumentParser) -> None:
+    """The options of this kind."""
+    parser.add_argument("--operation", nargs="+", choices=[*OPERATIONS, "race"], default=[*OPERATIONS, "race"])
+    parser.add_argument("--planted", choices=[*filter(None, PLANTED)], default="")
+
+
+def run(asked: argparse.Namespace) -> Line:
     """All operations in one process: most of the time goes into starting it."""
     torch.set_num_threads(1)
-    if planted:
+    if asked.planted:
         EVENTS.clear()  # what is left is fsync, which is enough for these bugs
-    with PLANTED[planted]:
-        for operation in operations:
-            (folder / operation).mkdir()
-            report = race(folder / operation) if operation == "race" else kill_everywhere(folder / operation, operation)
-            print(json.dumps(report))
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]), sys.argv[2].split(","), "".join(sys.argv[3:]))
+    faults = []
+    with PLANTED[asked.planted]:
+        for operation in asked.operation:
+            (folder := asked.folder / operation).mkdir()
+            faults += race(folder) if operation == "race" else kill_everywhere(folder, operation)
+    return {"operations": asked.operation, "faults": faults}

@@ -1,11 +1,10 @@
 """A loop that is killed (kill -9), itself or a child of it, at seeded instants; what it had acknowledged must be there.
 
-`python -m tests.soak.loop_killer FOLDER [--kills N] [--seed S]`: a line of JSON per kill and one at the end; exit code
-1 if anything was lost. With `--planted BUG` it ends at the first fault; `--victim` and `--instant` (several: in turn)
-are drawn where they are not given. A life is a fork of this process, which has everything imported already; its jobs
-are real child processes. After each kill of the loop a copy of its log is read and compared with the ledger, then the
-next life begins: at once, or when the jobs of the last one have ended by themselves. Instants are drawn: a time, or
-something acknowledged or reported and a moment after it.
+With `--planted BUG` (tests/e2e/loop_process.py) it ends at the first fault. `--victim` and `--instant` (several: in
+turn) are drawn where they are not given. A life is a fork of this process; its jobs are real child processes.
+After each kill of the loop a copy of its log is read and compared with the ledger, then the next life begins: at once,
+or when the jobs of the last one have ended by themselves. Instants are drawn: a time, or something acknowledged or
+reported and a moment after it.
 """
 
 import argparse
@@ -13,7 +12,6 @@ import json
 import os
 import select
 import signal
-import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -26,9 +24,10 @@ import psutil
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.registry.model_files import digest_of
 from tests.e2e import loop_process
+from tests.killer import Line, say
+from tests.killer.processes import Marks, exit_code, fork, slay
 from tests.soak.loop_ledger import Ledger, state_on_disk, unsound
 
-MARKER = "RINGRIFT_KILLED_LIFE"  # environment variable of the jobs of one life
 UP_S = 120.0  # for a life to begin, what the last one left included
 END_S = 90.0  # for jobs to end by themselves after the loop; importing torch is what takes longest
 NOTICE_S = 60.0  # for the loop to say that a child was killed
@@ -63,7 +62,6 @@ class Life:
     """One fork that is a loop."""
 
     number: int
-    token: str
     pid: int
     orders: int | None  # file to write to
     answers: int  # file to read from
@@ -89,29 +87,12 @@ class Life:
             os.close(self.orders)
             self.orders = None
 
-    def children(self) -> list[psutil.Process]:
-        """The living processes of its jobs."""
-        return [process for process, marker in marked(self.token) if marker == f"{self.token}.{self.number}"]
-
     def ended(self) -> int:
-        """Wait for its end; its status. Nothing of it is open here any more."""
-        status = os.waitpid(self.pid, 0)[1]
+        """Wait for its end; its exit code. Nothing of it is open here any more."""
+        code = exit_code(self.pid)
         self.release()
         os.close(self.answers)
-        return status
-
-
-def marked(token: str) -> list[tuple[psutil.Process, str]]:
-    """The living processes of the jobs of all lives, with their markers."""
-    found = []
-    for process in psutil.process_iter():
-        try:
-            marker = process.environ().get(MARKER, "")
-            if marker.startswith(token) and process.status() != psutil.STATUS_ZOMBIE:
-                found.append((process, marker))
-        except (psutil.Error, OSError):
-            continue
-    return found
+        return code
 
 
 class Killer:
@@ -125,7 +106,7 @@ class Killer:
         self.things = 0  # that have happened since the last kill
         self._folder, self._planted = folder, planted
         self._rng = np.random.default_rng(seed)
-        self._token = f"{os.getpid()}-{time.monotonic_ns()}"
+        self._marks = Marks()
         self._lives = 0
         self._pid: int | None = None  # of the loop that lives
 
@@ -136,25 +117,21 @@ class Killer:
         number = self._lives = self._lives + 1
         modes = [self._planted, *(["ungated"] if number % 2 == 0 else []), *(["busy"] if number % 3 == 0 else [])]
         here, there = os.pipe(), os.pipe()
-        pid = os.fork()
-        if pid == 0:
-            try:
-                os.dup2(here[0], 0)
-                os.dup2(there[1], 1)
-                os.dup2(os.open(self._folder / f"life-{number}.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644), 2)
-                os.closerange(3, 256)
-                os.environ[MARKER] = f"{self._token}.{number}"
-                loop_process.main(self.folder.root, *modes)
-                os._exit(0)
-            finally:
-                os._exit(1)
-        self._pid = pid
+
+        def live() -> None:
+            os.dup2(here[0], 0)
+            os.dup2(there[1], 1)
+            os.dup2(os.open(self._folder / f"life-{number}.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644), 2)
+            os.closerange(3, 256)
+            os.environ.update(self._marks.environment(str(number)))
+            loop_process.main(self.folder.root, *modes)
+
+        pid = self._pid = fork(live)
         os.close(here[0])
         os.close(there[1])
-        life = Life(number, self._token, pid, here[1], there[0])
+        life = Life(number, pid, here[1], there[0])
         self.await_(life, lambda names: "up" in names, UP_S, "the loop did not begin")
-        old = [(process.pid, marker) for process, marker in marked(self._token) if not marker.endswith(f".{number}")]
-        if old:
+        if old := self._marks.left(but=[str(number)]):
             self.faults.append(f"life {number}: processes of earlier lives are still there: {old}")
         return life
 
@@ -193,7 +170,7 @@ class Killer:
         self.things = 0
         came = self._instant(life, instant, asked.patience_s)
         self.await_(life, lambda _names: False, moment_s)
-        children = life.children()
+        children = self._marks.of(str(life.number))
         child = children[int(rng.integers(len(children)))] if children else None
         victim = victim if child is not None else "loop"
         known = len(self.faults)
@@ -213,7 +190,7 @@ class Killer:
             "took_s": round(time.monotonic() - began, 1),
             "faults": self.faults[known:],
         }
-        print(json.dumps(report), flush=True)
+        say(report)
         return life
 
     def _instant(self, life: Life, instant: str, patience_s: float) -> bool:
@@ -258,13 +235,8 @@ class Killer:
             self._noted(lines)
         self._ended(life)
         self.faults += self.ledger.lost(self.folder, state_on_disk(self.folder, self._folder / "aside"))
-        if victim != "frozen" and self._rng.random() < 0.5:
-            until = time.monotonic() + END_S
-            while left := marked(self._token):
-                if time.monotonic() > until:
-                    self.faults.append(f"life {life.number}: {left} did not end by themselves within {END_S:g} s")
-                    break
-                time.sleep(0.1)
+        if victim != "frozen" and self._rng.random() < 0.5 and (left := self._marks.left(within_s=END_S)):
+            self.faults.append(f"life {life.number}: {left} did not end by themselves within {END_S:g} s")
 
     def _restarted(self) -> Life:
         """The next life; whether a halt was in force is known from the disk, where its answer did not come."""
@@ -288,9 +260,9 @@ class Killer:
         life.release()
         if not self.await_(life, lambda names: "down" in names, UP_S, "the loop did not end"):
             os.kill(life.pid, signal.SIGKILL)
-        if (status := self._ended(life)) != 0:
-            self.faults.append(f"the last life ended with status {status}")
-        if left := marked(self._token):
+        if (code := self._ended(life)) != 0:
+            self.faults.append(f"the last life ended with exit code {code}")
+        if left := self._marks.left():
             self.faults.append(f"processes are left at the end: {left}")
         state = state_on_disk(self.folder, self._folder / "aside")
         self.faults += self.ledger.lost(self.folder, state) + unsound(self.folder, state)
@@ -312,8 +284,7 @@ class Killer:
         """Leave nothing running, whatever has happened."""
         if self._pid is not None:
             os.kill(self._pid, signal.SIGKILL)
-        for process, _ in marked(self._token):
-            slay(process)
+        self._marks.end_all()
 
 
 def job_of(process: psutil.Process) -> str:
@@ -324,27 +295,18 @@ def job_of(process: psutil.Process) -> str:
         return ""
 
 
-def slay(process: psutil.Process, number: int = signal.SIGKILL) -> None:
-    """Signal a process that may have ended."""
-    try:
-        process.send_signal(number)
-    except psutil.Error:
-        return
-
-
-def main() -> int:
-    """All the kills."""
-    parser = argparse.ArgumentParser()
-    parser.add_argument("folder", type=Path)
+def options(parser: argparse.ArgumentParser) -> None:
+    """The options of this kind."""
     parser.add_argument("--kills", type=int, default=50)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--planted", default="")
+    parser.add_argument("--planted", choices=("early", "unswept"), default="")
     parser.add_argument("--instant", nargs="*", default=[""])
     parser.add_argument("--victim", default="")
     parser.add_argument("--patience", type=float, default=PATIENCE_S)
-    asked = parser.parse_args()
-    asked.folder.mkdir(parents=True, exist_ok=True)
-    killer, began = Killer(asked.folder, asked.seed, asked.planted), time.monotonic()
+
+
+def run(asked: argparse.Namespace) -> Line:
+    """All the kills."""
+    killer = Killer(asked.folder, asked.seed, asked.planted)
     try:
         life = killer.born()
         for number in range(1, asked.kills + 1):
@@ -357,11 +319,5 @@ def main() -> int:
             killer.settled(life)
     finally:
         killer.close()
-    happened = dict(sorted(killer.counts.items()))
-    end = {"seed": asked.seed, "kills": asked.kills, "took_s": round(time.monotonic() - began), "counts": happened}
-    print(json.dumps({**end, "champions": len(killer.ledger.reigns), "faults": killer.faults}), flush=True)
-    return 1 if killer.faults else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    counts = dict(sorted(killer.counts.items()))
+    return {"kills": asked.kills, "counts": counts, "champions": len(killer.ledger.reigns), "faults": killer.faults}

@@ -1,16 +1,13 @@
 """A cluster of three that learns and is killed: nothing is lost, nothing is done twice, somebody leads again soon.
 
-    python -m tests.soak.cluster_killer FOLDER --kills 100 --seed 1 [--hosts]
-
 Real nodes with tiny settings play, train, judge and promote on cores that are busy all the time. Kills (kill -9 of
 the leader, of the node that works on what the kill is aimed at, or of all) hit selfplay, trainings, gauntlets, the
 moment between a verdict and the promotion, the moment after it, and any time. The schedule is drawn here, and what was
-told and acknowledged is kept here, outside the cluster (cluster_ledger.py). A line of JSON per kill and one at the end;
-exit code 1 for a fault.
+told and acknowledged is kept here, outside the cluster (tests/soak/cluster_ledger.py).
 
 With `--hosts` each node runs on a host of its own, one of them behind a router that forwards a port, and a fourth one
 on a laptop that nobody can dial; 5 % of all packets are lost. `--planted BUG` lets all nodes have a bug
-(cluster_node.py) and ends at the first fault.
+(tests/soak/cluster_node.py) and ends at the first fault.
 
 Each promotion comes `--promotion-s` seconds later than it would: the moment between a verdict and its promotion is too
 short to be hit otherwise. A kill counts as one between both when the verdict was told before the kill and the net was
@@ -21,26 +18,25 @@ import argparse
 import json
 import os
 import random
-import signal
 import statistics
 import sys
 import threading
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
-from pathlib import Path
 from time import monotonic, sleep
 from typing import Any
 
 from config.yaml_file import Plain
 from ringrift_core.registry.model_files import digest_of
 from tests.e2e.loop_process import GAME, TINY
+from tests.killer import Line, say
+from tests.killer.processes import Marks
 from tests.mesh_cluster import SETTINGS, Answer, Cluster, at_work
 from tests.soak.cluster_ledger import TYPES, Ledger
 from tests.soak.cluster_node import PLANTED, PROMOTION_S
 from tests.soak.cluster_watch import Watch
 from tests.soak.easy_gate import H0
-from tests.soak.loop_killer import MARKER, marked
 from tests.soak.servers import Servers, hindered, hosts, rented_environment
 from tests.tidy import ROOT
 
@@ -130,7 +126,7 @@ class Killer:
         self.watch = Watch(self.cluster, self.ledger)
         self.cluster_id = ""
         self._folder, self._environment = cluster.folder, environment
-        self._token = f"{os.getpid()}-{monotonic()}"
+        self._marks = Marks()
         self._lives = dict.fromkeys(self.names, 0)
         self._epochs = dict.fromkeys(self.names, 0)
 
@@ -139,7 +135,7 @@ class Killer:
     def start(self, name: str) -> None:
         """A life of a node."""
         self._lives[name] += 1
-        own = {MARKER: f"{self._token}.{name}.{self._lives[name]}"}
+        own = self._marks.environment(f"{name}.{self._lives[name]}")
         path = os.pathsep.join((str(ROOT), os.environ.get("PYTHONPATH", "")))
         environment = {**self._environment, **own, "PYTHONPATH": path}
         peers = self.names.replace(name, "")
@@ -267,7 +263,7 @@ class Killer:
             "seq": self.ledger.acknowledged, "took_s": round(took_s, 1), "load": round(os.getloadavg()[0], 1),
             "faults": self.ledger.faults[known:],
         }  # fmt: skip
-        print(json.dumps({"kill": len(self.kills), **asdict(self.kills[-1]), **more}), flush=True)
+        say({"kill": len(self.kills), **asdict(self.kills[-1]), **more})
 
     def _instant(self, instant: str) -> tuple[bool, str]:
         """Wait for an instant; whether it came, and who works on it."""
@@ -289,13 +285,9 @@ class Killer:
 
     def _orphans(self) -> None:
         """Nothing of earlier lives is left, once the nodes are back."""
-        until = monotonic() + GONE_S
-        lives = {f"{self._token}.{name}.{number}" for name, number in self._lives.items()}
-        while old := [(process.pid, mark) for process, mark in marked(self._token) if mark not in lives]:
-            if monotonic() > until:
-                self.ledger.faults.append(f"processes of earlier lives are still there: {old}")
-                return
-            sleep(0.2)
+        lives = [f"{name}.{number}" for name, number in self._lives.items()]
+        if old := self._marks.left(but=lives, within_s=GONE_S):
+            self.ledger.faults.append(f"processes of earlier lives are still there: {old}")
 
     def failed(self, planted: str) -> bool:
         """Whether a fault is known already; where a bug is planted, one that is only a part of the history, too."""
@@ -389,10 +381,8 @@ class Killer:
     def close(self) -> None:
         """End all, and see that nothing is left."""
         self.cluster.end()
-        if left := marked(self._token):
+        if left := self._marks.end_all():
             self.ledger.faults.append(f"processes are left at the end: {left}")
-            for process, _ in left:
-                process.kill()
 
 
 def learns(_ledger: Ledger, news: Sequence[dict[str, Any]]) -> bool:
@@ -400,31 +390,31 @@ def learns(_ledger: Ledger, news: Sequence[dict[str, Any]]) -> bool:
     return any(it["type"] == "WORK_STARTED" and it["payload"]["work_type"] in {"training", "gauntlet"} for it in news)
 
 
-def run(wish: argparse.Namespace) -> Answer:
+def run(asked: argparse.Namespace) -> Line:
     """Kill as often as is wished; what came of it."""
-    environment = {PLANTED: wish.planted, PROMOTION_S: str(wish.promotion_s)}
-    began = monotonic()
-    over = began + 60 * wish.minutes
-    if wish.hosts:
-        cluster: Cluster = Servers(wish.folder, f"test-{os.getpid()}", HOSTS)
+    if asked.hosts and (why := hindered()):
+        sys.exit(why)
+    environment = {PLANTED: asked.planted, PROMOTION_S: str(asked.promotion_s)}
+    over = monotonic() + 60 * asked.minutes
+    if asked.hosts:
+        cluster: Cluster = Servers(asked.folder, f"test-{os.getpid()}", HOSTS)
         for name in HOSTS:
             hosts(cluster.net, "drop", name, str(LOSS_PERCENT))
     else:
-        cluster = Cluster(wish.folder, NAMES)
-    killer = Killer(cluster, wish.seed, environment)
+        cluster = Cluster(asked.folder, NAMES)
+    killer = Killer(cluster, asked.seed, environment)
     try:
         with killer.watch:
             for name in killer.names:
                 killer.start(name)
             killer.together()
             killer.watch.until(lambda ledger, _: ledger.count("MODEL_PROMOTED") > 0, WARM_S)
-            while len(killer.kills) < wish.kills and monotonic() < over and not killer.failed(wish.planted):
-                killer.kill(killer.chance.choice(wish.instant))
+            while len(killer.kills) < asked.kills and monotonic() < over and not killer.failed(asked.planted):
+                killer.kill(killer.chance.choice(asked.instant))
             killer.settled()
     finally:
         killer.close()
-    told = {"seed": wish.seed, "took_s": round(monotonic() - began), "orders": killer.orders}
-    return {**told, **figures(killer.kills, killer.ledger)}
+    return {"orders": killer.orders, **figures(killer.kills, killer.ledger)}
 
 
 def figures(kills: Sequence[Kill], ledger: Ledger) -> Answer:
@@ -445,27 +435,11 @@ def figures(kills: Sequence[Kill], ledger: Ledger) -> Answer:
     }  # fmt: skip
 
 
-def main() -> int:
-    """The command line; exit code 1 for a fault."""
-    parser = argparse.ArgumentParser(description="A cluster of three that learns and whose nodes are killed.")
-    parser.add_argument("folder", type=Path)
+def options(parser: argparse.ArgumentParser) -> None:
+    """The options of this kind."""
     parser.add_argument("--kills", type=int, default=100)
     parser.add_argument("--minutes", type=float, default=180.0, help="after these no kill begins")
-    parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--hosts", action="store_true", help="on hosts of several kinds with a bad network, as root")
     parser.add_argument("--planted", default="")
     parser.add_argument("--promotion-s", type=float, default=1.0, help="by which promotions come later")
     parser.add_argument("--instant", nargs="*", default=INSTANTS, help="when to kill; several: drawn")
-    wish = parser.parse_args()
-    if wish.hosts and (why := hindered()):
-        print(why, file=sys.stderr)
-        return 1
-    wish.folder.mkdir(parents=True, exist_ok=True)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # nodes are ended, whoever ends this
-    found = run(wish)
-    print(json.dumps(found))
-    return 1 if found["faults"] else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,14 +1,12 @@
 """A program whose forks each start a job by a LocalLauncher and are killed (kill -9) at one instant around the start.
 
-`python -m tests.e2e.launcher_killer FOLDER [planted]`: after each death another fork sweeps. The output is one JSON
-line per life: the instant, the job's processes before and after the sweep, what the sweep says it ended. "planted" lets
-the sweep know processes by the written number alone, to see that the test around this notices.
+After each death another fork sweeps. The line of a life has the instant, the job's processes before and after the
+sweep, and what the sweep says it ended. `--planted numbers` lets the sweep know processes by the written number alone.
 """
 
+import argparse
 import asyncio
 import json
-import os
-import signal
 import subprocess
 import sys
 import threading
@@ -22,6 +20,8 @@ import psutil
 from managers.jobs import leftovers
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher
 from managers.state.ports import Order
+from tests.killer import Line, say
+from tests.killer.processes import die, exit_code, fork, living, slay
 
 # ignores SIGTERM and the death of its reader, as does its child in a session of its own
 STUBBORN = """
@@ -39,11 +39,6 @@ COMMAND = (sys.executable, "-I", "-S", "-c", STUBBORN)
 SETTINGS = LauncherSettings(stop_s=0.1)
 STEPS = ("spec", "record", "process", "number")  # what a start makes, in order
 INSTANTS = [*(f"{when} {step}" for step in STEPS for when in ("before", "after")), "up", "0.01 s", "0.03 s", "0.06 s"]
-
-
-def die(*_: object) -> None:
-    """Kill -9 to ourselves."""
-    os.kill(os.getpid(), signal.SIGKILL)
 
 
 def arm(instant: str) -> None:
@@ -87,46 +82,39 @@ async def sweep(folder: Path) -> None:
     (folder / "swept").write_text(json.dumps(found))
 
 
-def forked(run: Callable[[], None]) -> int:
-    """The status of a fork that does this."""
-    pid = os.fork()
-    if pid == 0:
-        try:
-            run()
-        finally:
-            os._exit(1)
-    return os.waitpid(pid, 0)[1]
-
-
 def alive(folder: Path) -> list[psutil.Process]:
     """The processes of jobs in this folder, found by their command line."""
     spec = str(folder / "jobs" / "job" / leftovers.SPEC)
-    found = []
-    for process in psutil.process_iter():
-        try:
-            if spec in process.cmdline() and process.status() != psutil.STATUS_ZOMBIE:
-                found.append(process)
-        except psutil.Error:
-            continue
-    return found
+    return living(lambda process: spec in process.cmdline())
 
 
-def main(folder: Path, *, planted: bool) -> None:
+def kill_at(folder: Path, instant: str) -> Line:
+    """One life and the sweep after it."""
+    assert exit_code(fork(lambda: asyncio.run(live(folder, instant)))) < 0, f"{instant}: ended by itself"
+    time.sleep(0.02)  # the system starts what was asked of it
+    before = len(alive(folder))
+    assert exit_code(fork(lambda: asyncio.run(sweep(folder)))) == 0, f"{instant}: the sweep failed"
+    swept = json.loads((folder / "swept").read_text())
+    after = alive(folder)
+    for process in after:
+        slay(process)
+    return {"instant": instant, "before": before, "after": len(after), "swept": swept}
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    """The options of this kind."""
+    parser.add_argument("--planted", choices=("numbers",), default="")
+
+
+def run(asked: argparse.Namespace) -> Line:
     """All the lives, one after the other."""
-    if planted:
+    if asked.planted:
         setattr(leftovers, "marked", lambda: iter(()))  # noqa: B010
+    faults = []
     for instant in INSTANTS:
-        status = forked(lambda instant=instant: asyncio.run(live(folder, instant)))  # type: ignore[misc]
-        assert os.WIFSIGNALED(status), f"{instant}: ended by itself"
-        time.sleep(0.02)  # the system starts what was asked of it
-        before = len(alive(folder))
-        forked(lambda: asyncio.run(sweep(folder)))
-        swept = json.loads((folder / "swept").read_text())
-        after = alive(folder)
-        print(json.dumps({"instant": instant, "before": before, "after": len(after), "swept": swept}), flush=True)
-        for process in after:
-            process.kill()
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]), planted="planted" in sys.argv)
+        say(life := kill_at(asked.folder, instant))
+        if life["after"]:
+            faults.append(f"{instant}: processes are left after the sweep")
+        if life["before"] and not (life["swept"] and life["swept"][0][1]):
+            faults.append(f"{instant}: the sweep does not report that it ended the job")
+    return {"kills": len(INSTANTS), "faults": faults}

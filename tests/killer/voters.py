@@ -1,13 +1,11 @@
 """Three voters that are killed all at once: every write that was acknowledged is there again, once, at all three.
 
-    python -m tests.soak.voters_killer FOLDER --rounds 20 --writes 1000 --seed 1
-
 The raft processes and their stores are real; their control sides live here, and so does the ledger of what they have
 acknowledged. Each round is a new group. Clients at all voters write bodies so large that the logs are compacted on the
 way (a dump is wanted every 16 MiB) until so many writes and some more were acknowledged; then all three processes get
 SIGKILL in one go, while writes are under way or at rest. New control sides, which know nothing but what the stores
-have, must all show all that was acknowledged, and write on. A line of JSON per round and one at the end; exit code 1
-for a fault, or where a log was not compacted. `--planted late` lets voters write what they say one write later.
+have, must all show all that was acknowledged, and write on. A log that was not compacted is a fault, too.
+`--planted late` lets voters write what they say one write later.
 """
 
 import argparse
@@ -30,6 +28,7 @@ from p2p.consensus import raft_child
 from p2p.consensus.raft_consensus import RaftConsensus, Voter
 from ringrift_core.errors import StorageError
 from tests.accepting import DialledConsensus
+from tests.killer import Line, say
 from tests.raft_group import CLUSTER, Group
 
 NODES = "abc"
@@ -175,13 +174,15 @@ class Round:
             self.ledger.faults.append("no log was compacted")
 
 
-async def run(folder: Path, rounds: int, writes: int, seed: int) -> dict[str, object]:
+async def all_rounds(folder: Path, rounds: int, writes: int, seed: int) -> Line:
     """All rounds; what came of them."""
     chance, survived, acknowledged, recovered = random.Random(seed), 0, 0, []
+    faults: list[str] = []
     for number in range(1, rounds + 1):
         place, began = folder / f"round-{number}", monotonic()
         ledger = await Round(place, chance).run(writes)
         survived += not ledger.faults
+        faults += [f"round {number}: {fault}" for fault in ledger.faults]
         acknowledged += len(ledger.acknowledged)
         recovered.append(ledger.recovered_s)
         line = {
@@ -189,31 +190,24 @@ async def run(folder: Path, rounds: int, writes: int, seed: int) -> dict[str, ob
             "in_dump": ledger.compacted, "recovered_s": round(ledger.recovered_s, 2),
             "took_s": round(monotonic() - began, 1), "faults": ledger.faults,
         }  # fmt: skip
-        print(json.dumps(line), flush=True)
+        say(line)
         if not ledger.faults:
             shutil.rmtree(place)
     spread = {"p50": round(median(recovered), 2), "max": round(max(recovered), 2)}
-    told = {"seed": seed, "rounds": rounds, "survived": survived, "acknowledged": acknowledged}
-    return {**told, "recovered_s": spread}
+    told = {"rounds": rounds, "survived": survived, "acknowledged": acknowledged}
+    return {**told, "recovered_s": spread, "faults": faults}
 
 
-def main() -> int:
-    """The command line; exit code 1 for a fault."""
-    parser = argparse.ArgumentParser(description="Three voters that are killed all at once.")
-    parser.add_argument("folder", type=Path)
-    parser.add_argument("--rounds", type=int, default=20)
+def options(parser: argparse.ArgumentParser) -> None:
+    """The options of this kind."""
+    parser.add_argument("--kills", type=int, default=20, help="each in a round of its own")
     parser.add_argument("--writes", type=int, default=1000)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--planted", choices=("", "late"), default="")
-    wish = parser.parse_args()
-    wish.folder.mkdir(parents=True, exist_ok=True)
-    if wish.planted:
+    parser.add_argument("--planted", choices=("late",), default="")
+
+
+def run(asked: argparse.Namespace) -> Line:
+    """All the kills."""
+    if asked.planted:
         setattr(raft_child, "COMMAND", LATE_VOTER)  # noqa: B010 - mypy refuses to assign to a Final
     logging.disable(logging.ERROR)  # raft processes that were killed are told of
-    found = asyncio.run(run(wish.folder, wish.rounds, wish.writes, wish.seed))
-    print(json.dumps(found))
-    return 0 if found["survived"] == wish.rounds else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    return asyncio.run(all_rounds(asked.folder, asked.kills, asked.writes, asked.seed))
