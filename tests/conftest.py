@@ -13,6 +13,7 @@ from config.environment import let_waiting_threads_sleep
 TESTS = Path(__file__).parent
 WAITING = ("e2e/", "deploy/", "browser/", "conformance/test_documents.py")  # for real processes, much of their time
 LONGEST = ("test_train_command.py", "test_gpu_trial.py", "test_documents.py", "test_bootstrap.py")  # minutes each
+JOB_NICE = 10  # as in ringrift_core/jobs/__main__.py, which is not imported before the variables below are set
 SHORT = ("unit/config/", "unit/managers/", "unit/p2p/")
 
 for key in ("VAST_API_KEY", "RUNPOD_API_KEY"):  # no test may spend the money of who runs it
@@ -20,6 +21,8 @@ for key in ("VAST_API_KEY", "RUNPOD_API_KEY"):  # no test may spend the money of
 os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (os.environ.get("PYTHONPATH"), str(TESTS / "quick_exit"))))
 let_waiting_threads_sleep()  # here and in child processes: threads that spin take the cores from other tests
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+if "PYTEST_XDIST_WORKER" in os.environ:  # or the jobs of one test would get a tenth of the time that other tests get
+    os.nice(max(0, JOB_NICE - os.nice(0)))
 
 settings.register_profile("busy machine", deadline=None)
 settings.load_profile("busy machine")

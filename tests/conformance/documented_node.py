@@ -48,6 +48,11 @@ COMMANDS = {
 }
 
 
+def python_path() -> str:
+    """The checkout, and what the tests give to all their processes."""
+    return os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH"))))
+
+
 @dataclass(frozen=True, slots=True)
 class Done:
     """What came of a snippet."""
@@ -75,7 +80,7 @@ class DocumentedNode:
         environment = {
             **os.environ,
             "PATH": f"{BIN}{os.pathsep}{os.environ['PATH']}",
-            "PYTHONPATH": str(ROOT),
+            "PYTHONPATH": python_path(),
             "RINGRIFT_P2P_URL": f"http://127.0.0.1:{self.port}",
         }
         folder = self.alone if row.alone else self.folder
@@ -127,7 +132,7 @@ def documented_node(root: Path) -> Iterator[DocumentedNode]:
     sets = (*SETTINGS, f"node.metrics_port={metrics_port}", "node.health_port=0")
     words = [word for setting in sets for word in ("--set", setting)]
     command = [str(BIN / "ringrift-p2p"), "--data-dir", str(folder), "--port", str(port), *words]
-    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+    environment = {**os.environ, "PYTHONPATH": python_path()}
     process = subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
     try:
         wait_until_up(process, f"http://127.0.0.1:{port}/health")

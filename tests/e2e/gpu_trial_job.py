@@ -80,6 +80,7 @@ if __name__ == "__main__":
     if what == "net":
         setattr(card_net, "CardNet", ExactNet)  # noqa: B010
         setattr(bare_net, "training_speeds", training_speeds)  # noqa: B010
+        setattr(bare_net, "MEASURE_S", 0.5)  # noqa: B010 - these cards always have the same speed
         sys.exit(bare_net.main())
     asked = read_spec(Path(sys.argv[1]))
     sys.exit(train(asked) if isinstance(asked, TrainingSpec) else main())

@@ -34,6 +34,7 @@ class Machine:
         monkeypatch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", FakeNvml(self.card))
         monkeypatch.setattr("p2p.doctor.gpu.trial.Plan", SHORT)
         monkeypatch.setattr("p2p.doctor.gpu.trial.running_jobs", lambda: 0)  # of other tests
+        monkeypatch.setattr("p2p.doctor.gpu.trial.GAMES", 32)  # these cards do not learn from them
 
     def examine(self, planted: str = "", *options: str) -> tuple[int, dict[str, Any]]:
         """The exit code and the JSON of the command."""
@@ -66,7 +67,10 @@ def test_a_gpu_that_every_core_feeds_passes(machine: Machine):
     assert lines == {}
 
 
-def test_one_job_in_fp32_beside_another_program_fails_with_all_three_causes(machine: Machine):
+def test_one_job_in_fp32_beside_another_program_fails_with_all_three_causes(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr("p2p.doctor.gpu.trial.Plan", partial(SHORT, settle_s=0.0))  # no cause depends on full batches
     machine.card.programs = {4242: ("blender", 5 << 30)}
     code, found = machine.examine("fp32", "--set", "jobs.gpu_slots_per_device=1")
     lines = failed(found)

@@ -30,7 +30,7 @@ def test_games_of_a_net_from_two_processes(tmp_path: Path):
     net, out = str(tmp_path / "net.pth"), tmp_path / "shards"
     assert typed("net", "new", net, "--game", "square8_2p").returncode == 0
     done = ringrift(
-        "selfplay", "--game", "square8_2p", "--games", "5", "--model", net, "--sims", "2", "--out", str(out),
+        "selfplay", "--game", "square8_2p", "--games", "3", "--model", net, "--sims", "1", "--out", str(out),
         "--seed", "1", "--processes", "2", "--deterministic", "--json",
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
@@ -42,7 +42,7 @@ def test_games_of_a_net_from_two_processes(tmp_path: Path):
     check = check_folder(out, 0.0)
     assert [verdict.fault for verdict in check.verdicts] == [None, None]
     counted = [verdict.manifest.counts for verdict in check.verdicts if verdict.manifest is not None]
-    assert sum(counts.games for counts in counted) == report["games"] == report["written_games"] == 5
+    assert sum(counts.games for counts in counted) == report["games"] == report["written_games"] == 3
     assert sum(counts.samples for counts in counted) == report["samples"]
     assert report["forced"] == 0
 

@@ -1,6 +1,7 @@
 """The GPUs that the workers of a command take in turn."""
 
 import os
+import signal
 from pathlib import Path
 from typing import Any
 
@@ -8,7 +9,7 @@ import pytest
 import torch
 from pydantic import BaseModel
 
-from ringrift_core.commands.selfplay import selfplay
+from ringrift_core.commands.selfplay import WorkerTotals, selfplay
 from ringrift_core.commands.worker_gpus import gpu_names, worker_gpus
 from ringrift_core.commands.workers import Workers
 from ringrift_core.nn import cards, tuning
@@ -66,6 +67,17 @@ def test_selfplay_computes_on_every_gpu_and_says_so(
     monkeypatch.setattr(cards, "count", lambda: 2)
     monkeypatch.setattr(tuning, "choose_device", lambda _name: torch.device("cpu"))  # of this process
     monkeypatch.setattr(Workers.__init__, "__defaults__", (["-m", "tests.e2e.card_job"], ()))
+    take, reported = WorkerTotals.take, set()
+
+    def until_both_have_computed(totals: WorkerTotals, number: int, report: dict[str, Any]) -> None:
+        take(totals, number, report)
+        if report["event"] == "device":
+            reported.add(number)
+            if len(reported) == 2:
+                signal.raise_signal(signal.SIGINT)  # a whole game takes a minute on these cards
+
+    monkeypatch.setattr(WorkerTotals, "take", until_both_have_computed)
     asked = {"game": "hex8_2p", "model": str(saved_net(tmp_path, 1).path), "sims": 2, "games": 2, "slots": 1}
-    assert selfplay({**asked, "out": tmp_path / "out"}, seed=1, opponents=[], processes=2, as_json=False) == 0
+    code = selfplay({**asked, "out": tmp_path / "out"}, seed=1, opponents=[], processes=2, as_json=False)
+    assert code == 128 + signal.SIGINT
     assert capsys.readouterr().out.splitlines()[-1] == f"nets computed on {', '.join(names)}"

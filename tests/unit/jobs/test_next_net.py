@@ -117,7 +117,7 @@ def test_a_net_that_cannot_be_loaded_is_logged_once_and_tried_again(
     monkeypatch.setattr(next_net, "RETRY_S", 0.0)
     tried = []
     monkeypatch.setattr(next_net, "successor", lambda *them: tried.append(them) or successor(*them))
-    reports = play(nets, {4: next_one})
+    reports = play(nets, {4: next_one}, slots=GAMES)
     assert len(tried) > 10
     assert len(caplog.messages) == 1
     assert next_one in caplog.text
@@ -127,7 +127,7 @@ def test_a_net_that_cannot_be_loaded_is_logged_once_and_tried_again(
 
 @pytest.mark.parametrize("changes", [{"unfinished": None}, {"deterministic": True}])
 def test_only_jobs_whose_games_others_may_continue_change_their_net(nets: Nets, changes: Mapping[str, Any]):
-    play(nets, {4: "b"}, **changes)
+    play(nets, {4: "b"}, slots=GAMES, **changes)
     assert set(played(nets).values()) == {nets.digest("a")}
 
 

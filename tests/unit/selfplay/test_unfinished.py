@@ -22,7 +22,6 @@ from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.shard_folder import shards_in
 from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
 from ringrift_core.selfplay.unfinished_files import store_unfinished, unfinished_in
 
@@ -67,13 +66,18 @@ def test_the_next_job_finishes_what_a_stopped_one_was_playing(tmp_path: Path):
     games = begun(tmp_path)
     assert len(games) == 6
     assert not (tmp_path / "shards").exists()
-    run_selfplay(spec(tmp_path, seed=4), lambda _: None, after(2000))
+    found, too_late = {}, after(2000)
+
+    def read(report: dict[str, Any]) -> None:
+        if report["event"] == "shard":
+            columns = read_shard(tmp_path / "shards" / report["name"]).columns
+            parts = np.split(columns.choices, np.cumsum(columns.counts[:-1]))
+            found.update({seed: part.tolist() for seed, part in zip(columns.seeds.tolist(), parts, strict=True)})
+
+    run_selfplay(
+        spec(tmp_path, seed=4, shard_seconds=0), read, lambda: all(it.seed in found for it in games) or too_late()
+    )
     assert {verdict.fault for verdict in check_folder(tmp_path / "shards", 0.0).verdicts} == {None}
-    found = {}
-    for path in shards_in(tmp_path / "shards"):
-        columns = read_shard(path).columns
-        parts = np.split(columns.choices, np.cumsum(columns.counts[:-1]))
-        found |= {seed: part.tolist() for seed, part in zip(columns.seeds.tolist(), parts, strict=True)}
     for game in games:
         assert found[game.seed][: len(game.choices)] == game.choices.tolist()
         assert len(found[game.seed]) > len(game.choices)
@@ -116,8 +120,8 @@ def test_games_that_nobody_can_have_played_are_left_out(tmp_path: Path, fault: s
         (path,) = unfinished_in(left)
         path.write_bytes(path.read_bytes()[:-9])
     reports: list[dict[str, Any]] = []
-    run_selfplay(spec(tmp_path, slots=2), reports.append, after(2000))
-    assert reports[-1]["written_games"] > 0
+    run_selfplay(spec(tmp_path, games=2), reports.append, lambda: False)  # to the end of all games in play
+    assert reports[-1]["written_games"] == 2
     assert {verdict.fault for verdict in check_folder(tmp_path / "shards", 0.0).verdicts} == {None}
 
 
