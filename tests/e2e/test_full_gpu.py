@@ -14,6 +14,7 @@ from tests.e2e.loop_process import GAME
 from tests.soak.card_node import playing_node, plug_in
 from tests.waiting import until
 
+NO_TRAINING = {"training.trigger_threshold_games": 1_000_000}  # it would take this card and compute on cores
 LOOK_S = 10.0
 LOOKS = 15  # other tests take cores away for a while, and then the card waits; one job never fills it
 
@@ -31,7 +32,7 @@ def test_the_share_of_the_time_in_which_the_card_computes(tmp_path, monkeypatch,
         return busy_share(before, card.use(), time.monotonic() - then)
 
     async def run() -> None:
-        async with playing_node(tmp_path, GAME, {"node.cores": cores, **asked}) as pipeline:
+        async with playing_node(tmp_path, GAME, {"node.cores": cores, **NO_TRAINING, **asked}) as pipeline:
             await until(lambda: sum(bool(it.device) for it in pipeline.node.jobs.running.values()) == cores)
             assert full or [it.device for it in pipeline.node.jobs.running.values()].count(card.uuid) == 1
             shares = [await look()]
