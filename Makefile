@@ -3,7 +3,7 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 OUT := out
-WORKERS ?= 4  # tests side by side on two cores: many wait for real processes
+WORKERS ?= 3  # tests side by side on two cores: many wait for real processes
 export PYTHONDONTWRITEBYTECODE =  # hundreds of processes start, and would compile all modules each time
 
 # the programs of a virtual environment name their Python by its whole path

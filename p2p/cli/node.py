@@ -9,6 +9,7 @@ from p2p.cli.doctor import doctor
 from p2p.cli.events import events
 from p2p.cli.exit_codes import run_and_exit
 from p2p.cli.guard import PASS_ON, guard
+from p2p.cli.imports import quick_imports
 from p2p.cli.jobs import jobs
 from p2p.cli.node_questions import config as config_command
 from p2p.cli.node_questions import models, status
@@ -89,8 +90,9 @@ def ringrift_p2p(
     if context.invoked_subcommand is not None:
         _refuse_options(context)
         return
-    from p2p.cli.loop import games_of, run, settings_of
-    from p2p.node.running import NodeWish
+    with quick_imports():
+        from p2p.cli.loop import games_of, run, settings_of
+        from p2p.node.running import NodeWish
 
     flags = {
         "node.node_id": node_id,
