@@ -55,8 +55,7 @@ def ringrift_p2p(
     context: typer.Context,
     node_id: Annotated[str | None, typer.Option(help="Name of this node (default: the host name).")] = None,
     peers: Annotated[
-        str | None,
-        typer.Option(help="Nodes to contact first, by address or URL, such as gpu-1:8770,gpu-2:8770."),
+        str | None, typer.Option(help="Nodes to contact first, by address or URL, such as gpu-1:8770,gpu-2:8770.")
     ] = None,
     port: Annotated[
         int | None, typer.Option(help="Port to listen on (default: 8770); 0 picks a free one and prints it.")
