@@ -97,7 +97,7 @@ def measure(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, see
     evaluator.traffic = Traffic()
     before = _snapshot(selfplay)
     judged: list[float] = []
-    bare = torch.inference_mode()(deepcopy(net).to(evaluator.device, evaluator.dtype).freeze())
+    bare = torch.inference_mode()(deepcopy(net).to(evaluator.device, evaluator.float_type).freeze())
     forwards = [_rate(bare, inputs, sizes, seconds)]
     evaluates = [_rate(evaluator.evaluate, recorder.kept, sizes, seconds)]
     played_s = 0.0

@@ -1,4 +1,4 @@
-"""CpuNet: evaluates positions with our own kernels, on a CPU in fp32.
+"""CpuNet: evaluates positions with our own kernels, on a CPU in fp32 or int8.
 
 torch convolves a whole grid, with the places around a hex board and the two taps that are not neighbours there: half of
 its work is wasted. The layers of small nets are also so short that the overhead between them matters.
@@ -17,6 +17,7 @@ from ringrift_core.nn.kernel_weights import (
     Matrices,
     add_blocks,
     cell_table,
+    rounded_arrays,
     seen_arrays,
     seen_by_cells,
     trunk_arrays,
@@ -26,18 +27,22 @@ from ringrift_core.nn.kernels import forward, layers
 from ringrift_core.nn.kernels.products import LANES, OUTPUTS
 from ringrift_core.nn.net import Inputs, Net, Outputs, PolicyHead
 
+FEW = LANES // 4  # positions; in fp32 they take as long as LANES
+
 
 class CpuNet:
     """A copy of a frozen net's weights. Not thread-safe: calls share their scratch memory."""
 
-    def __init__(self, net: Net) -> None:
+    def __init__(self, net: Net, *, int8: bool = False) -> None:
+        self.least = 1 if int8 else FEW  # positions of a call; PyTorch is faster for fewer
         self._net = net  # for the few numbers that a position has besides its cells
         board, matrices = Board.of(net.key.board_type), Matrices()
         blocks, biases = add_blocks(net, matrices)
         self._policy = policy_arrays(net.policy, board, matrices)
         weights = torch.cat(matrices.parts)
-        seen = seen_arrays(seen_by_cells(board), net)
-        self._trunk = trunk_arrays(net, cell_table(net), weights, blocks, biases, seen)
+        pairs = seen_by_cells(board)
+        self._trunk = trunk_arrays(net, cell_table(net), weights, blocks, biases, seen_arrays(pairs, net))
+        self._rounded = rounded_arrays(net, pairs, used=int8)
         self._work = work_arrays(net, len(self._policy.planes_bias))
 
     def __call__(self, inputs: Inputs) -> Outputs:
@@ -56,7 +61,7 @@ class CpuNet:
             logits,
             pooled,
         )
-        forward.run_net(self._trunk, self._policy, self._work, *map(jit.for_kernel, arrays))
+        forward.run_net(self._trunk, self._rounded, self._policy, self._work, *map(jit.for_kernel, arrays))
         win = net.win(net.summary(torch.from_numpy(pooled), vector))
         return Outputs(torch.from_numpy(logits), win, None, None)
 

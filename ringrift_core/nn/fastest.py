@@ -8,10 +8,12 @@ import torch
 from llvmlite.binding import get_host_cpu_features, get_host_cpu_name
 
 from config.environment import onednn_isa_max
+from ringrift_core.game.rules.kernel_folder import processor
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 
 PRECISIONS = {"fp32": torch.float32, "bf16": torch.bfloat16}
+CPU_PRECISIONS = {"int8": torch.int8, **PRECISIONS}  # of evaluations; the one that is fastest on most CPUs first
 PASSES = 3  # timed at least, unless they are long
 SHORT_S = 0.05  # short passes are repeated for at least this time
 LONG_S = 0.5  # after this time no further pass is timed
@@ -40,7 +42,7 @@ def speed_factors(device: torch.device) -> str:
         return f"torch {torch.__version__} on {cards.name_of(device)}"
     features = " ".join(sorted(name for name, there in get_host_cpu_features().items() if there))
     return (
-        f"own kernels, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
+        f"own kernels for {processor()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
         f"oneDNN up to {onednn_isa_max() or 'any'} on {get_host_cpu_name()}: {features}"
     )
 

@@ -6,11 +6,12 @@ import numpy as np
 import numpy.typing as npt
 import torch
 import torch.nn.functional as F  # noqa: N812 - its usual name
-from torch import Tensor
+from torch import Tensor, nn
 
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.kernels import layers
+from ringrift_core.nn.kernels.byte_products import BYTE_MAX, CELLS, CHANNELS, QUAD
 from ringrift_core.nn.kernels.products import LANES, OUTPUTS
 from ringrift_core.nn.net import Net, ResidualBlock
 
@@ -58,9 +59,10 @@ def trunk_arrays(
     net: Net, table: Tensor, matrices: Tensor, blocks: Array, biases: Tensor, seen: tuple[Array, Array]
 ) -> layers.Trunk:
     """The trunk with these weights; `seen` as from `seen_arrays`."""
+    stem = net.stem
     arrays = {
         "table": table.detach().numpy(),
-        "fields": torch.stack([net.stem.start, net.stem.last], 1).long().numpy(),
+        "fields": torch.stack([stem.start, stem.last, ~stem.planes[stem.start].any(1)], 1).long().numpy(),
         "matrices": matrices.detach().numpy(),
         "blocks": blocks,
         "biases": biases.detach().repeat_interleave(LANES, 1).numpy(),
@@ -83,6 +85,31 @@ def work_arrays(net: Net, planes: int = 0) -> layers.Work:
         "planes": (cells + 1, planes),
     }
     return layers.Work(**{name: jit.for_kernel(np.zeros(shape, np.float32)) for name, shape in shapes.items()})
+
+
+def rounded_arrays(net: Net, pairs: Pairs, *, used: bool) -> layers.Rounded:
+    """The blocks of a net in int8, given what its cells see; without matrices unless they are `used`."""
+    channels, cells, taps = net.arch.channels, len(pairs), sorted({tap for it in pairs for _, tap in it})
+    weights = torch.stack([it.weight for it in net.blocks.modules() if isinstance(it, nn.Conv2d)]).flatten(3)[..., taps]
+    scales = weights.abs().amax((2, 3)) / BYTE_MAX
+    whole = (weights / scales[:, :, None, None]).nan_to_num(0).round().to(torch.int8)  # a new block has only zeros
+    parts = whole.reshape(-1, CHANNELS, channels // QUAD, QUAD, len(taps)).permute(0, 4, 2, 1, 3).flatten(1)
+    pools = [getattr(it.pool, "weight", torch.zeros(channels, 2 * channels)).t() for it in net.blocks]
+    around = torch.full((cells + -cells % CELLS, len(taps)), cells)
+    around[:cells] = torch.tensor([[{tap: cell for cell, tap in it}.get(tap, cells) for tap in taps] for it in pairs])
+    tensors = {  # those of torch begin at a cache line; a register that lies across two takes twice as long
+        "matrices": parts[: None if used else 0].view(torch.int32),
+        "weight_scales": scales,
+        "pools": torch.cat(pools),
+        "around": channels * around.view(-1, CELLS, len(taps)).transpose(1, 2),
+        "x": torch.zeros(len(around) * channels),
+        "hidden": torch.zeros(len(around) * channels),
+        "rounded": torch.zeros((cells + 1) * channels, dtype=torch.int8),
+        "pooled": torch.zeros(2 * channels),
+        "shift": torch.zeros(channels),
+        "scale": torch.zeros(channels),
+    }
+    return layers.Rounded(**{name: jit.for_kernel(it.contiguous().numpy()) for name, it in tensors.items()})
 
 
 def seen_by_cells(board: Board) -> Pairs:

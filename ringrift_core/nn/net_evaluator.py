@@ -23,11 +23,9 @@ from ringrift_core.nn import card_net, cards
 from ringrift_core.nn.cpu_net import CpuNet
 from ringrift_core.nn.device_link import CPU, device_name
 from ringrift_core.nn.encoder import Encoder
-from ringrift_core.nn.kernels.products import LANES
 from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.search.evaluator import Evaluation, Positions
 
-FEW = LANES // 4  # positions; CpuNet takes as long for them as for LANES
 BATCH_LEAST = 32  # batches of this size are not halved: a device without memory for them is of no use
 
 logger = logging.getLogger(__name__)
@@ -68,9 +66,14 @@ class NetEvaluator:
         if self.device.type != CPU:
             self._card_net = card_net.CardNet(self.net, self.device, self.dtype, compiled=self.compiled)
             return
-        self.net = deepcopy(self.net).to(self.device, self.dtype).freeze()
-        if self.dtype == torch.float32 and jit.COMPILED:
-            self._cpu_net = CpuNet(self.net)
+        self.net = deepcopy(self.net).to(self.device, self.float_type).freeze()
+        if self.float_type == torch.float32 and jit.COMPILED:
+            self._cpu_net = CpuNet(self.net, int8=self.dtype == torch.int8)
+
+    @property
+    def float_type(self) -> torch.dtype:
+        """The type in which PyTorch computes; int8 exists only in the convolutions of our own kernels."""
+        return self.dtype if self.dtype.is_floating_point else torch.float32
 
     def evaluate(self, positions: Positions) -> Evaluation:
         """Evaluate the positions; RulesError when the net is for another board type or number of players."""
@@ -129,7 +132,7 @@ class NetEvaluator:
             return answer
         inputs = Inputs.of(arrays)
         with torch.inference_mode():
-            compute = self.net if self._cpu_net is None or len(inputs.counts) < FEW else self._cpu_net
+            compute = self.net if self._cpu_net is None or len(inputs.counts) < self._cpu_net.least else self._cpu_net
             outputs = compute(inputs)
             self.computed_on = self.computed_on or device_name(outputs.logits)
             return outputs.logits.numpy(), torch.softmax(outputs.win, 1).numpy()

@@ -26,7 +26,7 @@ from config.environment import cache_dir
 from ringrift_core.errors import StorageError
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import PRECISIONS, RunSettings
+from ringrift_core.nn.fastest import CPU_PRECISIONS, RunSettings
 from ringrift_core.storage import make_folder, read_bounded, write_whole
 
 VALID_S = 600.0  # a choice that no second measurement has confirmed
@@ -147,7 +147,7 @@ def _read(path: Path, question: str) -> StoredChoice | None:
         return None
     match form:
         case {"question": str(asked), "choice": [str(precision), int(batch), float(rate), int(threads), *more]}:
-            if asked != question or precision not in PRECISIONS or batch <= 0 or threads <= 0:
+            if asked != question or precision not in CPU_PRECISIONS or batch <= 0 or threads <= 0:
                 return None
             choice = RunSettings(precision, batch, rate, threads, compiled=more == [True])
         case _:

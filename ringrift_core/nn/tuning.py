@@ -1,6 +1,6 @@
 """Chooses the device of a net, and the precision and batch size with which it evaluates positions fastest there.
 
-bf16 is about twice as fast on CPUs that support it and slower on others, so both precisions are measured.
+bf16 and int8 are faster than fp32 on processors with instructions for them and slower on others, so all are measured.
 """
 
 import itertools
@@ -15,7 +15,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game import GameBatch
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import GAIN, PRECISIONS, SLOW, RunSettings, measure_speed, speed_factors
+from ringrift_core.nn.fastest import CPU_PRECISIONS, GAIN, PRECISIONS, SLOW, RunSettings, measure_speed, speed_factors
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, split
 from ringrift_core.nn.stored_choice import cached_choice
@@ -32,8 +32,16 @@ DETERMINISTIC = RunSettings("fp32", 256, 0.0)
 
 def tuned(net: Net, device: torch.device) -> RunSettings:
     """The fastest way to evaluate positions with a net of this size on this machine, measured or read from a file."""
-    question = f"judging {net.key} {net.arch.name}, threads {torch.get_num_threads()}, {speed_factors(device)}"
+    question = (
+        f"judging {net.key} {net.arch.name} in {' or '.join(precisions_on(device))}, "
+        f"threads {torch.get_num_threads()}, {speed_factors(device)}"
+    )
     return cached_choice(question, device, lambda: measure(net, device))
+
+
+def precisions_on(device: torch.device) -> dict[str, torch.dtype]:
+    """The precisions in which a device can evaluate positions, by name."""
+    return CPU_PRECISIONS if device.type == CPU else PRECISIONS
 
 
 def measure(net: Net, device: torch.device) -> RunSettings:
@@ -42,13 +50,13 @@ def measure(net: Net, device: torch.device) -> RunSettings:
     Processes that share a GPU keep it busy with small batches, too, and games in small batches end sooner.
     """
     batches = CPU_BATCHES if device.type == CPU else CUDA_BATCHES
-    positions = random_positions(net, batches[-1])
+    positions, precisions = random_positions(net, batches[-1]), precisions_on(device)
     found: list[RunSettings] = []
-    for precision, batch in itertools.product(PRECISIONS, batches):
+    for precision, batch in itertools.product(precisions, batches):
         before = [it.positions_per_s for it in found if it.precision == precision]
         if before and (batch / before[-1] > BATCH_LIMIT_S or SLOW * before[0] < found[0].positions_per_s):
             continue
-        evaluator = NetEvaluator(net, device, PRECISIONS[precision], batch)
+        evaluator = NetEvaluator(net, device, precisions[precision], batch)
         part, first = split(positions, batch)[0], split(positions, CPU_FIRST if device.type == CPU else batch)[0]
         speed = measure_speed(partial(evaluator.evaluate, part), len(part), partial(evaluator.evaluate, first))
         found.append(RunSettings(precision, batch, speed))
@@ -88,4 +96,4 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     torch.set_num_threads(1)
     choice = DETERMINISTIC if deterministic else tuned(net, device)
     may_compile = device.type != CPU and not deterministic
-    return NetEvaluator(net, device, PRECISIONS[choice.precision], choice.batch, may_compile=may_compile)
+    return NetEvaluator(net, device, precisions_on(device)[choice.precision], choice.batch, may_compile=may_compile)

@@ -30,7 +30,7 @@ from ringrift_core.selfplay.suspicion import Comparison, Counts
 
 LAST_ROWS = 6  # of each game; a game gets some four a minute on a GPU, and a new net comes every five minutes
 SIMS_MAX = 4096  # in a search; a shard could name any number
-ROUNDING = 0.1  # summed over a policy or the winning chances; a net in bf16 is the farther one by less than this
+ROUNDING = 0.1  # summed over a policy or the winning chances; bf16 and int8 explain a difference of up to this
 
 
 def compare(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.random.Generator) -> Comparison:

@@ -2,9 +2,10 @@
 
 from ringrift_core.game.rules.jit import Rows, Words, entry, kernel
 from ringrift_core.nn.kernels import layers as at
-from ringrift_core.nn.kernels.layers import FloatRows, Floats, Policy, Trunk, Work
+from ringrift_core.nn.kernels.layers import FloatRows, Floats, Policy, Rounded, Trunk, Work
 from ringrift_core.nn.kernels.products import LANES
-from ringrift_core.nn.kernels.trunk import add_matrix, pool, rectify, run_block
+from ringrift_core.nn.kernels.rounded import run_rounded
+from ringrift_core.nn.kernels.trunk import add_matrix, enter_cell, pool, rectify, run_block
 
 VECTOR = 16  # length of the source and landing vectors of RAY ids
 SCALE = 0.25  # of their product
@@ -12,21 +13,14 @@ SCALE = 0.25  # of their product
 
 @kernel
 def enter(n: Trunk, w: Work, cells: Rows, shift: FloatRows, start: int, count: int) -> None:
-    """The first layer: sum for each cell the table rows of its fields and the shift of its position."""
+    """The first layer for a group of positions."""
     row = w.row
     for cell in range(len(w.x)):
         out = w.x[cell]
         for i in range(len(out) if count < LANES else 0):
             out[i] = 0.0
         for lane in range(count):
-            seen, whole = cells[start + lane], shift[start + lane]
-            for i in range(len(row)):
-                row[i] = whole[i]
-            for field in range(len(n.fields)):
-                value = min(seen[field * len(w.x) + cell], n.fields[field][1])
-                found = n.table[n.fields[field][0] + value]
-                for i in range(len(row)):
-                    row[i] += found[i]
+            enter_cell(n, cells[start + lane], cell, shift[start + lane], row)
             for i in range(len(row)):
                 out[i * LANES + lane] = row[i]
 
@@ -70,10 +64,10 @@ def mean_of_members(
     return total / (member - first), member - first
 
 
-@entry("trunk policy work bytes floats_rows longs ints longs longs floats floats_rows")
+@entry("trunk rounded policy work bytes floats_rows longs ints longs longs floats floats_rows")
 def run_net(
-    n: Trunk, p: Policy, w: Work, cells: Rows, shift: FloatRows, offsets: Words, ids: Words, member_of: Words,
-    member_cell: Words, logits: Floats, pooled: FloatRows,
+    n: Trunk, r: Rounded, p: Policy, w: Work, cells: Rows, shift: FloatRows, offsets: Words, ids: Words,
+    member_of: Words, member_cell: Words, logits: Floats, pooled: FloatRows,
 ) -> None:  # fmt: skip
     """Write the logits [legal] and the pooled features [k][2 * channels] of k positions.
 
@@ -82,10 +76,14 @@ def run_net(
     member = 0
     for start in range(0, len(cells), LANES):
         count = min(LANES, len(cells) - start)
-        enter(n, w, cells, shift, start, count)
-        for block in range(len(n.blocks)):
-            rectify(w.x, w.active)
-            run_block(n, block, w, w.x, w.active, w.hidden)
+        if len(r.matrices):
+            for lane in range(count):
+                run_rounded(n, r, cells[start + lane], shift[start + lane], w.x, lane)
+        else:
+            enter(n, w, cells, shift, start, count)
+            for block in range(len(n.blocks)):
+                rectify(w.x, w.active)
+                run_block(n, block, w, w.x, w.active, w.hidden)
         rectify(w.x, w.active)
         pool(w.active, w.pooled)
         make_planes(n, p, w)

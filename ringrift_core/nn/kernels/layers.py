@@ -32,7 +32,7 @@ class Trunk(NamedTuple):
     """The first layer and the residual blocks on a board."""
 
     table: FloatRows  # [value of a cell field][channel]
-    fields: Rows  # int64 [cell fields, 2] first row of the table, largest value
+    fields: Rows  # int64 [cell fields, 3] first row of the table, largest value, least value that sets a plane
     matrices: Floats  # those of the heads, too
     blocks: Rows  # int64 [blocks, 3]
     biases: FloatRows  # [2 * blocks][channel][lane]
@@ -63,6 +63,21 @@ class Work(NamedTuple):
     planes: FloatRows  # [cell + 1][plane][lane] what logits are read from
 
 
+class Rounded(NamedTuple):
+    """The blocks of a trunk in int8, and scratch memory for one position. It has no lanes; cells come in tiles."""
+
+    matrices: Rows  # int32 [convolution][part] of [tap][quad][output of the part]; none for a net in fp32
+    weight_scales: FloatRows  # [convolution][output] what 1 stands for in a matrix
+    pools: FloatRows  # [block][pooled feature] of [channel]; zeros for a block that does not pool
+    around: Sequence[Rows]  # int64 [tile][tap][cell of the tile] where that neighbour begins in `rounded`
+    x: Floats  # [cell][channel]
+    hidden: Floats  # between the convolutions of a block
+    rounded: Words  # int8 [cell + 1][channel] the input of a convolution, then zeros for what is off the board
+    pooled: Floats  # [2][channel] mean and largest value over the cells
+    shift: Floats  # [channel] what a convolution adds to each cell
+    scale: Floats  # [channel] what 1 stands for in its sums
+
+
 FLOATS, FLOAT_ROWS, LONGS, LONG_ROWS = (ARGUMENTS[it] for it in ("floats", "floats_rows", "longs", "longs_rows"))
 ARGUMENTS["trunk"] = types.NamedTuple(
     (FLOAT_ROWS, LONG_ROWS, FLOATS, LONG_ROWS, FLOAT_ROWS, LONG_ROWS, LONGS),
@@ -71,6 +86,21 @@ ARGUMENTS["trunk"] = types.NamedTuple(
 ARGUMENTS["policy"] = types.NamedTuple(
     (ARGUMENTS["int"], FLOATS, ARGUMENTS["int"], FLOATS, FLOATS, ARGUMENTS["ints_rows"]),
     Policy,
+)
+ARGUMENTS["rounded"] = types.NamedTuple(
+    (
+        ARGUMENTS["ints_rows"],
+        FLOAT_ROWS,
+        FLOAT_ROWS,
+        types.Array(types.int64, 3, "C"),
+        FLOATS,
+        FLOATS,
+        ARGUMENTS["flags"],
+        FLOATS,
+        FLOATS,
+        FLOATS,
+    ),
+    Rounded,
 )
 ARGUMENTS["work"] = types.NamedTuple(
     (FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOATS, FLOATS, FLOAT_ROWS),

@@ -1,9 +1,23 @@
 """The residual blocks of a net, computed only for the cells of the board and the neighbours that exist."""
 
-from ringrift_core.game.rules.jit import kernel
+from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import layers as at
 from ringrift_core.nn.kernels.layers import FloatRows, Floats, Trunk, Work
 from ringrift_core.nn.kernels.products import LANES, OUTPUTS, TILE, add_products
+
+
+@kernel
+def enter_cell(n: Trunk, seen: Words, cell: int, shift: Floats, out: Floats) -> None:
+    """The first layer for a cell of one position: the sum of the shift and the table rows of its fields."""
+    cells = len(n.first) - 1
+    for i in range(len(out)):
+        out[i] = shift[i]
+    for field in range(len(n.fields)):
+        value = min(seen[field * cells + cell], n.fields[field][1])
+        if value >= n.fields[field][2]:
+            found = n.table[n.fields[field][0] + value]
+            for i in range(len(out)):
+                out[i] += found[i]
 
 
 @kernel

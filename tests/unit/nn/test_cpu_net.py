@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 import torch
 
-from ringrift_core.nn.cpu_net import CpuNet
+from ringrift_core.nn.cpu_net import FEW, CpuNet
 from ringrift_core.nn.kernels.products import LANES
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_evaluator import FEW, NetEvaluator
+from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.search.evaluator import Positions
 from tests.unit.nn.positions import (
     encoded,
@@ -40,9 +40,11 @@ def test_larger_nets_and_all_kinds_of_decisions():
     assert_same(random_net("hexagonal_2p"), games_as_positions([hex_line_game()]))
 
 
-def test_a_broken_net_is_not_hidden():
+@pytest.mark.parametrize("dtype", [torch.float32, torch.int8])
+@pytest.mark.parametrize("broken", ["first.weight", "first.bias", "second.bias", "pool.weight"])
+def test_a_broken_net_is_not_hidden(dtype, broken):
     net, positions = random_net("hex8_2p"), random_positions("hex8_2p", FEW, 30)
     with torch.no_grad():
-        net.blocks[1].second.bias[3] = torch.nan
-    found = NetEvaluator(net).evaluate(positions)
+        net.blocks[1].get_parameter(broken)[3] = torch.nan
+    found = NetEvaluator(net, dtype=dtype).evaluate(positions)
     assert np.isnan(found.logits).any()

@@ -7,7 +7,7 @@ import torch
 
 from ringrift_core.errors import StorageError
 from ringrift_core.nn import tuning
-from ringrift_core.nn.fastest import PRECISIONS, RunSettings
+from ringrift_core.nn.fastest import CPU_PRECISIONS, RunSettings
 from ringrift_core.nn.tuning import CUDA_BATCHES, DETERMINISTIC, choose_device, make_evaluator, measure, tuned
 from tests.unit.nn.positions import random_net
 from tests.unit.nn.timed_card import CARD
@@ -39,7 +39,7 @@ def test_it_is_measured_once_for_each_game_and_size(measured):
 def test_the_measurement_finds_a_choice_that_runs(tuning_folder, monkeypatch):
     monkeypatch.setattr(tuning, "CPU_BATCHES", (2, 4))
     choice = tuned(random_net("hex8_2p"), CPU)
-    assert choice.precision in PRECISIONS
+    assert choice.precision in CPU_PRECISIONS
     assert choice.batch in {2, 4}
     assert choice.positions_per_s > 0
 

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 import numpy as np
 import pytest
+import torch
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -84,9 +85,12 @@ def test_who_searches_with_another_net_is_found(tmp_path):
     assert "its net" in Suspicion().accuses(found(played(tmp_path, UniformEvaluator())))
 
 
-def test_a_net_that_is_rounded_to_bf16_is_not_the_farther_one(tmp_path, monkeypatch):
+@pytest.mark.parametrize("dtype", [torch.bfloat16, torch.int8])
+def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dtype):
     net = load_checkpoint(expert_net(KEY), KEY).net
-    exact, rounded = NetEvaluator(net), NetEvaluator(net.bfloat16().float())
+    exact = NetEvaluator(net)
+    # many processors take ten times as long for real bf16
+    rounded = NetEvaluator(net.bfloat16().float()) if dtype == torch.bfloat16 else NetEvaluator(net, dtype=dtype)
     shard = played(tmp_path, rounded, settings=replace(SETTINGS, sims=16, full_share=1.0))
 
     def excess() -> int:

@@ -1,0 +1,94 @@
+"""The inner loop of a convolution in int8: a processor multiplies two to four times as many bytes at once as floats.
+
+LLVM does not find the instructions for this by itself, so they are named here. Factors are at most BYTE_MAX, with which
+none of them overflows: the sums are the same on every processor.
+"""
+
+from itertools import product
+
+from llvmlite import ir
+from numba import types
+from numba.core import cgutils
+from numba.extending import intrinsic
+
+from ringrift_core.game.rules.kernel_folder import processor
+from ringrift_core.nn.kernels.products import FLOAT, HAS_WIDE_REGISTERS, INT, LANES, LONG, OUTPUTS, Value
+
+BYTE_MAX = 127
+QUAD = 4  # bytes in a word; they belong to adjacent input channels
+CELLS, CHANNELS = OUTPUTS, LANES  # of a tile, whose sums fill as many registers as those of `add_products`
+WORDS = 16 if HAS_WIDE_REGISTERS else 8  # in a register
+
+SUMS, FLOATS = ir.VectorType(INT, WORDS), ir.VectorType(FLOAT, WORDS)
+SHORTS, BYTES = ir.VectorType(ir.IntType(16), 2 * WORDS), ir.VectorType(ir.IntType(8), QUAD * WORDS)
+FEATURES = {*processor()[2].split(","), *(["+avx2"] if processor()[1] == "x86-64-v3" else [])}
+
+
+@intrinsic  # type: ignore[untyped-decorator]
+def convolve_tile(
+    _typing: Value, out: Value, x: Value, around: Value, matrix: Value, scale: Value, shift: Value, channels: Value,
+    adds: Value,
+) -> Value:  # fmt: skip
+    """Set a tile at the start of out[cell][channel] to shift + scale * (convolution of x), or add that to it.
+
+    around[tap][cell] is where the bytes begin in x that a cell sees; `matrix` is [tap][quad][output].
+    """
+
+    def generate(context: Value, builder: Value, signature: Value, arguments: Value) -> Value:
+        out, x, around, matrix, scale, shift = (
+            context.make_array(signature.args[at])(context, builder, arguments[at]) for at in range(6)
+        )
+        channels, adds = arguments[6:]
+        taps, quads = builder.extract_value(around.shape, 0), builder.udiv(channels, LONG(QUAD))
+
+        def place(kind: Value, array: Value, row: Value, width: Value, column: Value) -> Value:
+            index = builder.add(builder.mul(row, width), column)
+            return builder.bitcast(builder.gep(array.data, [index]), kind.as_pointer())
+
+        def read(kind: Value, array: Value, row: Value, width: int, column: Value) -> Value:
+            return builder.load(place(kind, array, row, LONG(width), column), align=4)
+
+        columns = range(0, CHANNELS, WORDS)
+        # LLVM makes registers of them
+        sums = {it: cgutils.alloca_once_value(builder, SUMS(None)) for it in product(range(CELLS), columns)}
+        with cgutils.for_range(builder, taps) as tap:
+            seen = [read(LONG, around, tap.index, CELLS, LONG(cell)) for cell in range(CELLS)]
+            with cgutils.for_range(builder, quads) as quad:
+                row = builder.add(builder.mul(tap.index, quads), quad.index)
+                weights = {column: read(SUMS, matrix, row, CHANNELS, LONG(column)) for column in columns}
+                for (cell, column), total in sums.items():
+                    word = builder.insert_element(SUMS(None), read(INT, x, quad.index, QUAD, seen[cell]), INT(0))
+                    values = builder.shuffle_vector(word, word, SUMS(None))
+                    builder.store(add_quads(builder, builder.load(total), values, weights[column]), total)
+        for (cell, column), total in sums.items():
+            factors, added = (read(FLOATS, it, LONG(0), 0, LONG(column)) for it in (scale, shift))
+            found = builder.fadd(builder.fmul(builder.sitofp(builder.load(total), FLOATS), factors), added)
+            target = place(FLOATS, out, LONG(cell), channels, LONG(column))
+            before = builder.select(adds, builder.load(target, align=4), FLOATS(None))
+            builder.store(builder.fadd(before, found), target, align=4)
+        return context.get_dummy_value()
+
+    return types.void(out, x, around, matrix, scale, shift, channels, types.boolean), generate
+
+
+def add_quads(builder: Value, total: Value, values: Value, weights: Value) -> Value:
+    """Add to each word of `total` the products of the bytes in that word of `values`, never negative, and `weights`."""
+
+    def call(name: str, result: Value, *arguments: Value) -> Value:
+        kind = ir.FunctionType(result, [it.type for it in arguments])
+        return builder.call(cgutils.get_or_insert_function(builder.module, kind, f"llvm.x86.{name}"), arguments)
+
+    def in_two_steps(pairs: str, quads: str) -> Value:
+        halves = call(pairs, SHORTS, builder.bitcast(values, BYTES), builder.bitcast(weights, BYTES))
+        return builder.add(total, call(quads, SUMS, halves, SHORTS([1] * SHORTS.count)))
+
+    if HAS_WIDE_REGISTERS and "+avx512vnni" in FEATURES:
+        return call("avx512.vpdpbusd.512", SUMS, total, values, weights)
+    if HAS_WIDE_REGISTERS and "+avx512bw" in FEATURES:
+        return in_two_steps("avx512.pmaddubs.w.512", "avx512.pmaddw.d.512")
+    if not HAS_WIDE_REGISTERS and "+avx2" in FEATURES:
+        return in_two_steps("avx2.pmadd.ub.sw", "avx2.pmadd.wd")
+    for byte in range(QUAD):  # slower than floats, which the tuning finds out
+        up, down = SUMS([8 * byte] * WORDS), SUMS([8 * (QUAD - 1)] * WORDS)
+        total = builder.add(total, builder.mul(*(builder.ashr(builder.shl(it, up), down) for it in (values, weights))))
+    return total

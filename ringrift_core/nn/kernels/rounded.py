@@ -1,0 +1,94 @@
+"""The trunk with convolutions in int8; everything between them stays in fp32.
+
+It computes one position after the other, so that a few cost no more each than many. Weights have a scale for each
+output channel, and the input of a convolution has one for the position.
+"""
+
+from typing import Any
+
+import numpy as np
+
+from ringrift_core.game.rules.jit import Words, kernel
+from ringrift_core.nn.kernels import layers as at
+from ringrift_core.nn.kernels.byte_products import BYTE_MAX, CELLS, CHANNELS, convolve_tile
+from ringrift_core.nn.kernels.layers import FloatRows, Floats, Rounded, Trunk
+from ringrift_core.nn.kernels.products import LANES
+from ringrift_core.nn.kernels.trunk import enter_cell
+
+ZERO, HALF, TOP = np.float32(0), np.float32(0.5), np.float32(BYTE_MAX)  # with Python's floats all would be float64
+LEAST_BITS = 1 << 29  # of about 1e-19, which counts as the largest value where none is positive
+
+
+@kernel
+def add_pooled(r: Rounded, block: int, cells: int) -> None:
+    """Add to the shift what a block reads from the mean and the largest value of x without its negative numbers."""
+    shift, pooled, channels = r.shift, r.pooled, len(r.shift)
+    mean, largest = pooled[:channels], pooled[channels:]
+    for i in range(len(pooled)):
+        pooled[i] = ZERO
+    for cell in range(cells):
+        source = r.x[cell * channels :]
+        for i in range(channels):
+            mean[i] += ZERO if source[i] < ZERO else source[i]
+            largest[i] = source[i] if source[i] > largest[i] else largest[i]
+    for row in range(len(pooled)):
+        weights = r.pools[block * len(pooled) + row]
+        factor = pooled[row] / np.float32(cells if row < channels else 1)
+        for i in range(channels):
+            shift[i] += weights[i] * factor
+
+
+@kernel
+def gain_of(x: Any) -> float:  # noqa: ANN401 - an array of numba
+    """The factor that brings the largest value of x to BYTE_MAX; not a number if a value is not.
+
+    Bytes would hide a broken net. Positive floats are ordered like their bits, which a processor compares many at once.
+    """
+    bits, top, is_broken = x.view(np.int32), np.int32(LEAST_BITS), False
+    for i in range(len(x)):
+        top = max(top, bits[i])
+        is_broken |= x[i] != x[i]
+    return np.float32(np.nan) if is_broken else TOP / np.int32(top).view(np.float32)
+
+
+@kernel
+def convolve(r: Rounded, number: int, x: Floats, out: Floats, adds: bool) -> None:
+    """Set `out` to the shift and a convolution of x without its negative numbers, or add them to it."""
+    channels, gain, rounded = len(r.shift), gain_of(x), r.rounded
+    for i in range(len(x)):
+        value = x[i] * gain
+        rounded[i] = np.int32(value + HALF if value > ZERO else ZERO)
+    for i in range(channels):
+        r.scale[i] = r.weight_scales[number][i] / gain
+    for first in range(0, channels, CHANNELS):  # outside, so that these weights stay in the nearest cache
+        matrix, scale, shift = r.matrices[(number * channels + first) // CHANNELS], r.scale[first:], r.shift[first:]
+        for tile in range(len(r.around)):
+            target = out[tile * CELLS * channels + first :]
+            convolve_tile(target, rounded, r.around[tile], matrix, scale, shift, channels, adds)
+
+
+@kernel
+def run_rounded_block(n: Trunk, r: Rounded, block: int, cells: int) -> None:
+    """Add to x what a block finds in it."""
+    for step in range(2):
+        number, is_second = 2 * block + step, step == 1
+        for i in range(len(r.shift)):
+            r.shift[i] = n.biases[number][i * LANES]
+        if not is_second and n.blocks[block][at.POOL] != at.NONE:
+            add_pooled(r, block, cells)
+        source, target = (r.hidden, r.x) if is_second else (r.x, r.hidden)
+        convolve(r, number, source[: cells * len(r.shift)], target, is_second)
+
+
+@kernel
+def run_rounded(n: Trunk, r: Rounded, seen: Words, shift: Floats, out: FloatRows, lane: int) -> None:
+    """Write the output of the blocks for one position to a lane of out[cell][channel][lane]."""
+    cells, channels = len(out), len(shift)
+    for cell in range(cells):
+        enter_cell(n, seen, cell, shift, r.x[cell * channels : (cell + 1) * channels])
+    for block in range(len(n.blocks)):
+        run_rounded_block(n, r, block, cells)
+    for cell in range(cells):
+        source, target = r.x[cell * channels :], out[cell]
+        for i in range(channels):
+            target[i * LANES + lane] = source[i]
