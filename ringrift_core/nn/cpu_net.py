@@ -34,6 +34,7 @@ class CpuNet:
     """A copy of a frozen net's weights. Not thread-safe: calls share their scratch memory."""
 
     def __init__(self, net: Net, *, int8: bool = False) -> None:
+        """With `int8` the convolutions compute with rounded numbers (kernels/rounded.py)."""
         self.least = 1 if int8 else FEW  # positions of a call; PyTorch is faster for fewer
         self._net = net  # for the few numbers that a position has besides its cells
         board, matrices = Board.of(net.key.board_type), Matrices()

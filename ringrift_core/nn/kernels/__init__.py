@@ -1,5 +1,5 @@
-"""Kernels that turn states into what a net takes: raw fields, and the member cells of lines and regions.
+"""Kernels of nets on a CPU: encoding states, the forward pass in fp32 and int8, and the gradient of the trunk.
 
 They import the rules' kernels and each other only; the cache of compiled code is keyed by the two folders.
-Open first: encode.py.
+Open first: encode.py, then forward.py.
 """

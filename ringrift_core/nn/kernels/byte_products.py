@@ -68,7 +68,7 @@ def convolve_tile(
             builder.store(builder.fadd(before, found), target, align=4)
         return context.get_dummy_value()
 
-    return types.void(out, x, around, matrix, scale, shift, channels, types.boolean), generate
+    return types.void(out, x, around, matrix, scale, shift, channels, adds), generate
 
 
 def add_quads(builder: Value, total: Value, values: Value, weights: Value) -> Value:

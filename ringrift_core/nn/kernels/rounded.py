@@ -15,7 +15,9 @@ from ringrift_core.nn.kernels.layers import FloatRows, Floats, Rounded, Trunk
 from ringrift_core.nn.kernels.products import LANES
 from ringrift_core.nn.kernels.trunk import enter_cell
 
-ZERO, HALF, TOP = np.float32(0), np.float32(0.5), np.float32(BYTE_MAX)  # with Python's floats all would be float64
+Single: Any = np.float32  # with Python's numbers all would be computed in 64 bits
+Word: Any = np.int32
+ZERO, HALF, TOP = Single(0), Single(0.5), Single(BYTE_MAX)
 LEAST_BITS = 1 << 29  # of about 1e-19, which counts as the largest value where none is positive
 
 
@@ -33,7 +35,7 @@ def add_pooled(r: Rounded, block: int, cells: int) -> None:
             largest[i] = source[i] if source[i] > largest[i] else largest[i]
     for row in range(len(pooled)):
         weights = r.pools[block * len(pooled) + row]
-        factor = pooled[row] / np.float32(cells if row < channels else 1)
+        factor = pooled[row] / Single(cells if row < channels else 1)
         for i in range(channels):
             shift[i] += weights[i] * factor
 
@@ -44,11 +46,12 @@ def gain_of(x: Any) -> float:  # noqa: ANN401 - an array of numba
 
     Bytes would hide a broken net. Positive floats are ordered like their bits, which a processor compares many at once.
     """
-    bits, top, is_broken = x.view(np.int32), np.int32(LEAST_BITS), False
+    bits, top, is_broken = x.view(Word), Word(LEAST_BITS), False
     for i in range(len(x)):
         top = max(top, bits[i])
         is_broken |= x[i] != x[i]
-    return np.float32(np.nan) if is_broken else TOP / np.int32(top).view(np.float32)
+    gain: float = Single(np.nan) if is_broken else TOP / Word(top).view(Single)
+    return gain
 
 
 @kernel
@@ -57,7 +60,7 @@ def convolve(r: Rounded, number: int, x: Floats, out: Floats, adds: bool) -> Non
     channels, gain, rounded = len(r.shift), gain_of(x), r.rounded
     for i in range(len(x)):
         value = x[i] * gain
-        rounded[i] = np.int32(value + HALF if value > ZERO else ZERO)
+        rounded[i] = Word(value + HALF if value > ZERO else ZERO)
     for i in range(channels):
         r.scale[i] = r.weight_scales[number][i] / gain
     for first in range(0, channels, CHANNELS):  # outside, so that these weights stay in the nearest cache

@@ -1,4 +1,4 @@
-"""A net in int8 computes what torch computes with rounded numbers, on every processor, and plays like the net itself."""
+"""A net in int8 computes what torch computes with rounded numbers, on every processor."""
 
 import json
 import os
