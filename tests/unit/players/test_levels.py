@@ -9,12 +9,16 @@ from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.odds import share_at
 from ringrift_core.evaluation.openings import random_openings
+from ringrift_core.evaluation.thresholds import DOCUMENTED
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.nn.adaptation import adapted
 from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.level_player import plausible_ids
 from ringrift_core.players.levels import LEVELS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net
+from ringrift_core.players.player import PolicyPlayer
 from ringrift_core.players.roster import agent_of, player_of
 
 KEY = ConfigKey.parse("hex8_2p")
@@ -37,25 +41,22 @@ def test_they_have_no_search():
         player_of("beginner:64", KEY, np.random.default_rng(0))
 
 
-SAME_WEIGHTS = {"square19_4p": "square8_4p", "hexagonal_4p": "hex8_4p"}  # a few games of four players prove nothing
+SMALLER = {"square19_4p": "square8_4p", "hexagonal_4p": "hex8_4p"}  # a few games of four players prove nothing
 
 
-@pytest.mark.parametrize("game", SAME_WEIGHTS)
-def test_the_expert_of_a_large_board_has_the_weights_of_the_small_one(game):
-    keys = map(ConfigKey.parse, (game, SAME_WEIGHTS[game]))
-    large, small = (load_checkpoint(expert_net(key), key).net.state_dict() for key in keys)
-    assert all(large[name].equal(weights) for name, weights in small.items())
-
-
-@pytest.mark.parametrize("game", [it for it in EXPERT_ELOS if it not in SAME_WEIGHTS])
+@pytest.mark.parametrize("game", EXPERT_ELOS)
 def test_the_expert_beats_the_heuristic(game):
-    key = ConfigKey.parse(game)
-    names = ("Expert : 0", *["heuristic"] * (key.players - 1))
+    own, key = ConfigKey.parse(game), ConfigKey.parse(SMALLER.get(game, game))
+    net = adapted(load_checkpoint(expert_net(own), own).net, key)
     # in fp32: otherwise the precision is chosen by timing, and the games differ from run to run
-    players = [agent_of(it, key, device="cpu", deterministic=True).player(np.random.default_rng(1)) for it in names]
-    assert players[0].name == "expert:0"
+    expert = PolicyPlayer("expert", NetEvaluator(net), np.random.default_rng(1))
+    others = [player_of("heuristic", key, np.random.default_rng(1)) for _ in range(key.players - 1)]
     openings = random_openings(key, 30 if key.board_type in ("hex8", "square8") else 2, 7)
-    assert play_match(key, players, openings).share(0)[0] > share_at(0.65, key.players)
+    assert play_match(key, [expert, *others], openings).share(0)[0] > share_at(DOCUMENTED.heuristic, key.players)
+
+
+def test_the_expert_is_found_by_its_name_as_people_type_it():
+    assert agent_of("Expert : 0", KEY, device="cpu", deterministic=True).identity.name == "expert:0"
 
 
 def test_every_game_has_an_expert():
