@@ -2,8 +2,7 @@
 
 A search of a fixed length without noise finds the same decision again, except where two are almost equally good and
 another machine has rounded differently. So a decision of a net counts as odd only if the new search gives it less than
-NEAR of the visits of its best one, and so do further searches with errors like those of rounding. One of the heuristic
-is odd if another scores higher. Random decisions cannot be examined.
+NEAR of the visits of its best one; one of the heuristic if another scores higher. Random decisions cannot be examined.
 """
 
 import math
@@ -21,14 +20,12 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import Int16Array, IntArray, Ragged
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
 from ringrift_core.players.player import positions_of
-from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
+from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 
 NEAR = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
 SLOTS_MAX = 128  # positions searched at once
 SEED = 1  # any: without noise it does not change the best decision
-TRIES = 8  # further searches of a position whose decision seems odd
-LOGIT_ERROR, VALUE_ERROR = 0.03, 0.003  # standard deviations by which a net in int8 differs from itself in fp32
 
 Odd = npt.NDArray[np.bool_]
 Examiner = Callable[[GameBatch, IntArray], Odd]  # of positions, and the decisions made there: which ones are odd
@@ -93,38 +90,26 @@ def decisions_of(book: Book, games: Sequence[MatchGame | StoredGame]) -> tuple[I
 def by_search(evaluator: Evaluator, sims: int) -> Examiner:
     """Examines an agent that searches with this many simulations."""
 
-    blurred = BlurredEvaluator(evaluator, np.random.default_rng(SEED))
-
-    def searched(batch: GameBatch, made: IntArray, judge: Evaluator, settings: SearchSettings) -> Odd:
-        slots = np.arange(len(batch))
-        search = GumbelSearch(batch.board, batch.variant.players, len(batch), settings)
-        search.begin(slots, batch.states, np.full(len(batch), sims), np.full(len(batch), SEED), noise=False)
-        roots = search.run(judge, slots)
-        return _below(roots.legal, roots.visits, made, NEAR)
-
     def examine(batch: GameBatch, made: IntArray) -> Odd:
-        odd = searched(batch, made, evaluator, SearchSettings())
-        if len(rows := np.repeat(np.flatnonzero(odd), TRIES)):
-            without_cache = SearchSettings(cache_entries=1)  # a cache would give all tries the same errors
-            odd[odd] = searched(batch.copy(rows), made[rows], blurred, without_cache).reshape(-1, TRIES).all(1)
-        return odd
+        slots = np.arange(len(batch))
+        search = GumbelSearch(batch.board, batch.variant.players, len(batch), SearchSettings())
+        search.begin(slots, batch.states, np.full(len(batch), sims), np.full(len(batch), SEED), noise=False)
+        roots = search.run(evaluator, slots)
+        return _below(roots.legal, roots.visits, made, NEAR)
 
     return examine
 
 
-@dataclass(frozen=True, slots=True)
-class BlurredEvaluator:
-    """Adds random errors to the results of an evaluator."""
+def by_both(first: Examiner, second: Examiner) -> Examiner:
+    """Examines an agent that may be either of two: a decision is odd if it is odd for both."""
 
-    exact: Evaluator
-    rng: np.random.Generator
+    def examine(batch: GameBatch, made: IntArray) -> Odd:
+        odd = first(batch, made)
+        if len(rows := np.flatnonzero(odd)):
+            odd[rows] = second(batch.copy(rows), made[rows])
+        return odd
 
-    def evaluate(self, positions: Positions) -> Evaluation:
-        """Evaluate the positions, with new errors each time."""
-        found = self.exact.evaluate(positions)
-        logits = self.rng.normal(found.logits, LOGIT_ERROR)
-        values = self.rng.normal(found.values, VALUE_ERROR).clip(0, 1)
-        return Evaluation(logits.astype(np.float32), values.astype(np.float32))
+    return examine
 
 
 def by_score(batch: GameBatch, made: IntArray) -> Odd:

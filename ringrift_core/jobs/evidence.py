@@ -4,11 +4,12 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import numpy as np
+import torch
 
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.evidence import WantedGauntlet, check_evidence, check_players
 from ringrift_core.evaluation.openings import Book
-from ringrift_core.evaluation.second_look import Examiner, Odd, by_score, by_search
+from ringrift_core.evaluation.second_look import Examiner, Odd, by_both, by_score, by_search
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
@@ -16,8 +17,11 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gauntlet import settings_of
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
 from ringrift_core.jobs.spec import EvidenceSpec
+from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.net import Net
+from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.nn.tuning import choose_device, make_evaluator
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.players.roster import judge_of
 
 
 def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
@@ -42,6 +46,15 @@ def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) ->
     emit({"event": "done", "fault": fault, "decisions": examined})
 
 
+def by_net(net: Net, sims: int) -> Examiner:
+    """Examines a net that may have played in any precision.
+
+    bf16 is near enough to fp32. int8 is not, but it gives the same results on every machine.
+    """
+    exact = make_evaluator(net, choose_device("auto"), deterministic=True)
+    return by_both(by_search(exact, sims), by_search(NetEvaluator(net, dtype=torch.int8), sims))
+
+
 class Examiners:
     """The examiners of the agents of a gauntlet; each net is read once."""
 
@@ -60,8 +73,8 @@ class Examiners:
 
     def _of(self, agent: MatchAgent) -> Examiner | None:
         if agent.sha256 in self._nets and agent.sha256 not in self._known:
-            net = judge_of(str(self._nets[agent.sha256]), self._key, deterministic=True)
-            self._known[agent.sha256] = self._beating(by_search(net.evaluator, self._sims))
+            net = load_checkpoint(self._nets[agent.sha256], self._key).net
+            self._known[agent.sha256] = self._beating(by_net(net, self._sims))
         return self._known.get(agent.sha256)
 
     def _beating(self, examiner: Examiner) -> Examiner:

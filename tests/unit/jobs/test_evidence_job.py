@@ -1,0 +1,41 @@
+"""Decisions of a net that are made again: rounding does not make an honest player odd, another player does."""
+
+import numpy as np
+import torch
+
+from ringrift_core.evaluation.second_look import by_search
+from ringrift_core.game import GameBatch
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.evidence import by_net
+from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.players.heuristic import HeuristicEvaluator
+from ringrift_core.players.names import expert_net
+from ringrift_core.players.search_player import SearchPlayer
+
+KEY = ConfigKey.parse("hex8_2p")
+SIMS = 64
+
+
+def positions(count: int) -> GameBatch:
+    batch = GameBatch.start(str(KEY), count)
+    batch.play_random(np.arange(1, count + 1) * 7919, 24)
+    batch.advance()
+    return batch.copy(np.flatnonzero(~batch.over))
+
+
+def made_by(evaluator, batch: GameBatch):
+    return SearchPlayer("net", evaluator, SIMS, np.random.default_rng(1)).choose(batch, np.arange(len(batch)))
+
+
+def test_decisions_in_int8_are_not_odd():
+    net, batch = load_checkpoint(expert_net(KEY), KEY).net, positions(600)
+    made = made_by(NetEvaluator(net, dtype=torch.int8), batch)
+    doubted = np.flatnonzero(by_search(NetEvaluator(net), SIMS)(batch, made))
+    assert len(doubted) >= 2, "fp32 alone takes rounding for a lie"
+    assert not by_net(net, SIMS)(batch.copy(doubted), made[doubted]).any()
+
+
+def test_decisions_of_another_player_are_odd():
+    net, batch = load_checkpoint(expert_net(KEY), KEY).net, positions(30)
+    assert by_net(net, SIMS)(batch, made_by(HeuristicEvaluator(), batch)).mean() > 0.3
