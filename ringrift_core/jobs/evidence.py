@@ -49,7 +49,7 @@ def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) ->
 def by_net(net: Net, sims: int) -> Examiner:
     """Examines a net that may have played in any precision.
 
-    bf16 is near enough to fp32. int8 is not, but it gives the same results on every machine.
+    bf16 is near enough to fp32. int8 is not, but it rounds in the same way on every machine.
     """
     exact = make_evaluator(net, choose_device("auto"), deterministic=True)
     return by_both(by_search(exact, sims), by_search(NetEvaluator(net, dtype=torch.int8), sims))

@@ -4,8 +4,6 @@ LLVM does not find the instructions for this by itself, so they are named here. 
 none of them overflows: the sums are the same on every processor.
 """
 
-from itertools import product
-
 from llvmlite import ir
 from numba import types
 from numba.core import cgutils
@@ -49,8 +47,8 @@ def convolve_tile(
             return builder.load(place(kind, array, row, LONG(width), column), align=4)
 
         columns = range(0, CHANNELS, WORDS)
-        # LLVM makes registers of them
-        sums = {it: cgutils.alloca_once_value(builder, SUMS(None)) for it in product(range(CELLS), columns)}
+        places = [(cell, column) for cell in range(CELLS) for column in columns]
+        sums = {it: cgutils.alloca_once_value(builder, SUMS(None)) for it in places}  # LLVM makes registers of them
         with cgutils.for_range(builder, taps) as tap:
             seen = [read(LONG, around, tap.index, CELLS, LONG(cell)) for cell in range(CELLS)]
             with cgutils.for_range(builder, quads) as quad:
