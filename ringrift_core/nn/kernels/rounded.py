@@ -6,7 +6,7 @@ output channel, and the input of a convolution has one for the position.
 
 from typing import Any
 
-import numpy as np
+from numba import types
 
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import layers as at
@@ -15,9 +15,9 @@ from ringrift_core.nn.kernels.layers import FloatRows, Floats, Rounded, Trunk
 from ringrift_core.nn.kernels.products import LANES
 from ringrift_core.nn.kernels.trunk import enter_cell
 
-Single: Any = np.float32  # with Python's numbers all would be computed in 64 bits
-Word: Any = np.int32
-ZERO, HALF, TOP = Single(0), Single(0.5), Single(BYTE_MAX)
+Single: Any = types.float32  # with Python's numbers all would be computed in 64 bits
+Word: Any = types.int32
+ZERO, HALF, TOP, NAN = Single(0), Single(0.5), Single(BYTE_MAX), Single("nan")
 LEAST_BITS = 1 << 29  # of about 1e-19, which counts as the largest value where none is positive
 
 
@@ -41,7 +41,7 @@ def add_pooled(r: Rounded, block: int, cells: int) -> None:
 
 
 @kernel
-def gain_of(x: Any) -> float:  # noqa: ANN401 - an array of numba
+def gain_of(x: Any, scratch: Any) -> float:  # noqa: ANN401 - arrays of numba
     """The factor that brings the largest value of x to BYTE_MAX; not a number if a value is not.
 
     Bytes would hide a broken net. Positive floats are ordered like their bits, which a processor compares many at once.
@@ -50,14 +50,15 @@ def gain_of(x: Any) -> float:  # noqa: ANN401 - an array of numba
     for i in range(len(x)):
         top = max(top, bits[i])
         is_broken |= x[i] != x[i]
-    gain: float = Single(np.nan) if is_broken else TOP / Word(top).view(Single)
+    scratch.view(Word)[0] = top
+    gain: float = NAN if is_broken else TOP / scratch[0]
     return gain
 
 
 @kernel
 def convolve(r: Rounded, number: int, x: Floats, out: Floats, adds: bool) -> None:
     """Set `out` to the shift and a convolution of x without its negative numbers, or add them to it."""
-    channels, gain, rounded = len(r.shift), gain_of(x), r.rounded
+    channels, gain, rounded = len(r.shift), gain_of(x, r.scale), r.rounded
     for i in range(len(x)):
         value = x[i] * gain
         rounded[i] = Word(value + HALF if value > ZERO else ZERO)
