@@ -5,6 +5,7 @@ bf16 and int8 are faster than fp32 on processors with instructions for them and 
 
 import itertools
 import re
+from dataclasses import replace
 from functools import partial
 
 import numba
@@ -17,7 +18,8 @@ from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 from ringrift_core.nn.fastest import CPU_PRECISIONS, GAIN, PRECISIONS, SLOW, RunSettings, measure_speed, speed_factors
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_evaluator import NetEvaluator, split
+from ringrift_core.nn.net_evaluator import NetEvaluator, Traffic, split
+from ringrift_core.nn.policies import policy_distance
 from ringrift_core.nn.stored_choice import cached_choice
 from ringrift_core.search.evaluator import Positions
 
@@ -26,6 +28,8 @@ CPU_FIRST = 16  # positions of the first call on a CPU, where it does not matter
 CUDA_BATCHES = (256, 512, 1024, 2048)
 BATCH_LIMIT_S = 1.0  # expected duration above which a batch size is not tried: every game in a batch waits for it
 PLIES = 30  # length of the random games whose positions are used for measuring
+ROUNDED_MAX = 0.02  # of the policy distance between int8 and fp32; with more, honest guests could seem to lie
+COMPARED = 64  # positions on which that is measured
 
 DETERMINISTIC = RunSettings("fp32", 256, 0.0)
 
@@ -89,6 +93,7 @@ def choose_device(name: str) -> torch.device:
 def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = False) -> NetEvaluator:
     """Create the evaluator of a net, with measured settings or, if `deterministic`, fixed ones.
 
+    A net whose policy int8 would change too much runs in fp32.
     Limits torch and numba to one thread, because several processes share the cores. numba comes first: both use one
     OpenMP runtime, and if numba started its threads later, torch would use as many from then on.
     """
@@ -96,4 +101,9 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     torch.set_num_threads(1)
     choice = DETERMINISTIC if deterministic else tuned(net, device)
     may_compile = device.type != CPU and not deterministic
-    return NetEvaluator(net, device, precisions_on(device)[choice.precision], choice.batch, may_compile=may_compile)
+    fastest = NetEvaluator(net, device, precisions_on(device)[choice.precision], choice.batch, may_compile=may_compile)
+    if fastest.dtype != torch.int8:
+        return fastest
+    exact = NetEvaluator(net, device, batch=choice.batch)
+    is_near = policy_distance(fastest, exact, random_positions(net, COMPARED)) <= ROUNDED_MAX
+    return replace(fastest if is_near else exact, traffic=Traffic())

@@ -15,7 +15,6 @@ from pathlib import Path
 from time import perf_counter
 
 import numpy as np
-import numpy.typing as npt
 import torch
 from torch import nn
 
@@ -29,9 +28,10 @@ from ringrift_core.nn.checkpoint_head import CheckpointHead
 from ringrift_core.nn.fastest import PRECISIONS
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.nn.policies import policy
 from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positions
 from ringrift_core.players.names import expert_net
-from ringrift_core.search.evaluator import Evaluation, Positions
+from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.feed import feed
 from ringrift_core.training.rank import Rank
@@ -124,16 +124,6 @@ def differences(key: ConfigKey, net: Net, device: torch.device) -> dict[str, flo
         policies = np.abs(policy(answer, positions) - policy(expected, positions)).max()
         found[name] = float(max(policies, np.abs(answer.values - expected.values).max()))
     return found
-
-
-def policy(answer: Evaluation, positions: Positions) -> npt.NDArray[np.float64]:
-    """The probability of each legal decision, [legal]."""
-    offsets = positions.legal.offsets
-    position = np.repeat(np.arange(len(positions)), np.diff(offsets))
-    highest = np.maximum.reduceat(answer.logits, offsets[:-1]).astype(np.float64)
-    weights = np.exp(answer.logits - highest[position])
-    chances: npt.NDArray[np.float64] = weights / np.add.reduceat(weights, offsets[:-1])[position]
-    return chances
 
 
 def positions_per_s(evaluator: NetEvaluator, positions: Positions, precision: str) -> float:

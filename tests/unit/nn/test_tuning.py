@@ -6,9 +6,12 @@ import pytest
 import torch
 
 from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import tuning
+from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.fastest import CPU_PRECISIONS, RunSettings
 from ringrift_core.nn.tuning import CUDA_BATCHES, DETERMINISTIC, choose_device, make_evaluator, measure, tuned
+from ringrift_core.players.names import expert_net
 from tests.unit.nn.positions import random_net
 from tests.unit.nn.timed_card import CARD
 
@@ -42,6 +45,19 @@ def test_the_measurement_finds_a_choice_that_runs(tuning_folder, monkeypatch):
     assert choice.precision in CPU_PRECISIONS
     assert choice.batch in {2, 4}
     assert choice.positions_per_s > 0
+
+
+def test_a_net_that_int8_would_change_too_much_runs_in_fp32(monkeypatch):
+    monkeypatch.setattr(tuning, "tuned", lambda *_: RunSettings("int8", 64, 100.0))
+    key = ConfigKey.parse("hex8_2p")
+    net = load_checkpoint(expert_net(key), key).net
+    assert make_evaluator(net, CPU).dtype == torch.int8
+    with torch.no_grad():  # the scale of one channel leaves the others no precision
+        for block in net.blocks:
+            block.first.bias[0] = 1000
+            block.second.weight[:, 0] = 0
+    evaluator = make_evaluator(net, CPU)
+    assert (evaluator.dtype, evaluator.batch, evaluator.traffic.positions) == (torch.float32, 64, 0)
 
 
 def test_deterministic_is_fixed_and_measures_nothing(measured):
