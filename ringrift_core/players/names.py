@@ -48,7 +48,7 @@ EXPERT_ELOS = {  # docs/measurements.md
     "square19_3p": 1480,
     "square19_4p": 1540,
     "hex8_2p": 2090,
-    "hex8_3p": 1540,
+    "hex8_3p": 1560,
     "hex8_4p": 1520,
     "hexagonal_2p": 1950,
     "hexagonal_3p": 1480,
