@@ -90,11 +90,12 @@ def work_arrays(net: Net, planes: int = 0) -> layers.Work:
 def rounded_arrays(net: Net, pairs: Pairs, *, used: bool) -> layers.Rounded:
     """The blocks of a net in int8, given what its cells see; without matrices unless they are `used`."""
     channels, cells, taps = net.arch.channels, len(pairs), sorted({tap for it in pairs for _, tap in it})
-    weights = torch.stack([it.weight for it in net.blocks.modules() if isinstance(it, nn.Conv2d)]).flatten(3)[..., taps]
+    blocks = net.blocks if used else net.blocks[:1]  # unused arrays need only the right types
+    weights = torch.stack([it.weight for it in blocks.modules() if isinstance(it, nn.Conv2d)]).flatten(3)[..., taps]
     scales = weights.abs().amax((2, 3)) / BYTE_MAX
     whole = (weights / scales[:, :, None, None]).nan_to_num(0).round().to(torch.int8)  # a new block has only zeros
     parts = whole.reshape(-1, CHANNELS, channels // QUAD, QUAD, len(taps)).permute(0, 4, 2, 1, 3).flatten(1)
-    pools = [getattr(it.pool, "weight", torch.zeros(channels, 2 * channels)).t() for it in net.blocks]
+    pools = [getattr(it.pool, "weight", torch.zeros(channels, 2 * channels)).t() for it in blocks]
     around = torch.full((cells + -cells % CELLS, len(taps)), cells)
     around[:cells] = torch.tensor([[{tap: cell for cell, tap in it}.get(tap, cells) for tap in taps] for it in pairs])
     tensors = {  # those of torch begin at a cache line; a register that lies across two takes twice as long

@@ -64,7 +64,7 @@ class Work(NamedTuple):
 
 
 class Rounded(NamedTuple):
-    """The blocks of a trunk in int8, and scratch memory for one position. It has no lanes; cells come in tiles."""
+    """The blocks of a trunk in int8, and scratch memory for one position, whose cells are computed in tiles."""
 
     matrices: Rows  # int32 [convolution][part] of [tap][quad][output of the part]; none for a net in fp32
     weight_scales: FloatRows  # [convolution][output] what 1 stands for in a matrix

@@ -9,7 +9,6 @@ from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.odds import share_at
 from ringrift_core.evaluation.openings import random_openings
-from ringrift_core.evaluation.thresholds import DOCUMENTED
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.nn.adaptation import adapted
@@ -42,6 +41,7 @@ def test_they_have_no_search():
 
 
 SMALLER = {"square19_4p": "square8_4p", "hexagonal_4p": "hex8_4p"}  # a few games of four players prove nothing
+OPENINGS = {"hex8_4p": 300}  # this policy is so near the limit that fewer games would leave the result to chance
 
 
 @pytest.mark.parametrize("game", EXPERT_ELOS)
@@ -51,8 +51,8 @@ def test_the_expert_beats_the_heuristic(game):
     # in fp32: otherwise the precision is chosen by timing, and the games differ from run to run
     expert = PolicyPlayer("expert", NetEvaluator(net), np.random.default_rng(1))
     others = [player_of("heuristic", key, np.random.default_rng(1)) for _ in range(key.players - 1)]
-    openings = random_openings(key, 30 if key.board_type in ("hex8", "square8") else 2, 7)
-    assert play_match(key, [expert, *others], openings).share(0)[0] > share_at(DOCUMENTED.heuristic, key.players)
+    openings = random_openings(key, OPENINGS.get(game, 30 if key.board_type in ("hex8", "square8") else 2), 7)
+    assert play_match(key, [expert, *others], openings).share(0)[0] > share_at(0.65, key.players)
 
 
 def test_the_expert_is_found_by_its_name_as_people_type_it():
