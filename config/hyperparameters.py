@@ -5,7 +5,7 @@ Add a new one at the end, with `exclude_if=lambda it: it == DEFAULT`. At its def
 where older nodes would refuse it, and of `run.json`, so that runs which began without it can continue.
 """
 
-from typing import Any, Literal
+from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -35,11 +35,6 @@ class Hyperparameters(BaseModel):
     )
     max_age_hours: float = Field(
         default=48.0, ge=0, le=1e6, description="train only if the newest shard is at most this old; 0: no limit"
-    )
-    optimiser: Literal["muon", "adamw"] = Field(
-        default="muon",
-        exclude_if=lambda it: it == "muon",
-        description="what changes the matrices of a net; nets learn faster with muon",
     )
 
     @property

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import torch
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import TrainingSpec
@@ -91,9 +90,3 @@ def bare(game: PlayedGame) -> PlayedGame:
     seats = game.root_values.shape[1]
     no_rows: dict[str, Any] = {"root_values": np.zeros((0, seats), np.float32), "surprise": np.zeros(0, np.float32)}
     return replace(game, flags=game.flags & ~np.uint8(1), targets=(), **no_rows)
-
-
-def assert_equal_moments(one: dict[str, Any], other: dict[str, Any]) -> None:
-    """The optimisers in two states of trainers are equal to the bit."""
-    mine, yours = ((it["optimiser"]["state"], it["optimiser"].get("muon", [])) for it in (one, other))
-    torch.testing.assert_close(mine, yours, rtol=0, atol=0)

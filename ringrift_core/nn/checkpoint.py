@@ -102,8 +102,8 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
     return Checkpoint(net.eval(), found.head, hashlib.sha256(content).hexdigest())
 
 
-def parse_container(path: Path, content: bytes, name: str, *older: str) -> dict[str, Any]:
-    """Read a file of tensors and plain values; StorageError if it is damaged or has none of these formats."""
+def parse_container(path: Path, content: bytes, name: str) -> dict[str, Any]:
+    """Read a file of tensors and plain values; StorageError if it is damaged or its `format` is not `name`."""
     try:
         with zipfile.ZipFile(io.BytesIO(content)) as container:
             packed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
@@ -121,7 +121,7 @@ def parse_container(path: Path, content: bytes, name: str, *older: str) -> dict[
     except DAMAGE as error:
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({reason})") from None
-    if not isinstance(form, dict) or form.get("format") not in (name, *older):
+    if not isinstance(form, dict) or form.get("format") != name:
         raise StorageError(f"{path}: not a file in the format {name}")
     return form
 

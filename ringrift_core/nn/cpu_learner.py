@@ -1,6 +1,6 @@
 """CpuLearner: trains a net with our own kernels for its trunk, on a CPU in fp32.
 
-The heads, the losses and the optimisers run in torch.
+The heads, the losses and the optimiser are those of torch.
 """
 
 from collections.abc import Callable

@@ -12,7 +12,7 @@ from ringrift_core.nn.checkpoint import SIZE_MAX, parse_container
 from ringrift_core.storage import read_bounded, sync_folder, write_whole
 from ringrift_core.training.stream import Cursor
 
-FORMAT, OLDER_FORMAT = "ringrift.train-state/2", "ringrift.train-state/1"  # the older one has no momenta of Muon
+FORMAT = "ringrift.train-state/1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ def write_state(path: Path, state: TrainState) -> None:
 
 def read_state(path: Path) -> TrainState:
     """Read a state file; StorageError when it is damaged or no state file."""
-    form = parse_container(path, read_bounded(path, 4 * SIZE_MAX), FORMAT, OLDER_FORMAT)
+    form = parse_container(path, read_bounded(path, 4 * SIZE_MAX), FORMAT)
     try:
         state = TrainState(str(form["run"]), Cursor(**form["cursor"]), dict(form["trainer"]))
     except (KeyError, TypeError, ValueError):

@@ -28,11 +28,11 @@ from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.training.batch_parts import parts_of
 from ringrift_core.training.batches import Targets
 from ringrift_core.training.losses import Losses, losses_of
-from ringrift_core.training.optimiser import Optimiser
 
 CLIP = 2.0  # largest norm of a gradient
 WARMUP_STEPS = 100
 FINAL_RATE = 0.05  # share of the learning rate that is left at the last step
+CONVOLUTION_DIMS = 4  # of a weight
 
 logger = logging.getLogger(__name__)
 
@@ -57,8 +57,9 @@ class Trainer:
         distributed: bool = False,
     ) -> None:
         """`distributed` needs an initialised process group; every rank makes each step with its part of the batch."""
+        self._format = weight_format(device)
         self.net = net.to(device).train()
-        self.net.to(memory_format=weight_format(device))  # type: ignore[call-overload]
+        self.net.to(memory_format=self._format)  # type: ignore[call-overload]
         self.average = deepcopy(self.net).eval().requires_grad_(requires_grad=False)
         self.step_number = 0
         self.learning_rate = 0.0  # of the last step
@@ -74,7 +75,9 @@ class Trainer:
             ignore = DistributedDataParallel._set_params_and_buffers_to_ignore_for_model  # noqa: SLF001
             ignore(self._forward, constants)  # type: ignore[no-untyped-call]
             self._forward = DistributedDataParallel(self._forward, gradient_as_bucket_view=True)
-        self._optimiser = Optimiser(self.net, settings.weight_decay, muon=settings.optimiser == "muon")
+        self._optimiser = torch.optim.AdamW(
+            parameter_groups(self.net, settings.weight_decay), lr=settings.learning_rate, betas=(0.9, 0.99)
+        )
         # bf16 has the range of fp32, so it needs no loss scaling
         self._precision = torch.autocast(device.type, torch.bfloat16) if bf16 else nullcontext()
 
@@ -86,9 +89,11 @@ class Trainer:
     def step(self, inputs: Inputs, targets: Targets, starts: IntArray | None = None) -> Losses:
         """Learn from one batch; returns its losses, detached. Given its `row_starts`, a step never waits for a GPU."""
         self.learning_rate = self.settings.learning_rate * rate_share(self.step_number, self.settings.steps)
+        for group in self._optimiser.param_groups:
+            group["lr"] = self.learning_rate
         losses = self._differentiate(inputs, targets, starts)
         nn.utils.clip_grad_norm_(self.net.parameters(), CLIP)
-        self._optimiser.step(self.learning_rate, self._precision)
+        self._optimiser.step()
         self.step_number += 1
         self._follow()
         return losses
@@ -107,7 +112,7 @@ class Trainer:
     def _split(self, forward: nn.Module, inputs: Inputs, targets: Targets, starts: IntArray | None) -> Losses:
         """Compute the gradients; out of memory, this and all later batches are split into twice as many parts."""
         while True:
-            self.net.zero_grad(set_to_none=True)
+            self._optimiser.zero_grad(set_to_none=True)
             try:
                 parts = parts_of(inputs, targets, self._parts, starts)
                 return summed([self._add_gradients(forward, *it) for it in parts])
@@ -139,11 +144,12 @@ class Trainer:
 
     def state(self) -> dict[str, Any]:
         """Everything that a resumed run needs, as tensors and plain values; the same on every device."""
+        optimiser = self._optimiser.state_dict()
         return {
             "step": self.step_number,
             "net": contiguous(self.net.state_dict()),
             "average": contiguous(self.average.state_dict()),
-            "optimiser": self._optimiser.state(),
+            "optimiser": {**optimiser, "state": {key: dict(contiguous(it)) for key, it in optimiser["state"].items()}},
         }
 
     def resume(self, state: dict[str, Any]) -> None:
@@ -152,9 +158,11 @@ class Trainer:
             raise ValueError("its step is negative")
         self.net.load_state_dict(state["net"])
         self.average.load_state_dict(state["average"])
-        # a run keeps its optimiser, also one that an older version began
-        self._optimiser = Optimiser(self.net, self.settings.weight_decay, muon="muon" in state["optimiser"])
-        self._optimiser.resume(state["optimiser"])
+        self._optimiser.load_state_dict(state["optimiser"])
+        for weight, moments in self._optimiser.state.items():  # the optimiser is fast only if both have one layout
+            for name, moment in moments.items():
+                if moment.ndim == CONVOLUTION_DIMS == weight.ndim:
+                    moments[name] = moment.contiguous(memory_format=self._format)
         self.step_number = int(state["step"])
 
     def _losses(self, outputs: Any, inputs: Inputs, targets: Targets) -> Losses:  # noqa: ANN401 - a module's output
@@ -190,6 +198,13 @@ def rate_share(step: int, steps: int) -> float:
         return (step + 1) / warmup
     done = (step - warmup) / max(1, steps - warmup)
     return FINAL_RATE + (1 - FINAL_RATE) * (1 + cos(pi * min(1.0, done))) / 2
+
+
+def parameter_groups(net: Net, weight_decay: float) -> list[dict[str, Any]]:
+    """Parameter groups for the optimiser: weight decay applies to weights, not to biases."""
+    weights: list[Tensor] = [it for it in net.parameters() if it.ndim > 1]
+    biases: list[Tensor] = [it for it in net.parameters() if it.ndim <= 1]
+    return [{"params": weights, "weight_decay": weight_decay}, {"params": biases, "weight_decay": 0.0}]
 
 
 def detached(losses: Losses, share: float) -> Losses:

@@ -17,9 +17,8 @@ import torch
 from ringrift_core.commands.net import new_net
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.training.optimiser import is_matrix
 from ringrift_core.training.train_state import read_state
-from tests.training_shards import KEY, assert_equal_moments, games, shard, spec, train
+from tests.training_shards import KEY, games, shard, spec, train
 from tests.typed import typed
 from tests.unit.nn.positions import encoded, random_positions
 from tests.waiting import wait_until
@@ -63,7 +62,8 @@ def assert_same_run(one: Path, other: Path) -> None:
     assert all(torch.equal(mine[name], yours[name]) for name in mine)
     states = [read_state(out / "state.pt") for out in (one, other)]
     assert states[0].cursor == states[1].cursor
-    assert_equal_moments(states[0].trainer, states[1].trainer)
+    moments = [state.trainer["optimiser"]["state"] for state in states]
+    assert all(torch.equal(moments[0][i][name], moments[1][i][name]) for i in moments[0] for name in moments[0][i])
 
 
 def journal(run: Path) -> list[dict[str, object]]:
@@ -140,13 +140,12 @@ def differences(one: dict[str, Any], other: dict[str, Any]) -> torch.Tensor:
     Adam makes whole steps of gradients that are rounding errors, so weights on which no loss depends differ freely.
     """
     mine, yours = one["net"], other["net"]
-    matrices = [name for name in mine if is_matrix(mine[name])]
-    order = sorted((name for name in mine if name not in matrices), key=lambda name: mine[name].ndim <= 1)
+    order = [*(name for name in mine if mine[name].ndim > 1), *(name for name in mine if mine[name].ndim <= 1)]
     squares = [one["optimiser"]["state"][number]["exp_avg_sq"] for number in range(len(order))]
     noise = torch.cat([((square > 0) & (square < NOISE**2)).flatten() for square in squares])
-    apart = torch.cat([(mine[name] - yours[name]).abs().flatten() for name in (*order, *matrices)])
-    assert noise.sum() < 0.02 * len(apart)
-    return torch.cat([apart[: len(noise)][~noise], apart[len(noise) :]])
+    apart = torch.cat([(mine[name] - yours[name]).abs().flatten() for name in order])
+    assert noise.float().mean() < 0.02  # about 1 % in a run of only eight steps
+    return apart[~noise]
 
 
 def test_two_ranks_make_the_net_of_one_process_and_ctrl_c_stops_both(tmp_path: Path, data: Path):

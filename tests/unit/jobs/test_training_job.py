@@ -356,7 +356,6 @@ CHANGES: list[dict[str, Any]] = [
     *({"steps": 7}, {"batch": 8}, {"learning_rate": 0.001}, {"weight_decay": 0.0}, {"ema": 0.9}, {"seed": 4}),
     *({"root_share": 0.0}, {"ownership_weight": 0.0}, {"score_weight": 0.0}, {"passes": 5.0}),
     {"size": "micro"},
-    {"optimiser": "adamw"},
     {"rows_made": 10**6},
 ]
 
@@ -539,10 +538,6 @@ SPOILERS: list[Callable[[dict[str, Any]], object]] = [
     lambda trainer: trainer["optimiser"]["param_groups"].pop(),
     lambda trainer: trainer["optimiser"]["param_groups"].clear(),
     lambda trainer: trainer["optimiser"].update(param_groups=[{}, {}]),
-    lambda trainer: trainer["optimiser"].pop("muon"),
-    lambda trainer: trainer["optimiser"]["muon"].pop(),
-    lambda trainer: trainer["optimiser"].update(muon=[torch.zeros(1)] * 2),
-    lambda trainer: trainer["optimiser"].update(muon=[None] * 2),
     lambda trainer: trainer.update(step="many"),
     lambda trainer: trainer.update(step=-5),
 ]

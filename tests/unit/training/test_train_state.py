@@ -73,16 +73,11 @@ CURSORS = [{"epoch": "a", "block": 0, "batch": 0}, {"epoch": -1, "block": 0, "ba
 FOREIGN = [
     *(form(cursor=cursor) for cursor in (*CURSORS, [0, 0, 0], None, {"epoch": 0, "block": 0, "batch": 0, "x": 1})),
     *(form(trainer=trainer) for trainer in (None, 3, "step", [1, 2])),
-    *(form(format=other) for other in ("ringrift.checkpoint/1", "ringrift.train-state/3", None, 3)),
+    *(form(format=other) for other in ("ringrift.checkpoint/1", "ringrift.train-state/2", None, 3)),
     {},
     [],
     torch.zeros(3),
 ]
-
-
-def test_a_state_of_the_first_format_is_read(tmp_path):
-    torch.save(form(format="ringrift.train-state/1"), tmp_path / "state.pt")
-    assert read_state(tmp_path / "state.pt").trainer == {"step": 1}
 
 
 @pytest.mark.parametrize("foreign", FOREIGN, ids=range(len(FOREIGN)))

@@ -18,8 +18,8 @@ from ringrift_core.training import trainer as module
 from ringrift_core.training.batch_encoder import row_starts
 from ringrift_core.training.batch_parts import parts_of
 from ringrift_core.training.batches import BatchBuilder, Targets
-from ringrift_core.training.trainer import CLIP, Trainer, TrainerSettings, rate_share
-from tests.training_shards import KEY, all_rows, assert_equal_moments, games, shard
+from ringrift_core.training.trainer import CLIP, Trainer, TrainerSettings, parameter_groups, rate_share
+from tests.training_shards import KEY, all_rows, games, shard
 
 CPU = torch.device("cpu")
 Batch = tuple[Inputs, Targets]
@@ -68,7 +68,7 @@ def test_a_step_uses_the_rate_of_its_number(batches):
     for number in range(6):
         trainer.step(*batches[number % 3])
         rates.append(trainer.learning_rate)
-        assert {group["lr"] for group in trainer.state()["optimiser"]["param_groups"]} == {trainer.learning_rate}
+        assert {group["lr"] for group in trainer._optimiser.param_groups} == {trainer.learning_rate}
     assert rates == pytest.approx([0.002, 0.004, 0.006, 0.008, 0.01, 0.01])
 
 
@@ -172,8 +172,6 @@ def test_a_step_reads_nothing_back_from_the_device(batches, parts):
         trainer._differentiate(inputs, targets, starts)
         torch.nn.utils.clip_grad_norm_(trainer.net.parameters(), CLIP)
         trainer._follow()
-        for muon in trainer._optimiser._muons:
-            muon.step(0.01, 0.0, trainer._precision)
         assert waits.found == []
         list(parts_of(inputs, targets, 2))
         trainer.is_finite()
@@ -195,7 +193,7 @@ def convolutions(net: torch.nn.Module) -> list[torch.Tensor]:
 
 
 def test_on_a_gpu_weights_gradients_and_moments_are_channels_last(batches, as_on_a_gpu):
-    trainer = Trainer(new_net(), TrainerSettings(steps=10, optimiser="adamw"), CPU, bf16=True)
+    trainer = Trainer(new_net(), TrainerSettings(steps=10), CPU, bf16=True)
     run_on(trainer, batches, 0, 2)
     resumed = Trainer(new_net(seed=9), TrainerSettings(steps=10), CPU, bf16=True)
     resumed.resume(trainer.state())
@@ -203,16 +201,14 @@ def test_on_a_gpu_weights_gradients_and_moments_are_channels_last(batches, as_on
     for it in (trainer, resumed):
         weights = convolutions(it.net)
         assert len(weights) > 2
-        state = it._optimiser._adamw.state
-        moments = [state[weight][name] for weight in weights for name in ("exp_avg", "exp_avg_sq")]
+        moments = [it._optimiser.state[weight][name] for weight in weights for name in ("exp_avg", "exp_avg_sq")]
         gradients = [weight.grad for weight in weights if weight.grad is not None]
         assert all(map(is_channels_last, (*weights, *convolutions(it.average), *moments, *gradients)))
 
 
-@pytest.mark.parametrize("optimiser", ["muon", "adamw"])
-def test_a_state_has_the_same_layout_from_every_device(batches, as_on_a_gpu, monkeypatch, optimiser):
-    """So a run may move between a GPU and a CPU."""
-    trainer = Trainer(new_net(), TrainerSettings(steps=10, optimiser=optimiser), CPU, bf16=True)
+def test_a_state_has_the_same_layout_from_every_device(batches, as_on_a_gpu, monkeypatch):
+    """So a run may move between a GPU and a CPU, and versions without this layout read its files."""
+    trainer = Trainer(new_net(), TrainerSettings(steps=10), CPU, bf16=True)
     run_on(trainer, batches, 0, 2)
     state = trainer.state()
     moments = [it for kept in state["optimiser"]["state"].values() for it in kept.values()]
@@ -270,15 +266,17 @@ def assert_equal_states(one: Trainer, other: Trainer) -> None:
     for mine, yours in ((one.net, other.net), (one.average, other.average)):
         assert all(map(torch.equal, weights(mine), weights(yours)))
     assert one.step_number == other.step_number
-    assert_equal_moments(one.state(), other.state())
+    moments, others = (list(it._optimiser.state_dict()["state"].values()) for it in (one, other))
+    for mine, yours in zip(moments, others, strict=True):
+        assert all(torch.equal(mine[name], yours[name]) for name in mine)
 
 
-@pytest.mark.parametrize(("stop", "optimiser"), [(1, "muon"), (5, "muon"), (5, "adamw")])
-def test_a_resumed_trainer_is_the_same_to_the_bit(batches, stop, optimiser):
-    """Through a file, into a trainer whose net began with other weights; runs of older versions go on with AdamW."""
-    straight = trainer_of(optimiser=optimiser)
+@pytest.mark.parametrize("stop", [1, 5])
+def test_a_resumed_trainer_is_the_same_to_the_bit(batches, stop):
+    """Through a file, into a trainer whose net began with other weights."""
+    straight = trainer_of()
     run_on(straight, batches, 0, 8)
-    stopped = trainer_of(optimiser=optimiser)
+    stopped = trainer_of()
     run_on(stopped, batches, 0, stop)
     content = io.BytesIO()
     torch.save(stopped.state(), content)
@@ -295,7 +293,7 @@ def test_a_state_without_the_moments_is_not_the_same(batches):
     run_on(straight, batches, 0, 8)
     run_on(forgetful, batches, 0, 5)
     state = deepcopy(forgetful.state())
-    state["optimiser"] = trainer_of().state()["optimiser"]
+    state["optimiser"] = trainer_of()._optimiser.state_dict()
     resumed = trainer_of()
     resumed.resume(state)
     run_on(resumed, batches, 5, 8)
@@ -314,6 +312,14 @@ def test_a_head_of_no_weight_gets_no_gradient(batches, head):
             assert torch.equal(it, before[name])
     other = {"ownership": "score", "score": "ownership"}[head]
     assert not torch.equal(trainer.net.get_parameter(f"{other}.weight"), before[f"{other}.weight"])
+
+
+def test_weights_decay_and_biases_do_not():
+    net = new_net()
+    decaying, others = parameter_groups(net, 0.1)
+    assert (decaying["weight_decay"], others["weight_decay"]) == (0.1, 0.0)
+    assert all(it.ndim > 1 for it in decaying["params"])
+    assert len(decaying["params"]) + len(others["params"]) == len(list(net.parameters()))
 
 
 def test_a_gradient_is_clipped(batches):
