@@ -20,6 +20,8 @@ from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.players.roster import judge_of
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_whole, make_folder
+from ringrift_core.training.run_folder import WINDOW
+from ringrift_core.training.window import read_window
 
 GAMES = 400
 
@@ -28,10 +30,12 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
     """Run the job to its end or until `stopped()`; the reports are those of a training run, and one of the match."""
     reports = [Relay(emit, number) for number in range(2)]
     with ranks(spec) as rank:
+        window = None
         for each, report in zip(trainings_of(spec, rival), reports, strict=True):
-            train(each, rank, report, stopped)
+            train(each, rank, report, stopped, window)
             if report.stopped:
                 return
+            window = read_window(each.out / WINDOW)  # selfplay goes on, so a new one would have newer games
     if not rank.writes:
         return
     try:

@@ -69,9 +69,9 @@ def run_training(spec: TrainingSpec, emit: Emit, stopped: Callable[[], bool]) ->
         train(spec, rank, emit, stopped)
 
 
-def train(spec: TrainingSpec, rank: Rank, emit: Emit, stopped: Callable[[], bool]) -> None:
-    """Do this rank's part of a run."""
-    run = Run(spec, rank, emit)
+def train(spec: TrainingSpec, rank: Rank, emit: Emit, stopped: Callable[[], bool], given: Window | None = None) -> None:
+    """Do this rank's part of a run; if a window is `given`, a new run learns from it instead of the newest games."""
+    run = Run(spec, rank, emit, given)
     with locked(spec.out) if rank.writes else nullcontext():
         run.begin()
         run.go(stopped)
@@ -80,14 +80,14 @@ def train(spec: TrainingSpec, rank: Rank, emit: Emit, stopped: Callable[[], bool
 class Run:
     """One training run; the constructor commits its window, or reads the one committed before."""
 
-    def __init__(self, spec: TrainingSpec, rank: Rank, emit: Emit) -> None:
+    def __init__(self, spec: TrainingSpec, rank: Rank, emit: Emit, given: Window | None = None) -> None:
         self._spec, self._rank, self._emit = spec, rank, emit
         self._key = ConfigKey.parse(spec.game)
         self._device = device_of(spec)
         self._store = ShardStore(spec.data)
         self._parent = None if spec.parent is None else load_checkpoint(spec.parent, self._key)
         self._net = self._first_net()
-        self._window = self._committed()
+        self._window = self._committed(given)
 
     def begin(self) -> None:
         """Prepare the run, and load the last saved state if its folder has one."""
@@ -253,14 +253,14 @@ class Run:
 
     # ---- files ----
 
-    def _committed(self) -> Window:
+    def _committed(self, given: Window | None) -> Window:
         """The window in the run's folder, or a new one, which is written only if it has enough rows to train on."""
         path = self._spec.out / WINDOW
         if self._rank.writes and not (self._spec.out / RUN).exists():
             hours, choice = self._spec.max_age_hours, ShardChoice.of(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
             past, cores = past_of(self._parent), self._spec.threads
-            window = commit_window(self._store, self._key, datetime.now(UTC), age_max, choice, past, cores)
+            window = given or commit_window(self._store, self._key, datetime.now(UTC), age_max, choice, past, cores)
             self._steps_on(window)
             next(self._stream_of(window).batches())
             make_folder(self._spec.out)

@@ -27,13 +27,13 @@ def parent(tmp_path_factory: pytest.TempPathFactory) -> TrainingSpec:
 def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[Any]]:
     """Run a contest that ends as foretold; the reports."""
 
-    def run(number: int, share: float, stopped: Callable[[], bool] = lambda: False) -> list[Any]:
+    def run(number: int, share: float, stopped: Callable[[], bool] = lambda: False, **changes: Any) -> list[Any]:
         monkeypatch.setattr(contest, "equal_time_match", lambda *_: EqualTimeResult(share, (12, 64)))
         rival = RivalSpec(size="micro", kept=tmp_path / "rivals" / "hex8_2p.pth")
         asked = parent.model_copy(
             update={
                 "parent": parent.out / "candidate.pth", "size": None, "out": tmp_path / str(number),
-                "registry": tmp_path / "models", "rival": rival,
+                "registry": tmp_path / "models", "rival": rival, **changes,
             }
         )  # fmt: skip
         reports: list[Any] = []
@@ -63,6 +63,21 @@ def test_the_reports_are_those_of_a_single_run(compete):
     assert {it["steps"] for it in reports if it["event"] == "saved"} == {12}
     assert [it["event"] for it in reports].count("done") == 1
     assert {"event": "contest", "games": 400, "share": 0.1, "sims": [12, 64]} in reports
+
+
+def test_both_nets_learn_from_the_same_games_while_new_ones_arrive(compete, parent, tmp_path):
+    arriving = tmp_path / "arriving"
+    arriving.mkdir()
+
+    def selfplay() -> bool:
+        if not any(arriving.iterdir()):
+            shard(arriving, games(count=40, seed=4), hour=1)
+        return False
+
+    reports = compete(1, share=0.1, stopped=selfplay, data=(*parent.data, arriving))
+    first, second = (it["sha256"] for it in reports if it["event"] == "window")
+    assert any(arriving.iterdir())
+    assert first == second
 
 
 def test_a_contest_that_was_stopped_goes_on(compete):
