@@ -14,8 +14,9 @@ from itertools import chain, takewhile
 from config.schema import Settings
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, Jobs, JobStatus
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
+from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingOutcome, TrainingTask
 from ringrift_core.jobs.spec import searches_of
+from ringrift_core.nn.net_size import cost_of, size_of_net
 from ringrift_core.training.window_size import window_rows
 
 PASSES = 2.0  # how often each new row is drawn
@@ -23,6 +24,7 @@ SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that 
 BEGIN_S = 10.0  # about what a run takes to begin and to end
 NET_S = 60.0  # between the starts of two runs, at least
 RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes
+CONTEST_S = 450.0  # for the runs of two competing nets; their matches take the rest of ten minutes
 BATCH_LEAST, BATCH_MAX = 256, 4096
 STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
 SIMS_LEAST, SIMS_MAX = 16, 2048
@@ -35,6 +37,7 @@ class Speed:
     """How fast a configuration learns and makes new rows, by its latest runs."""
 
     samples_per_s: float  # without the time that a run takes to begin and to end
+    batch: int  # with which it learned that fast
     rows_per_s: float  # between the latest two runs; 0 after the first
     since: float  # when the earlier of them was queued
     latest_at: float  # when the latest was queued
@@ -72,8 +75,8 @@ class LearningPace:
     def run_size(self, state: ClusterState, game: str, cost: float = 1.0) -> RunSize:
         """How much the next run of a configuration learns that has a net already.
 
-        `cost` is above 1 where two sizes of net compete: both take that many times as long as the current net alone.
-        They learn from the whole window, as far as twice the usual time allows.
+        `cost` is above 1 where the net grows or two sizes compete: a step takes that many times as long as before.
+        Such a run learns from the whole window, as far as CONTEST_S allows.
         """
         training, learner = self.settings.training, state.learner(game)
         if training.steps != "auto":
@@ -82,11 +85,14 @@ class LearningPace:
         most = STEPS_MAX * BATCH_LEAST if speed is None else RUN_S * speed.samples_per_s
         samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained.rows)
         if cost > 1:
-            samples = min(2 * most / cost, max(samples, window_rows(learner.total.rows)))
+            most *= CONTEST_S / RUN_S / cost
+            samples = min(most, max(samples, window_rows(learner.total.rows)))
         batch = training.batch_size
         if batch == "auto":
+            # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
+            steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, most / speed.batch)
             batch = BATCH_LEAST
-            while batch < BATCH_MAX and samples > STEPS_MAX * batch:
+            while batch < BATCH_MAX and samples / batch > steps_max:
                 batch *= 2
         return RunSize(max(1, round(samples / batch)), batch)
 
@@ -147,13 +153,22 @@ def _speeds(state: ClusterState, games: tuple[str, ...]) -> Iterator[tuple[str, 
             continue
         (latest, task), (earlier, before) = found[0], found[:2][-1]
         between_s, rows = latest.queued_at - earlier.queued_at, task.rows_made - before.rows_made
+        # A smaller net says nothing of a larger one, and short runs seem slow.
+        job, run = max(found[:2], key=lambda it: (_cost_of_net(it[0]), _samples_per_s(*it)))
         speed = Speed(
-            samples_per_s=max(_samples_per_s(job, run) for job, run in found[:2]),  # short runs seem slow
+            samples_per_s=_samples_per_s(job, run),
+            batch=run.batch,
             rows_per_s=rows / between_s if between_s > 0 else 0.0,
             since=earlier.queued_at,
             latest_at=latest.queued_at,
         )
         yield game, speed
+
+
+def _cost_of_net(job: Job) -> float:
+    """The cost of the net that a run has made."""
+    assert isinstance(job.outcome, TrainingOutcome)
+    return cost_of(job.game, size_of_net(job.game, job.outcome.size_bytes))
 
 
 def _samples_per_s(job: Job, task: TrainingTask) -> float:

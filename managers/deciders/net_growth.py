@@ -12,7 +12,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.nn.net_size import cost_of, size_of_net
 
 FIRST_SIZE = "nano"
-EVERY_S = 3600.0  # between two contests where there are GPUs; each configuration has one in turn
+EVERY_S = 2700.0  # between two contests where there are GPUs; each configuration has one in turn
 CPU_EVERY_S = 6 * 3600.0  # elsewhere: on cores a larger net costs six times as much, and seldom pays
 SAMPLES_LEAST = 1 << 23  # before the first; two cores need about two hours for this many
 
@@ -41,7 +41,7 @@ def _sizes_from(game: str, net: NetRecord) -> tuple[str, ...]:
     return NET_SIZES[NET_SIZES.index(size_of_net(game, net.size_bytes)) :]
 
 
-def contest_cost(game: str, size: str | None) -> float:
-    """How many times as long as a run of the smaller net a contest takes with as many steps; 1 without a contest."""
-    smaller, _, larger = (size or "").partition(EITHER)
-    return 1 + cost_of(game, larger) / cost_of(game, smaller) if larger else 1.0
+def run_cost(game: str, net: NetRecord, size: str | None) -> float:
+    """How many times as long a step takes with the size or sizes of a run as with the net as it is."""
+    present = size_of_net(game, net.size_bytes)
+    return sum(cost_of(game, each) for each in (size or present).split(EITHER)) / cost_of(game, present)

@@ -9,7 +9,7 @@ from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, failure_streak, pause_after_failures
 from managers.deciders.gauntlet_pace import ALWAYS
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
-from managers.deciders.net_growth import FIRST_SIZE, contest_cost, larger_size, next_size
+from managers.deciders.net_growth import FIRST_SIZE, larger_size, next_size, run_cost
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
@@ -86,7 +86,7 @@ class TrainingCoordinator:
             run = self._first_size(training.bootstrap_steps)
         else:
             size = self._grown_size(state, learner, parent) if grown is None else larger_size(game, parent, grown)
-            run = self._pace.run_size(state, game, contest_cost(game, size))
+            run = self._pace.run_size(state, game, run_cost(game, parent, size))
         seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_form(self._settings) if self._judges_each else None
         return self._task(learner, parent, size, run, seed).model_copy(update={"gate": gate})

@@ -1,15 +1,16 @@
-"""Compares two nets of different sizes: each has the same time for a decision, so the faster one searches more deeply.
+"""Compares two nets of different sizes.
 
-Their speeds are measured first, with as many games at once as the match itself has.
+At equal time for a decision the faster one searches more deeply; their speeds are measured first, with as many games at
+once as the match itself has. At equal simulations only what they have learned counts.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from time import perf_counter
 
 import numpy as np
 
-from ringrift_core.evaluation.match import MatchInProgress, play_match
+from ringrift_core.evaluation.match import MatchInProgress, MatchResult, play_match
 from ringrift_core.evaluation.openings import openings_for
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
@@ -21,6 +22,7 @@ from ringrift_core.players.search_player import SearchPlayer
 TIMED_GAMES = 128  # at once, while speeds are measured
 TIMED_DECISIONS = 6  # of each player; the first does not count
 SIMS_LEAST = 4  # even for a net that is very slow
+SHORT_GAMES, SHORT_SIMS = 200, 16  # of a match at equal simulations
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,14 +53,27 @@ def equal_time_match(
 ) -> EqualTimeResult:
     """Play `one` against copies of `other`; `beat` is called after each decision, and may end the match."""
     sims = equal_sims(key, one, other, seed, beat)
+    result = _match(key, [(one, sims[0]), (other, sims[1])], games, seed, beat)
+    return EqualTimeResult(result.share(0)[0], sims)
+
+
+def is_weaker(key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]) -> bool:
+    """Whether `one` wins significantly less than its share against copies of `other` at equal simulations."""
+    _, _, high = _match(key, [(one, SHORT_SIMS), (other, SHORT_SIMS)], SHORT_GAMES, seed, beat).share(0)
+    return high < 1 / key.players
+
+
+def _match(
+    key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]], games: int, seed: int, beat: Callable[[], None]
+) -> MatchResult:
+    """Play the first of two nets, each with its simulations, against copies of the second."""
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, 1]).spawn(2))
     players = [
-        SearchPlayer(f"{judge.name}:{number}", judge.evaluator, number, rng)
-        for judge, number, rng in zip((one, other), sims, rngs, strict=True)
+        SearchPlayer(f"{judge.name}:{sims}", judge.evaluator, sims, rng)
+        for (judge, sims), rng in zip(sides, rngs, strict=True)
     ]
     openings, _ = openings_for(key, games, seed)
-    result = play_match(key, players[:1] + players[1:] * (key.players - 1), openings, beat)
-    return EqualTimeResult(result.share(0)[0], sims)
+    return play_match(key, players[:1] + players[1:] * (key.players - 1), openings, beat)
 
 
 def equal_sims(

@@ -2,15 +2,16 @@
 
 The parent and a larger net are trained on the same batches. The larger one becomes the candidate if it wins its share
 of a match in which both have equal time for a decision; else the smaller one does, so no step is lost. The larger one
-begins as the parent, and is kept on this machine until it wins.
+begins as the parent, and is kept on this machine until it wins or falls behind.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.equal_time import equal_time_match
+from ringrift_core.evaluation.equal_time import equal_time_match, is_weaker
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
 from ringrift_core.jobs.ranks import ranks
@@ -20,23 +21,27 @@ from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.players.roster import judge_of
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_whole, make_folder
-from ringrift_core.training.run_folder import WINDOW
+from ringrift_core.training.run_folder import RUN, WINDOW
 from ringrift_core.training.window import read_window
 
 GAMES = 400
+SMALLER, LARGER = "parent", "larger"  # folders of the two runs
 
 
 def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     """Run the job to its end or until `stopped()`; the reports are those of a training run, and one of the match."""
     reports = [Relay(emit, number) for number in range(2)]
     with ranks(spec) as rank:
-        window = None
-        for each, report in zip(trainings_of(spec, rival), reports, strict=True):
-            train(each, rank, report, stopped, window)
-            if report.stopped:
-                return
-            window = read_window(each.out / WINDOW)  # selfplay goes on, so a new one would have newer games
-    if not rank.writes:
+        if rank.writes:  # the other ranks wait for it in the first run
+            with suppress(Stopped):  # that run then stops all ranks together
+                _drop_if_behind(spec, rival, emit, stop_check(stopped))
+        train(_part_of(spec, SMALLER), rank, reports[0], stopped)
+        if reports[0].stopped:
+            return
+        window = read_window(spec.out / SMALLER / WINDOW)  # selfplay goes on, so a new one would have newer games
+        first = rival.kept if is_net(rival.kept, rival.size) else spec.parent
+        train(_part_of(spec, LARGER, parent=first, size=rival.size), rank, reports[1], stopped, window)
+    if reports[1].stopped or not rank.writes:
         return
     try:
         is_better = _wins(spec, reports, emit, stop_check(stopped))
@@ -54,14 +59,20 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
         copy_whole(Path(str(reports[1].done["candidate"])), rival.kept)
 
 
-def trainings_of(spec: TrainingSpec, rival: RivalSpec) -> tuple[TrainingSpec, TrainingSpec]:
-    """The training runs of the parent and of the larger net, each in its own folder."""
-    own = {"rival": None, "registry": None}
-    known = rival.kept if is_net(rival.kept, rival.size) else spec.parent
-    return (
-        spec.model_copy(update={**own, "out": spec.out / "parent"}),
-        spec.model_copy(update={**own, "out": spec.out / "larger", "parent": known, "size": rival.size}),
-    )
+def _drop_if_behind(spec: TrainingSpec, rival: RivalSpec, emit: Emit, beat: Callable[[], None]) -> None:
+    """Delete the kept net if the parent, which has had all runs since the last contest, is the better start."""
+    if spec.parent is None or (spec.out / LARGER / RUN).exists() or not is_net(rival.kept, rival.size):
+        return
+    key = ConfigKey.parse(spec.game)
+    kept, parent = (judge_of(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))
+    if is_weaker(key, kept, parent, spec.seed, beat):
+        rival.kept.unlink()
+        emit({"event": "behind"})
+
+
+def _part_of(spec: TrainingSpec, folder: str, **changes: object) -> TrainingSpec:
+    """The training run of one of the two nets."""
+    return spec.model_copy(update={"rival": None, "registry": None, "out": spec.out / folder, **changes})
 
 
 def is_net(path: Path, size: str) -> bool:
@@ -97,5 +108,6 @@ def _wins(spec: TrainingSpec, reports: Sequence[Relay], emit: Emit, beat: Callab
     key = ConfigKey.parse(spec.game)
     smaller, larger = (judge_of(str(it.done["candidate"]), key, device=spec.device) for it in reports)
     result = equal_time_match(key, larger, smaller, GAMES, spec.seed, beat)
-    emit({"event": "contest", "games": GAMES, "share": round(result.share, 4), "sims": list(result.sims)})
+    sims = dict(zip(("larger_sims", "smaller_sims"), result.sims, strict=True))
+    emit({"event": "contest", "games": GAMES, "share": round(result.share, 4), **sims})
     return result.share >= 1 / key.players

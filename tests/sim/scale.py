@@ -35,7 +35,7 @@ class LastHour:
 
     gpus: int
     hours: float
-    longest_without_net_s: float
+    longest_without_net_s: float  # since the first net, because runs that change the size are rare
     nets: int
     samples_per_row: float
     lost: float  # share of the time in which a core, with its part of a GPU, did nothing
@@ -60,7 +60,7 @@ def last_hour(sim: Loop, count: int) -> LastHour:
     return LastHour(
         gpus=count,
         hours=round(sim.t / HOUR_S, 1),
-        longest_without_net_s=round(max(after.at - before.at for before, after in pairwise(made))),
+        longest_without_net_s=round(max(after.at - before.at for before, after in pairwise(learner.nets.values()))),
         nets=len(made),
         samples_per_row=round((made[-1].samples_total - made[0].samples_total) / (learner.total.rows - rows), 2),
         lost=round(1 - (busy_s - BEGIN_S * begun) / all_s, 4),

@@ -5,9 +5,9 @@ import time
 import numpy as np
 import pytest
 
-from ringrift_core.evaluation.equal_time import equal_sims, equal_time_match
+from ringrift_core.evaluation.equal_time import equal_sims, equal_time_match, is_weaker
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import BATCH, NamedEvaluator
+from ringrift_core.players.roster import BATCH, NamedEvaluator, judge_of
 from ringrift_core.search.evaluator import UniformEvaluator
 
 KEY = ConfigKey.parse("hex8_2p")
@@ -29,6 +29,11 @@ def test_the_slower_one_has_fewer_simulations():
     quick, slow = judge("quick", UniformEvaluator()), judge("slow", SlowEvaluator())
     first, second = equal_sims(KEY, slow, quick, 1, lambda: None)
     assert first < 48 < second == 64
+
+
+@pytest.mark.parametrize(("one", "wanted"), [("random", True), ("heuristic", False)])
+def test_a_net_is_weaker_only_if_it_clearly_loses_at_equal_simulations(one, wanted):
+    assert is_weaker(KEY, judge_of(one, KEY), judge_of("heuristic", KEY), 1, lambda: None) is wanted
 
 
 def test_a_net_wins_half_of_the_games_against_itself():

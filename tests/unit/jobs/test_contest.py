@@ -8,6 +8,7 @@ import pytest
 
 from ringrift_core.evaluation.equal_time import EqualTimeResult
 from ringrift_core.jobs import contest
+from ringrift_core.jobs.job_control import Stopped
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
 from tests.training_shards import games, shard, spec, train
@@ -25,9 +26,10 @@ def parent(tmp_path_factory: pytest.TempPathFactory) -> TrainingSpec:
 
 @pytest.fixture
 def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[Any]]:
-    """Run a contest that ends as foretold; the reports."""
+    """Run a contest that ends as foretold; the reports. `behind`: the net that was kept is weaker than the parent."""
 
-    def run(number: int, share: float, stopped: Callable[[], bool] = lambda: False, **changes: Any) -> list[Any]:
+    def run(number: int, share: float, stopped=lambda: False, behind=lambda: False, **changes: Any) -> list[Any]:
+        monkeypatch.setattr(contest, "is_weaker", lambda *_: behind())
         monkeypatch.setattr(contest, "equal_time_match", lambda *_: EqualTimeResult(share, (12, 64)))
         rival = RivalSpec(size="micro", kept=tmp_path / "rivals" / "hex8_2p.pth")
         asked = parent.model_copy(
@@ -56,13 +58,39 @@ def test_the_larger_net_is_kept_until_it_wins(compete, parent, tmp_path):
     assert (tmp_path / "models" / "versions" / f"{made.sha256}.pth").exists()
 
 
+def test_a_kept_net_that_has_fallen_behind_gives_way_to_the_enlarged_parent(compete, parent, tmp_path):
+    compete(1, share=0.1)
+    reports = compete(2, share=0.1, behind=lambda: True)
+    made = load_checkpoint(tmp_path / "rivals" / "hex8_2p.pth")
+    assert (made.net.arch.name, made.head.parent) == ("micro", load_checkpoint(parent.out / "candidate.pth").sha256)
+    assert {"event": "behind"} in reports
+
+
+def test_a_kept_net_stays_once_its_training_has_begun(compete, tmp_path):
+    compete(1, share=0.1)
+    kept = load_checkpoint(tmp_path / "rivals" / "hex8_2p.pth")
+    assert compete(2, share=0.5, stopped=(tmp_path / "2" / "larger").exists)[-1]["event"] == "stopped"
+    done = compete(2, share=0.5, behind=lambda: True)[-1]
+    assert load_checkpoint(Path(done["candidate"])).head.parent == kept.sha256
+
+
+def test_a_contest_can_be_stopped_while_the_kept_net_is_tested(compete, tmp_path):
+    def interrupted() -> bool:
+        raise Stopped
+
+    compete(1, share=0.1)
+    assert compete(2, share=0.1, stopped=lambda: True, behind=interrupted)[-1]["event"] == "stopped"
+    assert (tmp_path / "rivals" / "hex8_2p.pth").exists()
+    assert {"event": "behind"} in compete(2, share=0.1, behind=lambda: True)
+
+
 def test_the_reports_are_those_of_a_single_run(compete):
     reports = compete(1, share=0.1)
     steps = [it["step"] for it in reports if it["event"] == "saved"]
     assert steps == sorted(steps)
     assert {it["steps"] for it in reports if it["event"] == "saved"} == {12}
     assert [it["event"] for it in reports].count("done") == 1
-    assert {"event": "contest", "games": 400, "share": 0.1, "sims": [12, 64]} in reports
+    assert {"event": "contest", "games": 400, "share": 0.1, "larger_sims": 12, "smaller_sims": 64} in reports
 
 
 def test_both_nets_learn_from_the_same_games_while_new_ones_arrive(compete, parent, tmp_path):

@@ -2,9 +2,10 @@
 
 import pytest
 
-from managers.deciders.learning_pace import BEGIN_S, NET_S, RUN_S, LearningPace, RunSize
+from managers.deciders.learning_pace import BEGIN_S, CONTEST_S, NET_S, RUN_S, LearningPace, RunSize
 from managers.state.commands import Complete
 from managers.state.tasks import SelfplayTask, TrainingOutcome, TrainingTask
+from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from tests.commanded import GAME, OTHER_GAME, A, Commanded
 from tests.game_settings import settings_of
 
@@ -16,22 +17,22 @@ class Learning(Commanded):
         super().__init__("a")
         self.rows = 0
 
-    def run(self, rows: int, between_s: float, took_s: float, samples: int, game: str = GAME) -> None:
+    def run(self, rows, between_s, took_s, samples, game=GAME, *, size="nano", batch=256) -> None:
         """New rows come for a while, then a run learns from them."""
         self.rows += rows
         self.counted(self.rows // 30, self.rows, game)
         self.later(between_s - took_s)
-        steps = samples // 256
+        steps = samples // batch
         task = TrainingTask(
             game=game, parent=self.learner(game).current, seed=1, steps=steps, rows_made=self.rows,
-            games_made=self.rows // 30,
+            games_made=self.rows // 30, batch=batch,
         )  # fmt: skip
         job = self.queued(task)
         fence = self.running(job)
         self.later(took_s)
         made = TrainingOutcome(
-            candidate=f"{self.state.seq:064x}", size_bytes=1, version=1, steps=steps, samples_total=1, rows=1,
-            evaluations=0,
+            candidate=f"{self.state.seq:064x}", size_bytes=WEIGHT_BYTES * weights_of(game, size), version=1,
+            steps=steps, samples_total=1, rows=1, evaluations=0,
         )  # fmt: skip
         self.do(Complete(job=job, fence=fence, outcome=made))
 
@@ -57,6 +58,28 @@ def test_each_new_row_is_drawn_about_twice(cluster: Learning):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
     cluster.counted(cluster.rows // 30 + 600, cluster.rows + 38_400)
     assert pace().run_size(cluster.state, GAME) == RunSize(300, 256)
+
+
+def test_two_competing_nets_leave_time_for_their_matches(cluster: Learning):
+    cluster.run(rows=5_000_000, between_s=600, took_s=100 + BEGIN_S, samples=256_000)
+    run = pace().run_size(cluster.state, GAME, cost=6)
+    assert 6 * run.steps * run.batch / 2560 == pytest.approx(CONTEST_S, abs=1)
+
+
+def test_the_speed_of_a_smaller_net_does_not_count_once_it_has_grown(cluster: Learning):
+    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=1_024_000)
+    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=256_000, size="micro")
+    cluster.counted(10**6, 10**9)
+    assert pace().run_size(cluster.state, GAME) == RunSize(3000, 256)
+
+
+@pytest.mark.parametrize(
+    ("rows", "cost", "batch"), [(10**9, 1, 4096), (10**9, 5, 4096), (400_000, 1, 2048), (9, 1, 256)]
+)
+def test_a_smaller_batch_which_gets_fewer_gpus_is_chosen_only_if_there_is_time(cluster: Learning, rows, cost, batch):
+    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=819_200, batch=4096)
+    cluster.counted(10**6, cluster.rows + rows)
+    assert pace().run_size(cluster.state, GAME, cost).batch == batch
 
 
 def test_a_run_takes_no_longer_than_a_new_net_may_and_then_has_larger_batches(cluster: Learning):

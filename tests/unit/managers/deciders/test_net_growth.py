@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.net_growth import SAMPLES_LEAST, contest_cost, larger_size, next_size
+from managers.deciders.net_growth import SAMPLES_LEAST, larger_size, next_size, run_cost
 from managers.state.learners import Learner, NetRecord
 from ringrift_core.errors import RulesError
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
@@ -25,29 +25,29 @@ def size_of_next(present: NetRecord, *, parent_at=0.0, games=(GAME,), asked="aut
 @pytest.mark.parametrize(
     ("before", "at", "size", "wanted"),
     [
-        (3590, 3610, "nano", "nano or micro"),
-        (3610, 3700, "nano", None),
-        (3590, 3610, "small", "small or base"),
-        (3590, 3610, "huge", None),
+        (2690, 2710, "nano", "nano or micro"),
+        (2710, 2800, "nano", None),
+        (2690, 2710, "small", "small or base"),
+        (2690, 2710, "huge", None),
     ],
 )
-def test_the_first_run_of_an_hour_lets_two_sizes_compete(before, at, size, wanted):
+def test_the_first_run_in_45_minutes_lets_two_sizes_compete(before, at, size, wanted):
     assert size_of_next(net(size, at), parent_at=before) == wanted
 
 
 def test_contests_are_rare_where_nets_compute_on_cores():
-    assert size_of_next(net("nano", 3610), parent_at=3590, on_gpu=False) is None
+    assert size_of_next(net("nano", 2710), parent_at=2690, on_gpu=False) is None
     assert size_of_next(net("nano", 6 * 3600 + 10), parent_at=6 * 3600 - 10, on_gpu=False) == "nano or micro"
 
 
 def test_configurations_share_the_time_for_contests():
-    assert size_of_next(net("nano", 3610), parent_at=3590, games=(GAME, OTHER_GAME)) is None
-    assert size_of_next(net("nano", 7210), parent_at=7190, games=(GAME, OTHER_GAME)) == "nano or micro"
+    assert size_of_next(net("nano", 2710), parent_at=2690, games=(GAME, OTHER_GAME)) is None
+    assert size_of_next(net("nano", 5410), parent_at=5390, games=(GAME, OTHER_GAME)) == "nano or micro"
 
 
 def test_a_young_net_and_one_from_elsewhere_are_trained_as_they_are():
-    assert size_of_next(net("nano", 3610, samples=SAMPLES_LEAST - 1), parent_at=3590) is None
-    assert size_of_next(net("nano", 3610, parent=C), parent_at=3590) is None
+    assert size_of_next(net("nano", 2710, samples=SAMPLES_LEAST - 1), parent_at=2690) is None
+    assert size_of_next(net("nano", 2710, parent=C), parent_at=2690) is None
 
 
 def test_a_net_grows_to_the_size_in_the_settings_and_never_shrinks():
@@ -64,6 +64,8 @@ def test_a_size_that_a_person_asks_for_is_a_larger_one():
         larger_size(GAME, net("huge"), "tiny")
 
 
-def test_a_contest_takes_as_long_as_both_nets():
-    assert contest_cost(GAME, None) == contest_cost(GAME, "small") == 1
-    assert 4 < contest_cost(GAME, "nano or micro") < 8
+def test_a_run_takes_as_long_as_the_nets_that_it_trains():
+    as_it_is, grown, both = (run_cost(GAME, net("nano"), size) for size in (None, "micro", "nano or micro"))
+    assert as_it_is == 1
+    assert 3 < grown < 7
+    assert both == pytest.approx(1 + grown)

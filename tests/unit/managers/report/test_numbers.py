@@ -4,6 +4,8 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
+
 from config.schema import Settings
 from managers.cluster.leader_summary import JOBS_MAX
 from managers.cluster.sightings import NodeReport, RunningJob
@@ -14,9 +16,10 @@ from managers.report.curves import EVERY_S, POINTS_MAX, Sampler, curves_of
 from managers.report.job_view import JobFilter, job_rows
 from managers.report.milestones import Outlook
 from managers.report.status import JobActivity, Sight, status_of
-from managers.state.commands import Assign, Join, Release, Start
+from managers.state.commands import Assign, Complete, Join, Release, Start
 from managers.state.tasks import GateForm, TrainingTask
-from tests.commanded import GAME, NODE, Commanded, alone, digest, selfplay
+from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
+from tests.commanded import GAME, NODE, Commanded, alone, digest, selfplay, training, training_outcome
 from tests.unit.managers.cluster.test_membership import led_by
 from tests.unit.managers.test_pipeline import pipeline_of
 
@@ -92,6 +95,24 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
     (second,) = outcomes_of(loop.state, started)
     assert first.text == "training started: 100 steps from random weights"
     assert second.text == "training of 100 steps restarted, from its last checkpoint if it has one"
+
+
+@pytest.mark.parametrize(
+    ("winner", "wanted"),
+    [
+        ("nano", "the net stays nano: a micro net played worse in the same time"),
+        ("micro", "the net grows from nano to micro, which played better in the same time"),
+    ],
+)
+def test_the_output_says_that_two_sizes_compete_and_which_one_won(winner, wanted):
+    loop = alone()
+    job = loop.queued(training().model_copy(update={"size": "nano or micro"}))
+    fence = loop.running(job)
+    (began,) = outcomes_of(loop.state, loop.results[-1])
+    made = training_outcome(digest(1)).model_copy(update={"size_bytes": WEIGHT_BYTES * weights_of(GAME, winner)})
+    ended = loop.do(Complete(job=job, fence=fence, outcome=made))
+    assert began.text.endswith("; a micro net competes, so this takes longer")
+    assert ("outcome", wanted) in [(it.weight, it.text) for it in outcomes_of(loop.state, ended)]
 
 
 def test_curves_begin_with_the_first_status_and_stay_short():
