@@ -4,6 +4,7 @@ Nodes that cannot take the job are ranked last, with a reason. The others get a 
 throughput (the node's speed at such jobs, relative to the fastest node), reliability (how few of its latest jobs
 failed), free (its share of free cores) and locality (how much of the job's games or nets the node produced itself). A
 node that has not run such a job counts as fast; where the job computes on GPUs, one without a free GPU counts as slow.
+For a contest, the node that keeps the larger net counts as fast and as local.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -20,6 +21,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.members import Member, is_guest, unreal_text
 from managers.state.tasks import (
+    EITHER,
     CanaryTask,
     GauntletOutcome,
     GauntletTask,
@@ -74,6 +76,7 @@ class NodeSelector:
         self._rates: dict[tuple[str, str], dict[str, list[float]]] = {}  # by kind of work and game, then by node
         self._helped: dict[str, int] = {}  # by gauntlet: games that other nodes have played
         self._makers: dict[str, str] = {}  # by digest of a net: the node that trained it
+        self._keepers: dict[str, str | None] = {}  # by job
         self._games: dict[str, int] = {}  # by configuration: the games of all nodes
         self._busy: dict[str, int] = {}  # by node: cores of jobs other than selfplay
         for job in state.jobs.active.values():
@@ -163,12 +166,18 @@ class NodeSelector:
     def _parts(self, member: Member, job: Job, taken: int, slow: Collection[str]) -> Mapping[str, float]:
         record = self._records.get(member.node, JobCounts())
         busy = taken + self._busy.get(member.node, 0)
+        keeps = self._keeper(job) == member.node
         return {
-            "throughput": WITHOUT_GPU if member.node in slow else self._speed(member.node, job),
+            "throughput": WITHOUT_GPU if member.node in slow else 1.0 if keeps else self._speed(member.node, job),
             "reliability": 1 - record.failed / (record.done + record.failed + PRIOR_JOBS),
             "free": max(0.0, 1 - busy / member.cores),
-            "locality": self._locality(member.node, job),
+            "locality": 1.0 if keeps else self._locality(member.node, job),
         }
+
+    def _keeper(self, job: Job) -> str | None:
+        if job.id not in self._keepers:
+            self._keepers[job.id] = keeper_of(self._state, job)
+        return self._keepers[job.id]
 
     def speed_of(self, node: str) -> float | None:
         """The mean of a node's speeds at its kinds of jobs, 1 being the fastest node; None where none was measured."""
@@ -216,6 +225,19 @@ class NodeSelector:
             measured = self._rates.setdefault((work_of(job.kind), job.game), {}).setdefault(job.node, [])
             if len(measured) < MEASURED_JOBS:
                 measured.append(rate)
+
+
+def keeper_of(state: ClusterState, job: Job) -> str | None:
+    """The node on which the larger net of a contest was trained last; None if it has no GPU while others have."""
+    task = job.task
+    if not isinstance(task, TrainingTask) or EITHER not in (task.size or ""):
+        return None
+    for past in reversed(state.jobs.finished.values()):
+        is_same = isinstance(past.task, TrainingTask) and (past.game, past.task.size) == (job.game, task.size)
+        if is_same and past.status is JobStatus.SUCCEEDED:
+            with_gpus = {it.node for it in state.members.values() if it.gpus}
+            return past.node if past.node in with_gpus or not with_gpus else None
+    return None
 
 
 def compared(rates: Mapping[str, list[float]]) -> Mapping[str, float]:

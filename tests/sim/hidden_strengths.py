@@ -61,8 +61,8 @@ class Strengths:
         """The name of the net that a training makes."""
         return hashlib.sha256(f"{self._seed}/{task.game}/{task.parent}/{task.seed}".encode()).hexdigest()
 
-    def trained(self, task: TrainingTask) -> str:
-        """The net that a training makes."""
+    def trained(self, task: TrainingTask, node: str | None = None) -> str:
+        """The net that a training on a node makes."""
         name = self.name_of(task)
         rng = self._rng(task.seed)
         if task.parent is None:

@@ -238,8 +238,8 @@ class FakeNode:
             case TrainingTask() as task:
                 parent = self.sim.state.learner(job.game).nets.get(task.parent or "")
                 return TrainingOutcome(
-                    candidate=world.trained(task),
-                    size_bytes=world.size_bytes(world.trained(task), job.game),
+                    candidate=world.trained(task, job.node),
+                    size_bytes=world.size_bytes(world.trained(task, job.node), job.game),
                     version=1 if parent is None else parent.version + 1,
                     steps=task.steps,
                     samples_total=task.steps * task.batch + (0 if parent is None else parent.samples_total),

@@ -19,7 +19,7 @@ class SizedStrengths(Strengths):
         super().__init__(seed)
         self._beside = beside
         self.size: dict[str, str] = {}  # by net
-        self._rivals: dict[tuple[str, str], float] = {}  # larger nets that have not won yet, by game and size
+        self._rivals: dict[tuple, float] = {}  # larger nets that have not won yet, by node, game and size
 
     def size_bytes(self, name: str, game: str) -> int:
         """Of its file."""
@@ -33,7 +33,7 @@ class SizedStrengths(Strengths):
         times = cost_of("hex8_2p", size) / cost_of("hex8_2p", "nano")
         return (self._beside + times) / (self._beside + 1)
 
-    def trained(self, task: TrainingTask) -> str:
+    def trained(self, task: TrainingTask, node: str | None = None) -> str:
         """The net that a training makes; of two sizes the one that is stronger at equal time."""
         name = self.name_of(task)
         if name in self.elo:
@@ -41,13 +41,13 @@ class SizedStrengths(Strengths):
         parent = task.parent or ""
         began = {size: self.elo.get(parent, FIRST_ELO) for size in (task.size or self.size[parent]).split(EITHER)}
         larger = list(began)[1:]
-        if larger:  # it has been trained in earlier contests
-            began[larger[0]] = max(began[larger[0]], self._rivals.get((task.game, larger[0]), 0.0))
+        if larger:  # it has been trained in earlier contests on this node
+            began[larger[0]] = max(began[larger[0]], self._rivals.get((node, task.game, larger[0]), 0.0))
         found = {
             size: CEILING_ELO[size] - (CEILING_ELO[size] - elo) * exp(-task.steps * task.batch / SAMPLES)
             for size, elo in began.items()
         }
-        self._rivals |= {(task.game, size): found[size] for size in larger}
+        self._rivals |= {(node, task.game, size): found[size] for size in larger}
         self.size[name] = max(found, key=lambda size: found[size] - DOUBLED_ELO * log2(self.cost_of_size(size)))
         self.elo[name] = found[self.size[name]]
         return name

@@ -2,12 +2,12 @@
 
 import pytest
 
-from managers.deciders.node_selector import NodeSelector, rate_of
+from managers.deciders.node_selector import NodeSelector, keeper_of, rate_of
 from managers.state.commands import Complete, CountData, Drain, Fail
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
 from managers.state.tasks import JobOutcome, SelfplayOutcome, TrainingOutcome
-from tests.commanded import GAME, OTHER_GAME, A, B, Commanded, gauntlet_outcome, selfplay, training
+from tests.commanded import GAME, OTHER_GAME, A, B, Commanded, gauntlet_outcome, selfplay, training, training_outcome
 from tests.unit.managers.splitting import PLAYED, Splitting
 
 
@@ -57,6 +57,25 @@ def test_the_fastest_at_such_jobs_comes_first_and_the_unmeasured_count_as_fast(c
     assert parts == {"a": 0.5, "b": 1.0, "c": 1.0}
     other = job(cluster, cluster.queued(selfplay(OTHER_GAME)))
     assert all(it.parts["throughput"] == 1 for it in NodeSelector(cluster.state).rank_nodes(other))
+
+
+def test_a_contest_returns_to_the_node_that_keeps_the_larger_net(cluster: Commanded):
+    def queued(size: str | None, parent: str | None) -> str:
+        return cluster.queued(training(parent=parent).model_copy(update={"size": size}))
+
+    for node, size, parent, net, seconds in (("a", None, None, A, 10), ("c", "nano or micro", A, B, 400)):
+        name = queued(size, parent)
+        fence = cluster.running(name, node)
+        cluster.later(seconds)
+        complete(cluster, name, fence, training_outcome(net))
+    again = queued("nano or micro", A)
+    assert ranked(cluster, again)[0] == "c"
+    cluster.join("d", gpus=1)
+    assert keeper_of(cluster.state, job(cluster, again)) is None
+    cluster.join("c", session=2, gpus=1)
+    assert keeper_of(cluster.state, job(cluster, again)) == "c"
+    cluster.failed(again)
+    assert keeper_of(cluster.state, job(cluster, queued("micro or small", B))) is None
 
 
 def test_a_node_that_was_slow_at_a_part_comes_later_for_a_gauntlet_and_help_speeds_up_nobody():
