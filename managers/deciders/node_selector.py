@@ -76,7 +76,6 @@ class NodeSelector:
         self._rates: dict[tuple[str, str], dict[str, list[float]]] = {}  # by kind of work and game, then by node
         self._helped: dict[str, int] = {}  # by gauntlet: games that other nodes have played
         self._makers: dict[str, str] = {}  # by digest of a net: the node that trained it
-        self._keepers: dict[str, str | None] = {}  # by job
         self._games: dict[str, int] = {}  # by configuration: the games of all nodes
         self._busy: dict[str, int] = {}  # by node: cores of jobs other than selfplay
         for job in state.jobs.active.values():
@@ -104,9 +103,9 @@ class NodeSelector:
         have a GPU free for the job; None: all that have one.
         """
         slow = self._slow(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
-        refusals, members = self.refusals(job), self._state.members
+        refusals, members, keeper = self.refusals(job), self._state.members, keeper_of(self._state, job)
         ranked = [
-            self._rank(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""))
+            self._rank(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), keeper=keeper)
             for node in (members if among is None else among)
         ]
         return tuple(sorted(ranked, key=lambda it: (it.unfit != "", -it.score, it.node)))
@@ -150,9 +149,11 @@ class NodeSelector:
         needs_gpu = node in members and bool(members[node].gpus) and not is_guest(node)
         return any(it.gpus or not needs_gpu for it in others)
 
-    def _rank(self, member: Member, job: Job, taken: int, slow: Collection[str], refusal: str) -> Ranked:
+    def _rank(
+        self, member: Member, job: Job, taken: int, slow: Collection[str], refusal: str, *, keeper: str | None
+    ) -> Ranked:
         unfit = self.why_unfit(member)
-        parts = {} if unfit else self._parts(member, job, taken, slow)
+        parts = {} if unfit else self._parts(member, job, taken, slow, keeper)
         return Ranked(member.node, sum(WEIGHTS[name] * part for name, part in parts.items()), parts, unfit or refusal)
 
     def why_unfit(self, member: Member) -> str:
@@ -163,21 +164,19 @@ class NodeSelector:
             return unreal_text(member)
         return "it has no cores for jobs" if not member.cores else self._unfit.get(member.node, "")
 
-    def _parts(self, member: Member, job: Job, taken: int, slow: Collection[str]) -> Mapping[str, float]:
+    def _parts(
+        self, member: Member, job: Job, taken: int, slow: Collection[str], keeper: str | None
+    ) -> Mapping[str, float]:
         record = self._records.get(member.node, JobCounts())
         busy = taken + self._busy.get(member.node, 0)
-        keeps = self._keeper(job) == member.node
+        keeps = member.node == keeper
+        speed = 1.0 if keeps else self._speed(member.node, job)
         return {
-            "throughput": WITHOUT_GPU if member.node in slow else 1.0 if keeps else self._speed(member.node, job),
+            "throughput": WITHOUT_GPU if member.node in slow else speed,
             "reliability": 1 - record.failed / (record.done + record.failed + PRIOR_JOBS),
             "free": max(0.0, 1 - busy / member.cores),
             "locality": 1.0 if keeps else self._locality(member.node, job),
         }
-
-    def _keeper(self, job: Job) -> str | None:
-        if job.id not in self._keepers:
-            self._keepers[job.id] = keeper_of(self._state, job)
-        return self._keepers[job.id]
 
     def speed_of(self, node: str) -> float | None:
         """The mean of a node's speeds at its kinds of jobs, 1 being the fastest node; None where none was measured."""
