@@ -1,6 +1,8 @@
 """GumbelSearch: what does not change a result, what is counted, what is refused, and the edges of float arithmetic."""
 
 import itertools
+import multiprocessing
+from concurrent.futures import ProcessPoolExecutor
 from typing import Any
 
 import numpy as np
@@ -267,9 +269,10 @@ def test_the_judge_sees_only_positions_with_a_choice(states):
     run(states, 40, judge=Strict())
 
 
-def test_only_slots_with_a_search_take_memory(states):
-    """As many more of them take as much again."""
-    slots, process = 4000, psutil.Process()
+def memory_of_halves(states, slots):
+    """By how many bytes the process grows when each half of the slots is searched."""
+    run(states, 16)  # loads the kernels
+    process = psutil.Process()
     search = GumbelSearch(HEX8, 2, slots, SearchSettings(cache_entries=1))
     rows, budgets = np.tile(states[:1], (slots // 2, 1)), np.full(slots // 2, 16)
     resident = [process.memory_info().rss]
@@ -277,7 +280,14 @@ def test_only_slots_with_a_search_take_memory(states):
         search.begin(part, rows, budgets, part + 1)
         search.run(UniformEvaluator(), part)
         resident.append(process.memory_info().rss)
-    first, second = np.diff(resident)
+    return np.diff(resident)
+
+
+def test_only_slots_with_a_search_take_memory(states):
+    """As many more of them take as much again. In a new process: this one reuses what earlier tests have freed."""
+    slots = 4000
+    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+        first, second = pool.submit(memory_of_halves, states, slots).result()
     assert 0.5 * first < second < 2 * first
     assert second > slots // 2 * 17 * states.shape[1] * 2, "the states alone"
 
