@@ -18,6 +18,7 @@ from ringrift_core.nn.kernel_weights import (
     Matrices,
     Pairs,
     add_blocks,
+    aligned_zeros,
     cell_table,
     seen_arrays,
     seen_by_cells,
@@ -104,7 +105,7 @@ class Plan:
         """An array for what a gradient needs of the forward pass."""
         shape = (groups, 2 * len(self.blocks) + 1, self.net.grid.cells, self.net.arch.channels * LANES)
         spare = self.spare.pop() if self.spare else np.empty(0)
-        return spare if spare.shape == shape else np.empty(shape, np.float32)
+        return spare if spare.shape == shape else aligned_zeros(*shape)
 
     def slopes(self) -> learning.Slopes:
         """Scratch memory of a gradient."""
@@ -119,9 +120,8 @@ class Plan:
             "inputs": cells,
             "outputs": cells,
         }
-        arrays: dict[str, Any] = {name: np.zeros((count, channels * LANES), np.float32) for name, count in rows.items()}
-        arrays |= {name: np.zeros(channels * LANES, np.float32) for name in ("ties", "nothing")}
-        arrays["row"] = np.zeros(channels, np.float32)
+        arrays: dict[str, Any] = {name: aligned_zeros(count, channels * LANES) for name, count in rows.items()}
+        arrays |= {name: aligned_zeros(channels * LANES) for name in ("ties", "nothing", "turned")}
         return learning.Slopes(**arrays)
 
 
@@ -158,7 +158,7 @@ class Trunk(torch.autograd.Function):
         found: list[tuple[Array, ...]] = []
 
         def work(groups: slice, rows: slice) -> None:
-            own: Any = tuple(np.zeros(it.shape, np.float32) for it in (table, matrices, trunk.biases))
+            own: Any = tuple(aligned_zeros(*it.shape) for it in (table, matrices, trunk.biases))
             found.append(own)
             seen, of_out, of_pooled = (it[rows] for it in given)
             learning.run_back(trunk, plan.slopes(), seen, kept[groups], of_out, of_pooled, shift[rows], *own)

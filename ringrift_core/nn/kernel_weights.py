@@ -36,6 +36,11 @@ class Matrices:
         return start
 
 
+def aligned_zeros(*shape: int) -> Array:
+    """Floats that begin at a cache line, unlike those of numpy: a register that lies across two takes twice as long."""
+    return torch.zeros(shape).numpy()
+
+
 def add_blocks(net: Net, matrices: Matrices) -> tuple[Array, Tensor]:
     """Keep the matrices of the residual blocks; returns where they begin, and the biases [2 * blocks, channels]."""
     places: list[list[int]] = []
@@ -81,10 +86,10 @@ def work_arrays(net: Net, planes: int = 0) -> layers.Work:
         "hidden": (cells, size),
         "pooled": (2, size),
         "shift": (size,),
-        "row": (net.arch.channels,),
+        "turned": (size,),
         "planes": (cells + 1, planes),
     }
-    return layers.Work(**{name: jit.for_kernel(np.zeros(shape, np.float32)) for name, shape in shapes.items()})
+    return layers.Work(**{name: jit.for_kernel(aligned_zeros(*shape)) for name, shape in shapes.items()})
 
 
 def rounded_arrays(net: Net, pairs: Pairs, *, used: bool) -> layers.Rounded:
@@ -92,25 +97,41 @@ def rounded_arrays(net: Net, pairs: Pairs, *, used: bool) -> layers.Rounded:
     channels, cells, taps = net.arch.channels, len(pairs), sorted({tap for it in pairs for _, tap in it})
     blocks = net.blocks if used else net.blocks[:1]  # unused arrays need only the right types
     weights = torch.stack([it.weight for it in blocks.modules() if isinstance(it, nn.Conv2d)]).flatten(3)[..., taps]
-    scales = weights.abs().amax((2, 3)) / BYTE_MAX
-    whole = (weights / scales[:, :, None, None]).nan_to_num(0).round().to(torch.int8)  # a new block has only zeros
+    whole, scales, input_scales = rounded_weights(weights)
     parts = whole.reshape(-1, CHANNELS, channels // QUAD, QUAD, len(taps)).permute(0, 4, 2, 1, 3).flatten(1)
     pools = [getattr(it.pool, "weight", torch.zeros(channels, 2 * channels)).t() for it in blocks]
     around = torch.full((cells + -cells % CELLS, len(taps)), cells)
     around[:cells] = torch.tensor([[{tap: cell for cell, tap in it}.get(tap, cells) for tap in taps] for it in pairs])
-    tensors = {  # those of torch begin at a cache line; a register that lies across two takes twice as long
+    tensors = {  # of torch, for the same reason as `aligned_zeros`
         "matrices": parts[: None if used else 0].view(torch.int32),
         "weight_scales": scales,
+        "input_scales": input_scales,
         "pools": torch.cat(pools),
         "around": channels * around.view(-1, CELLS, len(taps)).transpose(1, 2),
         "x": torch.zeros(len(around) * channels),
         "hidden": torch.zeros(len(around) * channels),
+        "scaled": torch.zeros(cells * channels),
         "rounded": torch.zeros((cells + 1) * channels, dtype=torch.int8),
         "pooled": torch.zeros(2 * channels),
         "shift": torch.zeros(channels),
         "scale": torch.zeros(channels),
     }
     return layers.Rounded(**{name: jit.for_kernel(it.contiguous().numpy()) for name, it in tensors.items()})
+
+
+def rounded_weights(weights: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+    """Weights [convolution, output, input, tap] as bytes, and the scales of their outputs and of their inputs.
+
+    Training leaves some input channels with large values and small weights, and others the reverse; their scales even
+    that out. Neighbouring cells often have similar values, so the taps are rounded such that their sum changes least.
+    """
+    input_scales = weights.square().mean((1, 3)).sqrt()
+    even = (weights / input_scales[:, None, :, None]).nan_to_num(0)  # a new block has only zeros
+    scales = even.abs().amax((2, 3)) / BYTE_MAX
+    exact = (even / scales[:, :, None, None]).nan_to_num(0).clamp(-BYTE_MAX, BYTE_MAX)
+    rest = exact - exact.floor()
+    is_raised = rest.argsort(dim=3, descending=True, stable=True).argsort(3) < rest.sum(3, keepdim=True).round()
+    return (exact.floor() + is_raised).to(torch.int8), scales, input_scales
 
 
 def seen_by_cells(board: Board) -> Pairs:

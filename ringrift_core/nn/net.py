@@ -226,23 +226,26 @@ class PolicyHead(nn.Module):
 
     def forward(self, cells: Tensor, pooled: Tensor, inputs: Inputs) -> Tensor:
         """[k, cells, channels] and pooled [k, 2 * channels] -> logits [legal] in float32."""
-        k = len(cells)
         rows = torch.repeat_interleave(inputs.counts, output_size=len(inputs.ids))
-        spread = self.out(cells).float()
-        planes = spread[:, :, : self.planes].flatten(1)
+        # slices of the weights, not of the result: the gradient of each slice is as large as the whole
+        planes, ends = (
+            F.linear(cells, self.out.weight[part], self.out.bias[part]).float().flatten(1)
+            for part in (slice(self.planes), slice(self.planes, None))
+        )
         flat = F.pad(torch.cat([planes, self.special(pooled).float()], 1), (0, 1))
         ids = inputs.ids.long()
         member = torch.zeros_like(ids, dtype=torch.bool).index_fill_(0, inputs.member_of, True)  # noqa: FBT003
         place = self.place_of[ids].masked_fill(member, flat.shape[1] - 1)
         logits = flat.view(-1).index_select(0, rows * flat.shape[1] + place)
-        logits = self._add_rays(logits, spread.view(k * self.cells, -1), rows, ids, inputs)
+        logits = self._add_rays(logits, ends.view(-1, RAY_WIDTH), rows, ids, inputs)
         return self._add_members(logits, flat, rows, ids, inputs)
 
-    def _add_rays(self, logits: Tensor, spread: Tensor, rows: Tensor, ids: Tensor, inputs: Inputs) -> Tensor:
+    def _add_rays(self, logits: Tensor, ends: Tensor, rows: Tensor, ids: Tensor, inputs: Inputs) -> Tensor:
+        """Add the logits of RAY ids; `ends` has two rows for each cell, its source and its destination vector."""
         ray = ids[inputs.rays] - self.ray_first
         row = rows[inputs.rays] * self.cells
-        source = spread[:, self.planes : self.planes + RAY_WIDTH].index_select(0, row + self.ray_from[ray])
-        landing = spread[:, self.planes + RAY_WIDTH :].index_select(0, row + self.ray_to[ray])
+        places = torch.cat([2 * (row + self.ray_from[ray]), 2 * (row + self.ray_to[ray]) + 1])
+        source, landing = ends.index_select(0, places).view(2, len(ray), RAY_WIDTH).unbind()
         value = (source * landing).sum(1) * RAY_WIDTH**-0.5 + self.reach.float()[self.ray_bias[ray]]
         return logits.index_add(0, inputs.rays, value)
 

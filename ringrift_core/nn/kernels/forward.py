@@ -6,6 +6,7 @@ from ringrift_core.nn.kernels.layers import FloatRows, Floats, Policy, Rounded, 
 from ringrift_core.nn.kernels.products import LANES
 from ringrift_core.nn.kernels.rounded import run_rounded
 from ringrift_core.nn.kernels.trunk import add_matrix, enter_cell, pool, rectify, run_block
+from ringrift_core.nn.kernels.vectors import transpose
 
 VECTOR = 16  # length of the source and landing vectors of RAY ids
 SCALE = 0.25  # of their product
@@ -14,29 +15,28 @@ SCALE = 0.25  # of their product
 @kernel
 def enter(n: Trunk, w: Work, cells: Rows, shift: FloatRows, start: int, count: int) -> None:
     """The first layer for a group of positions."""
-    row = w.row
+    channels = len(w.turned) // LANES
+    for i in range(count * channels, len(w.turned)):
+        w.turned[i] = 0.0
     for cell in range(len(w.x)):
-        out = w.x[cell]
-        for i in range(len(out) if count < LANES else 0):
-            out[i] = 0.0
         for lane in range(count):
-            enter_cell(n, cells[start + lane], cell, shift[start + lane], row)
-            for i in range(len(row)):
-                out[i * LANES + lane] = row[i]
+            enter_cell(n, cells[start + lane], cell, shift[start + lane], w.turned[lane * channels :])
+        transpose(w.x[cell], w.turned, LANES, channels)
 
 
 @kernel
 def make_planes(n: Trunk, p: Policy, w: Work) -> None:
     """What logits are read from: the planes of each cell, and the SPECIAL ids."""
+    channels = len(w.turned) // LANES
     for cell in range(len(w.x)):
         out = w.planes[cell]
         for i in range(len(out)):
             out[i] = p.planes_bias[i]
-        add_matrix(n, w.active, cell * len(w.row) * LANES, len(w.row), p.planes, out)
+        add_matrix(n, w.active, cell * channels * LANES, channels, p.planes, out)
     out = w.planes[len(w.x)][: len(p.special_bias)]
     for i in range(len(out)):
         out[i] = p.special_bias[i]
-    add_matrix(n, w.pooled, 0, 2 * len(w.row), p.special, out)
+    add_matrix(n, w.pooled, 0, 2 * channels, p.special, out)
 
 
 @kernel
@@ -73,12 +73,14 @@ def run_net(
 
     `shift` [k][channels] is what the globals add to each cell, offsets [k + 1] where the ids of each position begin.
     """
-    member = 0
+    member, channels = 0, len(w.turned) // LANES
     for start in range(0, len(cells), LANES):
         count = min(LANES, len(cells) - start)
         if len(r.matrices):
             for lane in range(count):
-                run_rounded(n, r, cells[start + lane], shift[start + lane], w.x, lane)
+                run_rounded(n, r, cells[start + lane], shift[start + lane], w.hidden, lane)
+            for cell in range(len(w.x)):
+                transpose(w.x[cell], w.hidden[cell], LANES, channels)
         else:
             enter(n, w, cells, shift, start, count)
             for block in range(len(n.blocks)):
@@ -88,9 +90,9 @@ def run_net(
         pool(w.active, w.pooled)
         make_planes(n, p, w)
         for lane in range(count):
-            for i in range(len(w.row)):
+            for i in range(channels):
                 pooled[start + lane][i] = w.pooled[0][i * LANES + lane]
-                pooled[start + lane][len(w.row) + i] = w.pooled[1][i * LANES + lane]
+                pooled[start + lane][channels + i] = w.pooled[1][i * LANES + lane]
             for i in range(offsets[start + lane], offsets[start + lane + 1]):
                 if member < len(member_of) and member_of[member] == i:
                     logits[i], size = mean_of_members(p, w, lane, ids[i], member_of, member_cell, member)

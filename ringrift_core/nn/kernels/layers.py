@@ -5,7 +5,7 @@ so that one instruction works on the same number of several positions. A row of 
 """
 
 from collections.abc import MutableSequence, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from numba import types
 
@@ -13,6 +13,8 @@ from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words
 
 Floats = MutableSequence[float]
 FloatRows = Sequence[MutableSequence[float]]
+Single: Any = types.float32  # with Python's numbers all would be computed in 64 bits
+ZERO, ONE = Single(0), Single(1)
 
 # ---- columns of `blocks`: where the matrices of a block begin ----
 FIRST = 0
@@ -59,7 +61,7 @@ class Work(NamedTuple):
     hidden: FloatRows  # between the convolutions of a block
     pooled: FloatRows  # [2][channel][lane] mean and largest value over the cells
     shift: Floats  # [channel][lane] what a convolution adds to each cell
-    row: Floats  # [channel] of one position
+    turned: Floats  # [lane][channel] of one cell
     planes: FloatRows  # [cell + 1][plane][lane] what logits are read from
 
 
@@ -68,10 +70,12 @@ class Rounded(NamedTuple):
 
     matrices: Rows  # int32 [convolution][part] of [tap][quad][output of the part]; none for a net in fp32
     weight_scales: FloatRows  # [convolution][output] what 1 stands for in a matrix
+    input_scales: FloatRows  # [convolution][input] what an input is multiplied by before it is rounded
     pools: FloatRows  # [block][pooled feature] of [channel]; zeros for a block that does not pool
     around: Sequence[Rows]  # int64 [tile][tap][cell of the tile] where that neighbour begins in `rounded`
     x: Floats  # [cell][channel]
     hidden: Floats  # between the convolutions of a block
+    scaled: Floats  # the input of a convolution times its scales
     rounded: Words  # int8 [cell + 1][channel] the input of a convolution, then zeros for what is off the board
     pooled: Floats  # [2][channel] mean and largest value over the cells
     shift: Floats  # [channel] what a convolution adds to each cell
@@ -92,7 +96,9 @@ ARGUMENTS["rounded"] = types.NamedTuple(
         ARGUMENTS["ints_rows"],
         FLOAT_ROWS,
         FLOAT_ROWS,
+        FLOAT_ROWS,
         types.Array(types.int64, 3, "C"),
+        FLOATS,
         FLOATS,
         FLOATS,
         ARGUMENTS["flags"],

@@ -11,9 +11,10 @@ from numba import types
 from ringrift_core.game.rules.jit import ARGUMENTS, Rows, entry, kernel
 from ringrift_core.nn.kernels import layers as at
 from ringrift_core.nn.kernels.forward import enter
-from ringrift_core.nn.kernels.layers import FLOAT_ROWS, FLOATS, FloatRows, Floats, Trunk, Work
+from ringrift_core.nn.kernels.layers import FLOAT_ROWS, FLOATS, ONE, ZERO, FloatRows, Floats, Trunk, Work
 from ringrift_core.nn.kernels.products import LANES, OUTPUTS, TILE, add_products
 from ringrift_core.nn.kernels.trunk import add_matrix, convolve, pool, rectify, run_block
+from ringrift_core.nn.kernels.vectors import add_row, copy_row, transpose
 
 Kept = Sequence[Sequence[FloatRows]]
 """[group][step][cell][channel][lane]: for each block its input and what is between its convolutions, then the output.
@@ -34,7 +35,7 @@ class Slopes(NamedTuple):
     shift: FloatRows  # [1][channel][lane]
     ties: Floats  # [channel][lane]
     nothing: Floats  # zeros, as many
-    row: Floats  # [channel]
+    turned: Floats  # [lane][channel] of one cell
     inputs: FloatRows  # [cell][part][lane][OUTPUTS]
     outputs: FloatRows  # [cell][part][lane][LANES]
 
@@ -45,7 +46,6 @@ ARGUMENTS["slopes"] = types.NamedTuple((*(FLOAT_ROWS,) * 6, *(FLOATS,) * 3, *(FL
 @entry("trunk work bytes floats_rows kept floats_rows floats_rows")
 def run_trunk(n: Trunk, w: Work, cells: Rows, shift: FloatRows, kept: Kept, out: FloatRows, pooled: FloatRows) -> None:
     """Write the output [k][cell][channel] of the trunk and its pooled features [k][2][channel]."""
-    channels = len(w.row)
     for group in range(len(kept)):
         start, steps = group * LANES, kept[group]
         count = min(LANES, len(cells) - start)
@@ -56,43 +56,38 @@ def run_trunk(n: Trunk, w: Work, cells: Rows, shift: FloatRows, kept: Kept, out:
         last = steps[2 * len(n.blocks)]
         rectify(w.x, last)
         pool(last, w.pooled)
-        leave_lanes(last, channels, out, start, count)
-        leave_lanes(w.pooled, channels, pooled, start, count)
+        leave_lanes(last, w.turned, out, start, count)
+        leave_lanes(w.pooled, w.turned, pooled, start, count)
 
 
 @kernel
-def leave_lanes(x: FloatRows, channels: int, out: FloatRows, start: int, count: int) -> None:
+def leave_lanes(x: FloatRows, turned: Floats, out: FloatRows, start: int, count: int) -> None:
     """Write [row][channel] of each position to a row of `out`."""
+    channels = len(turned) // LANES
     for row in range(len(x)):
-        source = x[row]
+        transpose(turned, x[row], channels, LANES)
         for lane in range(count):
-            target = out[start + lane]
-            for i in range(channels):
-                target[row * channels + i] = source[i * LANES + lane]
+            copy_row(out[start + lane][row * channels :], turned[lane * channels : (lane + 1) * channels])
 
 
 @kernel
-def enter_lanes(x: FloatRows, channels: int, out: FloatRows, start: int, count: int) -> None:
+def enter_lanes(x: FloatRows, turned: Floats, out: FloatRows, start: int, count: int) -> None:
     """Take [row][channel] of each position from a row of x, and zeros for lanes without one."""
+    channels = len(turned) // LANES
+    for i in range(count * channels, len(turned)):
+        turned[i] = 0.0
     for row in range(len(out)):
-        target = out[row]
-        for i in range(len(target) if count < LANES else 0):
-            target[i] = 0.0
         for lane in range(count):
-            source = x[start + lane]
-            for i in range(channels):
-                target[i * LANES + lane] = source[row * channels + i]
+            copy_row(turned[lane * channels :], x[start + lane][row * channels : (row + 1) * channels])
+        transpose(out[row], turned, LANES, channels)
 
 
 @kernel
 def turn(x: FloatRows, width: int, out: FloatRows) -> None:
     """Copy [row][channel][lane] to [row][part][lane][channel of the part], parts being `width` channels wide."""
     for row in range(len(x)):
-        source, target = x[row], out[row]
-        for part in range(len(source) // (width * LANES)):
-            for i in range(width):
-                for lane in range(LANES):
-                    target[(part * LANES + lane) * width + i] = source[(part * width + i) * LANES + lane]
+        for first in range(0, len(x[row]), width * LANES):
+            transpose(out[row][first:], x[row][first:], width, LANES)
 
 
 @kernel
@@ -101,16 +96,14 @@ def mask(gradient: FloatRows, active: FloatRows) -> None:
     for row in range(len(gradient)):
         source, target = active[row], gradient[row]
         for i in range(len(source)):
-            target[i] = target[i] if source[i] > 0 else 0.0
+            target[i] = target[i] if source[i] > ZERO else ZERO
 
 
 @kernel
 def add_bias(gradient: FloatRows, bias: Floats) -> None:
     """Add to bias[channel][lane] its gradient, that of what it is added to."""
     for row in range(len(gradient)):
-        source = gradient[row]
-        for i in range(len(source)):
-            bias[i] += source[i]
+        add_row(bias, gradient[row])
 
 
 @kernel
@@ -122,20 +115,20 @@ def unpool(active: FloatRows, pooled: FloatRows, gradient: FloatRows, ties: Floa
     for cell in range(len(active)):
         source = active[cell]
         for i in range(len(ties)):
-            ties[i] += 1.0 if source[i] == top[i] else 0.0
+            ties[i] += ONE if source[i] == top[i] else ZERO
     for i in range(len(ties)):
         ties[i] = largest[i] / ties[i]
         mean[i] /= len(active)
     for cell in range(len(active)):
         source, target = active[cell], out[cell]
         for i in range(len(ties)):
-            target[i] += mean[i] + (ties[i] if source[i] == top[i] else 0.0)
+            target[i] += mean[i] + (ties[i] if source[i] == top[i] else ZERO)
 
 
 @kernel
 def add_outer(s: Slopes, x: int, slope: int, inputs: int, out: Floats, start: int) -> None:
     """Add to out[start:][part of inputs][part of outputs] the gradient of a matrix, given turned panels."""
-    parts = len(s.row) // LANES
+    parts = len(s.turned) // LANES**2
     for part in range(inputs // OUTPUTS):
         for other in range(parts):
             tile = start + (part * parts + other) * TILE
@@ -148,7 +141,7 @@ def add_convolution(t: Trunk, s: Slopes, x: FloatRows, slope: FloatRows, out: Fl
     """Add the gradient of the weights of a convolution of x, given that of its result."""
     turn(x, OUTPUTS, s.inputs)
     turn(slope, LANES, s.outputs)
-    channels = len(s.row)
+    channels = len(s.turned) // LANES
     for cell in range(len(x)):
         for pair in range(t.first[cell], t.first[cell + 1]):
             place, tap = t.seen[pair][0], t.seen[pair][1]
@@ -160,7 +153,7 @@ def back_through_block(
     t: Trunk, s: Slopes, block: int, active: FloatRows, hidden: FloatRows, out: Floats, biases: FloatRows
 ) -> None:
     """Turn the gradient of x behind a block into that before it; add those of its weights to `out` and `biases`."""
-    matrices, channels, shift = t.blocks[block], len(s.row), s.shift[0]
+    matrices, channels, shift = t.blocks[block], len(s.turned) // LANES, s.shift[0]
     add_bias(s.x, biases[2 * block + 1])
     add_convolution(t, s, hidden, s.x, out, matrices[at.SECOND])
     convolve(t, s.x, matrices[at.SECOND], s.nothing, s.hidden, False)
@@ -184,27 +177,22 @@ def back_through_block(
         unpool(active, s.pooled, s.of_pooled, s.ties, s.active)
     mask(s.active, active)
     for cell in range(len(s.x)):
-        source, target = s.active[cell], s.x[cell]
-        for i in range(len(source)):
-            target[i] += source[i]
+        add_row(s.x[cell], s.active[cell])
 
 
 @kernel
 def leave(t: Trunk, s: Slopes, cells: Rows, start: int, count: int, table: FloatRows, shift: FloatRows) -> None:
     """The gradient of the first layer, from that of x."""
-    row = s.row
+    channels = len(s.turned) // LANES
     for cell in range(len(s.x)):
-        source = s.x[cell]
+        transpose(s.turned, s.x[cell], channels, LANES)
         for lane in range(count):
-            seen, whole = cells[start + lane], shift[start + lane]
-            for i in range(len(row)):
-                row[i] = source[i * LANES + lane]
-                whole[i] += row[i]
+            seen, row = cells[start + lane], s.turned[lane * channels : (lane + 1) * channels]
+            add_row(shift[start + lane], row)
             for field in range(len(t.fields)):
                 value = min(seen[field * len(s.x) + cell], t.fields[field][1])
-                found = table[t.fields[field][0] + value]
-                for i in range(len(row)):
-                    found[i] += row[i]
+                if value >= t.fields[field][2]:
+                    add_row(table[t.fields[field][0] + value], row)
 
 
 @entry("trunk slopes bytes kept floats_rows floats_rows floats_rows floats_rows floats floats_rows")
@@ -217,12 +205,12 @@ def run_back(
     `t` has the matrices with inputs and outputs exchanged, and for each cell the cells that see it. Gradients of
     matrices are [tap][part of inputs][part of outputs][OUTPUTS][LANES], those of biases [channel][lane].
     """
-    channels, steps = len(s.row), 2 * len(t.blocks)
+    steps = 2 * len(t.blocks)
     for group in range(len(kept)):
         start = group * LANES
         count = min(LANES, len(cells) - start)
-        enter_lanes(out, channels, s.x, start, count)
-        enter_lanes(pooled, channels, s.of_pooled, start, count)
+        enter_lanes(out, s.turned, s.x, start, count)
+        enter_lanes(pooled, s.turned, s.of_pooled, start, count)
         pool(kept[group][steps], s.pooled)
         unpool(kept[group][steps], s.pooled, s.of_pooled, s.ties, s.x)
         mask(s.x, kept[group][steps])

@@ -1,7 +1,7 @@
 """The trunk with convolutions in int8; everything between them stays in fp32.
 
 It computes one position after the other, so that a few cost no more each than many. Weights have a scale for each
-output channel, and the input of a convolution has one for the position.
+output channel, and the input of a convolution has one for each channel and one for the position.
 """
 
 from typing import Any
@@ -11,13 +11,13 @@ from numba import types
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import layers as at
 from ringrift_core.nn.kernels.byte_products import BYTE_MAX, CELLS, CHANNELS, convolve_tile
-from ringrift_core.nn.kernels.layers import FloatRows, Floats, Rounded, Trunk
+from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Rounded, Single, Trunk
 from ringrift_core.nn.kernels.products import LANES
 from ringrift_core.nn.kernels.trunk import enter_cell
+from ringrift_core.nn.kernels.vectors import add_rectified_row, copy_row, maximise_row, multiply_row
 
-Single: Any = types.float32  # with Python's numbers all would be computed in 64 bits
 Word: Any = types.int32
-ZERO, HALF, TOP, NAN = Single(0), Single(0.5), Single(BYTE_MAX), Single("nan")
+HALF, TOP, NAN = Single(0.5), Single(BYTE_MAX), Single("nan")
 LEAST_BITS = 1 << 29  # of about 1e-19, which counts as the largest value where none is positive
 
 
@@ -29,10 +29,9 @@ def add_pooled(r: Rounded, block: int, cells: int) -> None:
     for i in range(len(pooled)):
         pooled[i] = ZERO
     for cell in range(cells):
-        source = r.x[cell * channels :]
-        for i in range(channels):
-            mean[i] += ZERO if source[i] < ZERO else source[i]
-            largest[i] = source[i] if source[i] > largest[i] else largest[i]
+        source = r.x[cell * channels : (cell + 1) * channels]
+        add_rectified_row(mean, source)
+        maximise_row(largest, source)
     for row in range(len(pooled)):
         weights = r.pools[block * len(pooled) + row]
         factor = pooled[row] / Single(cells if row < channels else 1)
@@ -58,9 +57,13 @@ def gain_of(x: Any, scratch: Any) -> float:  # noqa: ANN401 - arrays of numba
 @kernel
 def convolve(r: Rounded, number: int, x: Floats, out: Floats, adds: bool) -> None:
     """Set `out` to the shift and a convolution of x without its negative numbers, or add them to it."""
-    channels, gain, rounded = len(r.shift), gain_of(x, r.scale), r.rounded
-    for i in range(len(x)):
-        value = x[i] * gain
+    channels, scaled, rounded = len(r.shift), r.scaled, r.rounded
+    copy_row(scaled, x)
+    for first in range(0, len(x), channels):
+        multiply_row(scaled[first:], r.input_scales[number])
+    gain = gain_of(scaled, r.scale)
+    for i in range(len(scaled)):
+        value = scaled[i] * gain
         rounded[i] = Word(value + HALF if value > ZERO else ZERO)
     for i in range(channels):
         r.scale[i] = r.weight_scales[number][i] / gain
@@ -86,13 +89,11 @@ def run_rounded_block(n: Trunk, r: Rounded, block: int, cells: int) -> None:
 
 @kernel
 def run_rounded(n: Trunk, r: Rounded, seen: Words, shift: Floats, out: FloatRows, lane: int) -> None:
-    """Write the output of the blocks for one position to a lane of out[cell][channel][lane]."""
+    """Write the output of the blocks for one position to a lane of out[cell][lane][channel]."""
     cells, channels = len(out), len(shift)
     for cell in range(cells):
         enter_cell(n, seen, cell, shift, r.x[cell * channels : (cell + 1) * channels])
     for block in range(len(n.blocks)):
         run_rounded_block(n, r, block, cells)
     for cell in range(cells):
-        source, target = r.x[cell * channels :], out[cell]
-        for i in range(channels):
-            target[i * LANES + lane] = source[i]
+        copy_row(out[cell][lane * channels :], r.x[cell * channels : (cell + 1) * channels])

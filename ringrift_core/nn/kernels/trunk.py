@@ -2,31 +2,30 @@
 
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import layers as at
-from ringrift_core.nn.kernels.layers import FloatRows, Floats, Trunk, Work
+from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Trunk, Work
 from ringrift_core.nn.kernels.products import LANES, OUTPUTS, TILE, add_products
+from ringrift_core.nn.kernels.vectors import add_row, copy_row, maximise_row
 
 
 @kernel
 def enter_cell(n: Trunk, seen: Words, cell: int, shift: Floats, out: Floats) -> None:
     """The first layer for a cell of one position: the sum of the shift and the table rows of its fields."""
     cells = len(n.first) - 1
-    for i in range(len(out)):
-        out[i] = shift[i]
+    copy_row(out, shift)
     for field in range(len(n.fields)):
         value = min(seen[field * cells + cell], n.fields[field][1])
         if value >= n.fields[field][2]:
-            found = n.table[n.fields[field][0] + value]
-            for i in range(len(out)):
-                out[i] += found[i]
+            add_row(out, n.table[n.fields[field][0] + value])
 
 
 @kernel
 def rectify(x: FloatRows, active: FloatRows) -> None:
     """Copy x without its negative numbers; what is not a number stays so."""
     for cell in range(len(x)):
-        source, out = x[cell], active[cell]
-        for i in range(len(source)):
-            out[i] = 0.0 if source[i] < 0 else source[i]
+        out = active[cell]
+        copy_row(out, x[cell])  # a loop from one to the other would not use vectors where both are the same array
+        for i in range(len(out)):
+            out[i] = ZERO if out[i] < ZERO else out[i]
 
 
 @kernel
@@ -37,10 +36,8 @@ def pool(x: FloatRows, pooled: FloatRows) -> None:
         mean[i] = 0.0
         largest[i] = 0.0
     for cell in range(len(x)):
-        source = x[cell]
-        for i in range(len(mean)):
-            mean[i] += source[i]
-            largest[i] = source[i] if source[i] > largest[i] else largest[i]
+        add_row(mean, x[cell])
+        maximise_row(largest, x[cell])
     for i in range(len(mean)):
         mean[i] /= len(x)
 
@@ -59,7 +56,7 @@ def convolve(n: Trunk, x: FloatRows, matrix: int, shift: Floats, out: FloatRows,
     for cell in range(len(x)):
         target = out[cell]
         for i in range(len(shift)):
-            target[i] = shift[i] + (target[i] if adds else 0.0)
+            target[i] = shift[i] + (target[i] if adds else ZERO)
         for pair in range(n.first[cell], n.first[cell + 1]):
             place, tap = n.seen[pair][0], n.seen[pair][1]
             for part in range(channels // OUTPUTS):  # inside, so that the cell seen stays in the nearest cache
@@ -71,8 +68,7 @@ def convolve(n: Trunk, x: FloatRows, matrix: int, shift: Floats, out: FloatRows,
 def run_block(n: Trunk, block: int, w: Work, x: FloatRows, active: FloatRows, hidden: FloatRows) -> None:
     """Add to x what a block finds in `active`, which is x without its negative numbers."""
     matrices, bias = n.blocks[block], n.biases[2 * block]
-    for i in range(len(w.shift)):
-        w.shift[i] = bias[i]
+    copy_row(w.shift, bias)
     if matrices[at.POOL] != at.NONE:
         pool(active, w.pooled)
         add_matrix(n, w.pooled, 0, 2 * len(w.shift) // LANES, matrices[at.POOL], w.shift)

@@ -17,7 +17,9 @@ from ringrift_core.game.rules.kernel_folder import processor
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.cpu_net import CpuNet
 from ringrift_core.nn.growth import grown
+from ringrift_core.nn.kernel_weights import rounded_weights
 from ringrift_core.nn.net_evaluator import NetEvaluator, split
+from ringrift_core.nn.policies import policy_distance
 from ringrift_core.players.names import expert_net
 from tests.unit.nn.positions import encoded, random_net, random_positions
 
@@ -40,9 +42,31 @@ print(json.dumps([out[:, :CHANNELS].tolist(), (1 + shift + scale * sums).tolist(
 
 
 def rounding(conv, x):
+    whole, units, scales = (it[0] for it in rounded_weights(conv.weight.flatten(2)[None]))
+    x = x * scales[:, None, None]
     step = x.amax((1, 2, 3), keepdim=True) / 127
-    unit = conv.weight.abs().amax((1, 2, 3), keepdim=True) / 127
-    return F.conv2d((x / step).round() * step, (conv.weight / unit).round() * unit, conv.bias, padding=1)
+    weight = (whole * units[:, None, None]).view_as(conv.weight)
+    return F.conv2d((x / step).round() * step, weight, conv.bias, padding=1)
+
+
+def test_rounding_keeps_each_weight_and_the_sum_of_its_taps():
+    weights = torch.randn(3, 32, 32, 7, generator=torch.Generator().manual_seed(1))
+    whole, units, scales = rounded_weights(weights)
+    errors = whole - weights / units[:, :, None, None] / scales[:, None, :, None]
+    assert errors.abs().max() < 1
+    assert errors.sum(3).abs().max() < 0.501
+
+
+def test_a_channel_with_large_values_and_small_weights_costs_the_others_no_precision():
+    net, positions = load_checkpoint(expert_net(KEY), KEY).net, random_positions(str(KEY), 64, 30)
+    exact = NetEvaluator(net)
+    before = policy_distance(NetEvaluator(net, dtype=torch.int8), exact, positions)
+    with torch.no_grad():
+        block = net.blocks[0]
+        block.first.weight[:8] *= 256
+        block.first.bias[:8] *= 256
+        block.second.weight[:, :8] /= 256
+    assert policy_distance(NetEvaluator(net, dtype=torch.int8), exact, positions) == pytest.approx(before, rel=0.1)
 
 
 @pytest.mark.parametrize(

@@ -52,10 +52,10 @@ def test_a_net_that_int8_would_change_too_much_runs_in_fp32(monkeypatch):
     key = ConfigKey.parse("hex8_2p")
     net = load_checkpoint(expert_net(key), key).net
     assert make_evaluator(net, CPU).dtype == torch.int8
-    with torch.no_grad():  # the scale of one channel leaves the others no precision
+    with torch.no_grad():  # two large channels that cancel each other leave the others no precision
         for block in net.blocks:
-            block.first.bias[0] = 1000
-            block.second.weight[:, 0] = 0
+            block.first.bias[:2] = 1000
+            block.second.weight[:, 1] = -block.second.weight[:, 0]
     evaluator = make_evaluator(net, CPU)
     assert (evaluator.dtype, evaluator.batch, evaluator.traffic.positions) == (torch.float32, 64, 0)
 
