@@ -130,7 +130,8 @@ class JobHost:
             spec = spec.model_copy(update={"record": RecordSpec(folder=kept.games, bytes_max=bytes_max)})
         memory = await asyncio.to_thread(memory_share, job.kind, cores, settings, max(1, devices))
         if isinstance(spec, SelfplaySpec):
-            spec = spec.model_copy(update={"memory_bytes_max": memory.planned_bytes})
+            own = {"memory_bytes_max": memory.planned_bytes, "find_wins": settings.selfplay.find_wins}
+            spec = spec.model_copy(update=own)
             if settings.node.spot:
                 spec = spec.model_copy(update={"shard_seconds": SPOT_SHARD_S})
         folders = (kept.shards(job.game), kept.fetched_shards(job.game), kept.results(job.game), kept.job(job.id))

@@ -194,6 +194,13 @@ def selfplay(
         int | None, typer.Option(min=0, help="Simulations per fast search (default: a quarter of --sims).")
     ] = None,
     opening_max: Annotated[int, typer.Option(min=0, help="Each game starts with 0 to this many random decisions.")] = 6,
+    find_wins: Annotated[
+        bool | None,
+        typer.Option(
+            help="Check at each decision whether the player can win in this turn; square8 and hex8 only "
+            "(default: for nets with three or four players)."
+        ),
+    ] = None,
     opponent: Annotated[
         list[str] | None, typer.Option(help="MODEL=SHARE: play this share of the games against MODEL (repeatable).")
     ] = None,
@@ -228,6 +235,7 @@ def selfplay(
         "full_share": full_share,
         "cheap_sims": cheap_sims,
         "opening_max": opening_max,
+        "find_wins": find_wins,
         "slots": slots,
         "device": device,
         "deterministic": deterministic,
@@ -252,6 +260,9 @@ def train(
     ] = 0,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
     learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,
+    root_share: Annotated[
+        float | None, typer.Option(help="Weight of a position's own search value in its value target (default: 0.05).")
+    ] = None,
     passes: Annotated[float, typer.Option(help="Average number of times a position may be used in training.")] = 4.0,
     max_age_hours: Annotated[
         float, typer.Option(help="Refuse to train if the newest shard is older than this many hours (0: no limit).")
@@ -294,7 +305,7 @@ def train(
         "precision": precision,
         "device": device,
         "threads": threads or default_threads(processes),
-    }
+    } | ({} if root_share is None else {"root_share": root_share})
     raise typer.Exit(run(asked, seed=seed, processes=processes, as_json=as_json))
 
 

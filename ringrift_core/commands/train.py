@@ -27,7 +27,7 @@ def train(options: dict[str, Any], *, seed: int | None, processes: int, as_json:
         seed = begun.get("seed", secrets.randbits(SEED_BITS))
     options |= {"data": shard_folders(options["data"], str(options["game"]))}
     options["threads"] = min(processes * options["threads"], THREADS_MAX)  # a spec has those of all processes
-    # a run that is continued keeps what the command has no option for, even if the defaults have changed
+    # a run that is continued keeps what the command does not set, even if the defaults have changed
     kept = {name: begun[name] for name in ("ema", *Hyperparameters.model_fields) if name in begun.keys() - options}
     try:
         spec = TrainingSpec(**options, **kept, seed=seed)

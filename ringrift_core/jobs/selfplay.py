@@ -26,6 +26,7 @@ from ringrift_core.play.records import SeatRow
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.search.gumbel import SearchSettings
+from ringrift_core.search.winning_turn import can_find_wins
 from ringrift_core.selfplay.games_in_play import GamesInPlay, positions_per_game
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
@@ -107,6 +108,9 @@ def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
     """The selfplay settings from a spec; `by_net`: a net judges the positions."""
     cheap, share = spec.searches
     considered = max(2, min(CONSIDERED_MAX, spec.sims // 2))
+    key = ConfigKey.parse(spec.game)
+    pays_off = by_net and key.players > 2  # docs/measurements.md
+    find_wins = pays_off if spec.find_wins is None else spec.find_wins
     return SelfplaySettings(
         sims=spec.sims,
         cheap_sims=cheap,
@@ -115,6 +119,7 @@ def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
         drawn_decisions=spec.drawn_decisions,
         opponent_shares=tuple(opponent.share for opponent in spec.opponents),
         search=SearchSettings(considered, value_weight=NET_VALUE_WEIGHT) if by_net else SearchSettings(),
+        find_wins=find_wins and can_find_wins(key),
     )
 
 

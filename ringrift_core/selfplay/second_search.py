@@ -17,11 +17,12 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.game.batch import Uint16Array
+from ringrift_core.game.batch import GameBatch, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.search.winning_turn import can_find_wins, with_wins
 from ringrift_core.selfplay.columns import IntArray, offsets_of, quantised, restored
 from ringrift_core.selfplay.played_game import OPENING
 from ringrift_core.selfplay.samples import Samples
@@ -103,6 +104,8 @@ class _Searched:
         search, slots = GumbelSearch(Board.of(key.board_type), key.players, count, settings), np.arange(count)
         search.begin(slots, rows.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(judge, slots)
+        if shard.manifest.head.search.get("find_wins") and can_find_wins(key):
+            roots = with_wins(roots, GameBatch(search.board, GameBatch.start(key, 1).variant, rows.states), slots)
         packed = np.concatenate([quantised(roots.target[a:b]) for a, b in pairwise(rows.offsets)])
         values = np.take_along_axis(roots.values, rows.agents, 1)
         return _Searched(rows, restored(packed, rows.offsets), values, roots.best, roots.drawn, drawn_decisions)

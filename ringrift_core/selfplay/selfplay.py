@@ -18,6 +18,7 @@ from ringrift_core.play.game_watch import GameWatch
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.findings import findings_at
 from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
+from ringrift_core.search.winning_turn import with_wins
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, Ending, PlayedGame
 from ringrift_core.selfplay.unfinished import no_ending, replayed
 
@@ -35,6 +36,7 @@ class SelfplaySettings:
     drawn_decisions: int = 20  # after the opening this many decisions are sampled from the policy target
     opponent_shares: tuple[float, ...] = ()  # shares of the games against players 1, 2, ... of the table
     search: SearchSettings = field(default_factory=SearchSettings)
+    find_wins: bool = False  # try all ways to finish a turn, and play one that wins
 
     def __post_init__(self) -> None:
         """RulesError when a value is out of range."""
@@ -274,6 +276,8 @@ class Selfplay:
         if not len(slots):
             return
         roots = self.search.roots(slots)
+        if self._settings.find_wins:
+            roots = with_wins(roots, self._batch, slots)
         if self._watch is not None and slots[0] == 0:
             self._watch.searched(findings_at(self.search, roots, 0, 0))
         chosen = np.array(self._choose([self._game(slot) for slot in slots.tolist()], roots, learner=learner))

@@ -8,11 +8,12 @@ import sys
 
 import numpy as np
 
-from ringrift_core.game import Board
+from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.phases import list_legal
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 from ringrift_core.search.kernels import simulate
+from ringrift_core.search.winning_turn import winning_decisions
 from tests.property.random_games import guard_kernels
 from tests.unit.search.judges import HashJudge, late_states, middle_states
 
@@ -21,6 +22,7 @@ def results() -> dict[str, object]:
     """Visits, targets and counters; edges grow on the way and the cache is crowded."""
     visits: list[int] = []
     targets: list[float] = []
+    wins: list[bool] = []
     forced = 0
     for key in ("hex8_2p", "square8_3p"):
         states = np.concatenate([middle_states(key, 2, 3, 30), late_states(key, 2, 8)])
@@ -32,7 +34,8 @@ def results() -> dict[str, object]:
             visits += roots.visits.tolist()
             targets += roots.target.tolist()
         forced += search.counters.forced
-    return {"compiled": jit.COMPILED, "visits": visits, "targets": targets, "forced": forced}
+        wins += winning_decisions(GameBatch(search.board, GameBatch.start(key, 1).variant, states), slots[2:]).tolist()
+    return {"compiled": jit.COMPILED, "visits": visits, "targets": targets, "forced": forced, "wins": wins}
 
 
 if __name__ == "__main__":

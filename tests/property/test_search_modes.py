@@ -30,6 +30,7 @@ def test_every_mode_finds_the_same(compiled, arguments, environment):
     other = run_elsewhere("search_results", *arguments, **environment)
     assert other["compiled"] == (not arguments)
     assert other["visits"] == compiled["visits"]
+    assert other["wins"] == compiled["wins"]
     assert other["targets"] == pytest.approx(compiled["targets"], rel=1e-4, abs=1e-7)
     assert other["forced"] == compiled["forced"] == 0
 

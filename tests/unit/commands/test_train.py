@@ -6,7 +6,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
+from p2p.cli.main import app
 from ringrift_core.commands import bench_train as bench
 from ringrift_core.commands import bench_ways
 from ringrift_core.commands import train as command
@@ -101,6 +103,14 @@ def test_a_run_that_goes_on_has_the_seed_that_it_began_with(tmp_path, workers, c
     (tmp_path / "run" / "run.json").write_text("{")
     with pytest.raises(StorageError, match="choose another folder"):
         train(asked(tmp_path), seed=None, processes=1, as_json=False)
+
+
+@pytest.mark.parametrize(("options", "expected"), [([], 0.3), (["--root-share", "0"], 0)])
+def test_a_run_keeps_its_root_share_unless_one_is_given(tmp_path, workers, options, expected):
+    (tmp_path / "run.json").write_text('{"spec": {"seed": 1, "root_share": 0.3}}')
+    words = ["train", str(tmp_path), "--game", KEY, "--size", "nano", "--out", str(tmp_path), *options]
+    assert CliRunner().invoke(app, words).exit_code == 0
+    assert workers.last[0][0].root_share == expected
 
 
 def test_a_new_run_draws_a_seed(tmp_path, workers, capsys):

@@ -81,6 +81,14 @@ def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path)
     assert "its moves do not match" in Suspicion().accuses(comparison)
 
 
+def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path):
+    settings = replace(SETTINGS, find_wins=True)
+    shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=4 * GAMES)
+    undeclared = Shard(replace(shard.manifest, head=HEAD), shard.columns)
+    assert max(shares(found(shard))) < Suspicion().share < min(shares(found(undeclared)))
+    assert Suspicion().accuses(found(played(tmp_path, UniformEvaluator(), settings=settings, games=4 * GAMES)))
+
+
 def test_who_searches_with_another_net_is_found(tmp_path):
     assert "its net" in Suspicion().accuses(found(played(tmp_path, UniformEvaluator())))
 
