@@ -41,15 +41,15 @@ BUILT_IN_PLAYERS = {  # the weakest first
 }
 EXPERT = "expert"  # a trained net that comes with RingRift, for every game
 EXPERT_ELOS = {  # docs/measurements.md
-    "square8_2p": 2020,
+    "square8_2p": 1950,
     "square8_3p": 1510,
     "square8_4p": 1510,
     "square19_2p": 1950,
     "square19_3p": 1480,
     "square19_4p": 1540,
     "hex8_2p": 2090,
-    "hex8_3p": 1560,
-    "hex8_4p": 1520,
+    "hex8_3p": 1610,
+    "hex8_4p": 1610,
     "hexagonal_2p": 1950,
     "hexagonal_3p": 1480,
     "hexagonal_4p": 1670,

@@ -41,7 +41,7 @@ def test_they_have_no_search():
 
 
 SMALLER = {"square19_4p": "square8_4p", "hexagonal_4p": "hex8_4p"}  # a few games of four players prove nothing
-OPENINGS = {"hex8_4p": 300}  # this policy is so near the limit that fewer games would leave the result to chance
+OPENINGS = {"hex8_4p": 300}  # with four players, fewer games would leave the result to chance
 
 
 @pytest.mark.parametrize("game", EXPERT_ELOS)
