@@ -172,6 +172,15 @@ def warmup(
         kernel_cache.warmup(typer.echo)
 
 
+FindWinsOption = Annotated[
+    bool | None,
+    typer.Option(
+        help="Check at each decision whether the player can win in this turn; square8 and hex8 only "
+        "(default: for nets with three or four players)."
+    ),
+]
+
+
 @app.command()
 def selfplay(
     game: GameOption = None,
@@ -194,13 +203,7 @@ def selfplay(
         int | None, typer.Option(min=0, help="Simulations per fast search (default: a quarter of --sims).")
     ] = None,
     opening_max: Annotated[int, typer.Option(min=0, help="Each game starts with 0 to this many random decisions.")] = 6,
-    find_wins: Annotated[
-        bool | None,
-        typer.Option(
-            help="Check at each decision whether the player can win in this turn; square8 and hex8 only "
-            "(default: for nets with three or four players)."
-        ),
-    ] = None,
+    find_wins: FindWinsOption = None,
     opponent: Annotated[
         list[str] | None, typer.Option(help="MODEL=SHARE: play this share of the games against MODEL (repeatable).")
     ] = None,
@@ -260,9 +263,7 @@ def train(
     ] = 0,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
     learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,
-    root_share: Annotated[
-        float | None, typer.Option(help="Weight of a position's own search value in its value target (default: 0.05).")
-    ] = None,
+    root_share: Annotated[float | None, typer.Option(help="Search weight in value targets (default: 0.05).")] = None,
     passes: Annotated[float, typer.Option(help="Average number of times a position may be used in training.")] = 4.0,
     max_age_hours: Annotated[
         float, typer.Option(help="Refuse to train if the newest shard is older than this many hours (0: no limit).")
@@ -277,10 +278,7 @@ def train(
     ] = 1,
     threads: Annotated[
         int | None,
-        typer.Option(
-            min=1,
-            help="Maximum threads per process; fewer are used where that is faster (default: half of the cores).",
-        ),
+        typer.Option(min=1, help="Maximum threads per process; fewer where faster (default: half of the cores)."),
     ] = None,
     seed: Annotated[int | None, typer.Option(min=0, max=SEED_MAX, help="Seed (default: a new one).")] = None,
     as_json: JsonOption = False,

@@ -41,7 +41,7 @@ def test_they_have_no_search():
 
 
 SMALLER = {"square19_4p": "square8_4p", "hexagonal_4p": "hex8_4p"}  # a few games of four players prove nothing
-OPENINGS = {"hex8_4p": 300}  # with four players, fewer games would leave the result to chance
+OPENINGS = {"hex8_3p": 300, "hex8_4p": 300}  # fewer games would leave these results to chance
 
 
 @pytest.mark.parametrize("game", EXPERT_ELOS)
