@@ -218,10 +218,7 @@ def selfplay(
         str, typer.Option(help="cpu, cuda (the processes are spread over all GPUs), cuda:1 (one GPU) or auto.")
     ] = "auto",
     deterministic: Annotated[
-        bool,
-        typer.Option(
-            help="Make the shards reproducible: fp32, a fixed number of games per shard, one process by default."
-        ),
+        bool, typer.Option(help="Make the shards reproducible: fp32, fixed games per shard, one process by default.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
