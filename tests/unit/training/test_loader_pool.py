@@ -1,6 +1,7 @@
 """Loaders: the batches of one process, however many there are; how they end, and what a dead one is said to be."""
 
 import fcntl
+import gc
 import os
 import signal
 import subprocess
@@ -64,6 +65,13 @@ def data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for seed in (1, 2, 3):
         shard(tmp_path / "data", games(count=16, seed=seed), hour=seed)
     return tmp_path / "data"
+
+
+@pytest.fixture
+def children():
+    """Lists the child processes that began during the test; earlier tests may have left others."""
+    earlier = psutil.Process().children()
+    return lambda: [it for it in psutil.Process().children() if it not in earlier]
 
 
 def taken(stream: SampleStream, loaders: int, count: int, rank: Rank = ALONE) -> list[tuple[Cursor, Batch]]:
@@ -154,42 +162,43 @@ def test_a_loader_that_dies_is_an_error_with_its_cause(tmp_path, monkeypatch, pr
         taken(stream_of(tmp_path), 2, 1)
 
 
-def test_a_loader_that_is_killed_on_the_way_is_noticed(data):
+def test_a_loader_that_is_killed_on_the_way_is_noticed(data, children):
     stream, builder = stream_of(data), BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with feed(stream, builder, ALONE, STEP, 2) as batches:
         next(batches)
-        for it in psutil.Process().children():
+        for it in children():
             it.kill()
         with pytest.raises(TrainingError, match="killed by SIGKILL"):
             list(islice(batches, 2000))
 
 
-def test_no_loader_and_no_descriptor_is_left(data):
+def test_no_loader_and_no_descriptor_is_left(data, children):
+    gc.collect()  # or files of earlier tests may be closed during this one
     before = len(os.listdir("/proc/self/fd"))
     taken(stream_of(data), 3, 2)
-    assert psutil.Process().children() == []
+    assert children() == []
     assert len(os.listdir("/proc/self/fd")) == before
 
 
 def test_loaders_end_with_a_training_that_is_killed(tmp_path):
     shard(tmp_path)
-    shared = set(os.listdir("/dev/shm"))
     with subprocess.Popen([sys.executable, "-c", TRAINING, tmp_path], stdout=subprocess.PIPE, text=True) as run:
         assert run.stdout is not None
         loaders = [psutil.Process(int(pid)) for pid in run.stdout.readline().split()]
         assert len(loaders) == 2
-        assert set(os.listdir("/dev/shm")) <= shared
+        mapped = {Path(it.path) for loader in loaders for it in loader.memory_maps()}
+        assert mapped.isdisjoint(Path("/dev/shm").iterdir()), "these files would outlive the training"
         run.send_signal(signal.SIGKILL)
     _, alive = psutil.wait_procs(loaders, timeout=20)
     assert [it for it in alive if it.status() != psutil.STATUS_ZOMBIE] == []
 
 
-def test_loaders_are_small_and_get_no_signal_for_the_group_of_the_training(data):
+def test_loaders_are_small_and_get_no_signal_for_the_group_of_the_training(data, children):
     """Such a signal asks the training to save, for which it finishes a step. Importing torch takes 200 MB and more."""
     builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with feed(stream_of(data), builder, ALONE, STEP, 1) as batches:
         next(batches)
-        (loader,) = psutil.Process().children()
+        (loader,) = children()
         assert os.getpgid(loader.pid) != os.getpgid(0)
         assert not any("libtorch" in it.path for it in loader.memory_maps())
 
