@@ -12,7 +12,7 @@ from pydantic_core import PydanticUndefined
 from config.environment import ConfigError, for_message
 from config.older_sections import OLDER_SECTIONS
 from config.schema import ALIASES, CONFIGURATIONS, Settings
-from config.sections import Section
+from config.section_base import Section
 
 SIMILAR = 0.75  # similarity from which on an unknown path counts as misspelt; 1 is equality
 NUMBERS = {"integer": "a whole number", "number": "a number"}

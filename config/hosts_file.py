@@ -8,7 +8,8 @@ from typing import Annotated
 from pydantic import Field, ValidationError
 
 from config.environment import ConfigError, for_message
-from config.sections import NODE_NAME, Section
+from config.node_section import NODE_NAME
+from config.section_base import Section
 from config.yaml_file import Entry, read_yaml
 
 HOSTS = "hosts"

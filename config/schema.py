@@ -4,7 +4,9 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
+from config.node_section import NodeSettings
 from config.rental import RentalSettings
+from config.section_base import Section, as_list
 from config.sections import (
     CurriculumSettings,
     EvaluationSettings,
@@ -12,17 +14,14 @@ from config.sections import (
     JobSettings,
     LogSettings,
     MonitoringSettings,
-    NodeSettings,
     NotifySettings,
     PromotionSettings,
     RollbackSettings,
     SafetySettings,
     SchedulerSettings,
-    Section,
     SelfplaySettings,
     SlurmSettings,
     TrainingSettings,
-    as_list,
 )
 
 BOARD_TYPES = ("square8", "hex8", "square19", "hexagonal")

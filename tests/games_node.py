@@ -11,8 +11,8 @@ from typing import Any
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from p2p.api.access import access_of
 from p2p.api.node_api import node_app
 from p2p.api.request_metrics import RequestMetrics

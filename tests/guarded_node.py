@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.api.access import names_of
 from p2p.api.forms import EmptyForm
 from p2p.api.guard import PRINCIPAL, SENDER, Gate, guard

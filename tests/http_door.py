@@ -10,8 +10,8 @@ from types import SimpleNamespace
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.cluster.sightings import NOTHING, Seen
 from managers.deciders.decision import Wait
 from managers.deciders.room import NodeCapacity

@@ -1,7 +1,7 @@
 """Statuses of a cluster as a test wants them, without a cluster."""
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.report.status import Sight, status_of
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, Status
 from tests.commanded import GAME, alone, digest

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from config.environment import ConfigError
-from config.sections import NodeSettings, host_name
+from config.node_section import NodeSettings, host_name
 from p2p.api.guard import Gate
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import ADMIN_VARIABLE, Credentials, load_credentials

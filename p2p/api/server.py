@@ -16,7 +16,7 @@ from pathlib import Path
 
 from aiohttp import web
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.api.access import Access
 from p2p.api.event_stream import EventStreams
 from p2p.api.guard import Gate

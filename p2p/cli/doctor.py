@@ -116,8 +116,8 @@ def load_settings(
     from pydantic import ValidationError
 
     from config.environment import ConfigError
+    from config.node_section import NodeSettings
     from config.schema import Settings
-    from config.sections import NodeSettings
     from p2p.doctor.facts import SettingsFacts
 
     overrides: dict[str, Plain] = {} if data_dir is None else {"node.data_dir": str(data_dir)}

@@ -13,7 +13,7 @@ from p2p.cli.options import ProfileOption, SetOption
 
 if TYPE_CHECKING:
     from config.loading import Loaded
-    from config.sections import NodeSettings
+    from config.node_section import NodeSettings
     from config.yaml_file import Plain
     from p2p.local_cluster.nodes import ClusterOrder, ClusterResult
     from p2p.local_cluster.plan import NodePlan, SharedOptions

@@ -17,7 +17,7 @@ BODIES, NO_OP, MEMBERSHIP = b"\x00", b"\x01", b"\x02"  # as in pysyncobj.syncobj
 BODY_BYTES_MAX = (1 << 20) + 16  # a command of the cluster's state and the tag of its proposer
 ENTRY_BYTES_MAX = 4 << 20
 INTEGER_MAX = (1 << 63) - 1
-NODE = re.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")  # as config.sections.NODE_NAME, whose import would load pydantic
+NODE = re.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")  # as NODE_NAME in config, whose import would load pydantic
 
 
 @dataclass(frozen=True, slots=True)

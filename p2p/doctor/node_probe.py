@@ -13,8 +13,8 @@ from pathlib import Path
 import psutil
 from pydantic import ValidationError
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.log.log_files import LOCK
 from managers.report.gpu_findings import gpu_words
 from managers.report.status_records import Status

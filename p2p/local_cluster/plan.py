@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from config.environment import PORT_MAX, ConfigError
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 
 NODES_MAX = 64
 THREADS_MAX = 256  # of a training run, the limit of the setting

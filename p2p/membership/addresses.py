@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from config.environment import rented_address
-from config.sections import NodeSettings, host_name
+from config.node_section import NodeSettings, host_name
 from managers.state.members import Member
 
 ANY = frozenset({"0.0.0.0", "::"})  # noqa: S104 - every address of the machine; nothing listens here

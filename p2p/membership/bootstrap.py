@@ -23,7 +23,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from config.sections import NODE_NAME, PEERS_MAX
+from config.node_section import NODE_NAME, PEERS_MAX
 from managers.state.record import Address, ClusterId, StateRecord
 
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from pydantic import ValidationError
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from managers.state.ports import StateSource
 from p2p.consensus.following import Calls
 from p2p.membership.addresses import names_of

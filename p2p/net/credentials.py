@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from config.environment import ConfigError, secret_of, without_decoration
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from config.text_file import read_text
 from p2p.net.principals import Principal, always
 from p2p.net.private_file import read_private

@@ -16,7 +16,7 @@ from typing import NamedTuple, Protocol
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from config.sections import NODE_NAME
+from config.node_section import NODE_NAME
 from p2p.net.node_key import SIGNATURE_BYTES, NodeKey, decode_base64url, encode_base64url, verify
 from p2p.net.principals import Principal
 from p2p.net.refusal import Refusal

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from managers.cluster.own_record import OwnRecord, join_of
 from managers.cluster.versions import PRESENT
 from managers.runtime.gpu_probe import own_probe

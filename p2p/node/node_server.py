@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from managers.events.outcomes import OutcomeLine
 from managers.jobs.move_workers import MoveWorkers
 from managers.jobs.play_process import play_process

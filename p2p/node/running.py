@@ -17,8 +17,8 @@ from typing import TypeVar
 from config.catalog import catalog, value_at
 from config.environment import process_environment
 from config.loading import DEFAULT
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.local_node import LocalNode
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.state.commands import Join

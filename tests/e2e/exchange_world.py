@@ -9,8 +9,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import ExchangeSettings, NodeSettings
+from config.sections import ExchangeSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import CountData
 from p2p.api.new_shards_api import new_shards_handlers

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import JobSettings, NodeSettings
+from config.sections import JobSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import JobStatus
 from p2p.backup.restore import restore

@@ -9,7 +9,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from managers.cluster.versions import PRESENT, PROTOCOL
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import Found, Join

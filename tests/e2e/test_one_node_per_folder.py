@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.log.log_files import InUseError
 from p2p.node.data_folder import opened_state
 from tests.tidy import ROOT
@@ -21,7 +21,7 @@ HOLDER = """
 import asyncio, subprocess, sys
 from pathlib import Path
 from config.schema import Settings
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.node.data_folder import opened_state
 
 async def main():

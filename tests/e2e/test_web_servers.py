@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from config.environment import ConfigError
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.api.access import access_of
 from tests.guarded_node import ADMIN_TOKEN, bearer, guarded_node, tokens
 from tests.ports import free_ports

@@ -11,8 +11,8 @@ from contextlib import asynccontextmanager
 from types import FrameType, SimpleNamespace
 from typing import Any
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.cluster.membership import Membership
 from managers.cluster.sightings import capacities
 from managers.cluster.silence import NoGossip

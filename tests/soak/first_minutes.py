@@ -24,7 +24,7 @@ from pathlib import Path
 
 import aiohttp
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.local_cluster.plan import plan_of
 from tests.browser.chromium import Page, chromium
 from tests.ports import free_port

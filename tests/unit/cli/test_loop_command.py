@@ -7,8 +7,8 @@ import pytest
 from typer.testing import CliRunner
 
 from config.environment import ConfigError
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from p2p.cli.loop import games_of, ordered
 from p2p.cli.main import app
 from p2p.node.data_folder import named_as_before, opened_state

@@ -6,8 +6,8 @@ import threading
 
 from rich.console import Console
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.deciders.decision import Wait
 from managers.events.outcomes import OutcomeLine
 from managers.jobs.job_progress import JobProgress

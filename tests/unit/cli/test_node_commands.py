@@ -9,8 +9,8 @@ from pydantic import BaseModel
 from typer.testing import CliRunner
 
 from config.environment import ConfigError
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.cluster.machine_records import GpuRow, Versions
 from managers.report.cause import Cause
 from managers.report.model_rows import ModelRow

@@ -10,8 +10,9 @@ import pytest
 from aiohttp import web
 from typer.testing import CliRunner
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings, PromotionSettings
+from config.sections import PromotionSettings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher

@@ -8,8 +8,8 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from p2p.cli import report as command
 from p2p.cli.report import refuse_file, report
 from p2p.cli.report_answers import Recorder, record_views

@@ -7,7 +7,7 @@ import pytest
 from cryptography import x509
 
 from config.environment import ConfigError
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.cli.up import last_words, left_over, locked_for_cluster, make_token, prepare_tls, refuse_taken, refuse_tls
 from p2p.local_cluster.cluster_view import LocalClusterView
 from p2p.local_cluster.nodes import ClusterResult

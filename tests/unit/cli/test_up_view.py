@@ -7,8 +7,8 @@ from pathlib import Path
 
 from rich.console import Console
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import Seen
 from managers.events.outcomes import OutcomeLine

@@ -20,7 +20,7 @@ from config.environment import (
     promotion_rates,
     value_of,
 )
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 
 
 def test_the_cache_folder_can_be_chosen(monkeypatch: pytest.MonkeyPatch):

@@ -5,7 +5,7 @@ from pydantic import ValidationError
 
 from config.environment import ConfigError
 from config.loading import load
-from config.sections import PEERS_MAX, NodeSettings
+from config.node_section import PEERS_MAX, NodeSettings
 
 
 def test_a_node_listens_on_loopback_and_is_a_cluster_of_one():

@@ -6,6 +6,7 @@ import pytest
 from pydantic import ValidationError
 
 from config.catalog import catalog, sections, yaml_text
+from config.node_section import host_name
 from config.older_sections import OLDER_SECTIONS
 from config.schema import ALIASES, BOARD_TYPES, Settings
 from config.sections import (
@@ -17,7 +18,6 @@ from config.sections import (
     ScoreWeights,
     SelfplaySettings,
     TrainingSettings,
-    host_name,
 )
 from ringrift_core.evaluation.gauntlet import GauntletSettings
 from ringrift_core.evaluation.thresholds import DOCUMENTED

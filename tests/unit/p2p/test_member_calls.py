@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.state.commands import Body, Found, Join, Leave, SetVoters, TakeRole
 from managers.state.members import LEADER
 from p2p.api.access import access_of

@@ -4,8 +4,8 @@ import asyncio
 import time
 from pathlib import Path
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.cluster.own_record import OwnRecord
 from managers.events.event_journal import LAST
 from managers.events.event_router import EventRouter

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.cluster.machine_records import GPUS_MAX, NodeGpus
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.sightings import NodeReport, Seen

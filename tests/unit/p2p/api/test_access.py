@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from config.environment import ConfigError
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.api.access import access_of
 from p2p.net.origin import host_of
 

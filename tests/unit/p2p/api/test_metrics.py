@@ -2,8 +2,8 @@
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.report.advice import troubles_of
 from managers.report.status import Sight, status_of
 from managers.report.status_records import Status

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.api.server import listening
 from p2p.net import node_socket
 from p2p.net.errors import RequestError

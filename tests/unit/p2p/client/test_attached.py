@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import p2p.client
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.api.server import listening
 from p2p.client import NodeUnreachable, RollbackManager, attach, detach
 from p2p.client.attached import attached

@@ -11,7 +11,7 @@ from pysyncobj import journal, serializer, syncobj
 from pysyncobj.config import FAIL_REASON, SERIALIZER_STATE, SyncObjConf
 from pysyncobj.version import VERSION
 
-from config.sections import NODE_NAME
+from config.node_section import NODE_NAME
 from p2p.consensus import core, substitutes
 from p2p.consensus.codec import NODE
 from p2p.consensus.core import Core

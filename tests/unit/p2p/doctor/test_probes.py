@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import LOCK, DiskFiles
 from managers.report.status import status_of

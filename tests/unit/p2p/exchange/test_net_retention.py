@@ -8,8 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import ExchangeSettings, NodeSettings
+from config.sections import ExchangeSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Enqueue
 from managers.state.tasks import SelfplayTask

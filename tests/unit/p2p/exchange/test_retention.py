@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.files.ref import Ref
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder

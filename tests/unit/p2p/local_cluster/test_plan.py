@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from config.environment import PORT_MAX, ConfigError
 from config.loading import load, parse_override
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from p2p.local_cluster.plan import NodePlan, SharedOptions, arguments_of, assigned, plan_of
 
 NODE = NodeSettings(data_dir=Path("/data/c"))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from managers.runtime.service import Beat, Service
 from p2p.local_cluster.nodes import ClusterOrder, ClusterResult, LocalCluster
 from p2p.local_cluster.plan import plan_of

@@ -2,7 +2,7 @@
 
 import pytest
 
-from config.sections import NodeSettings, host_name
+from config.node_section import NodeSettings, host_name
 from p2p.membership.addresses import names_of, own_addresses, published, raft_address
 
 IP, OTHER = "198.51.100.11:8770", "10.0.0.1:8770"

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace
 
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from managers.state.commands import Join
 from p2p.membership.reach import Reached, ReachForm
 from p2p.membership.whereabouts import CERTAIN, SURE_LOOKS, Whereabouts

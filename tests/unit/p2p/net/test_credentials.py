@@ -7,7 +7,7 @@ import pytest
 
 from config.environment import SECRETS, ConfigError, overridden, secret_of
 from config.loading import load
-from config.sections import NodeSettings
+from config.node_section import NodeSettings
 from managers.jobs.job_environment import job_environment
 from managers.state.ports import Order
 from p2p.net.credentials import Credentials, Token, bearer_of, load_credentials

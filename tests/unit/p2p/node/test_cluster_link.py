@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from p2p.consensus.effects import RaftRole, VoterStatus

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 import p2p.client
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.events.outcomes import OutcomeLine
 from managers.report.status_records import Status
 from managers.state.commands import Promote

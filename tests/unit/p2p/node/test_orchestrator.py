@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.pipeline import REQUESTS
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from config.node_section import NodeSettings
 from config.rental import MachineRequest, RentalPlan, RentalSettings
 from config.schema import Settings
-from config.sections import NodeSettings
 from managers.rental.costs import BudgetForm
 from managers.rental.ledger import Ledger
 from managers.state.cluster_role import LEASE_S
