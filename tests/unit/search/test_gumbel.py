@@ -1,8 +1,8 @@
 """GumbelSearch: what does not change a result, what is counted, what is refused, and the edges of float arithmetic."""
 
 import itertools
-import multiprocessing
-from concurrent.futures import ProcessPoolExecutor
+import subprocess
+import sys
 from typing import Any
 
 import numpy as np
@@ -283,11 +283,12 @@ def memory_of_halves(states, slots):
     return np.diff(resident)
 
 
-def test_only_slots_with_a_search_take_memory(states):
+def test_only_slots_with_a_search_take_memory(states, tmp_path):
     """As many more of them take as much again. In a new process: this one reuses what earlier tests have freed."""
     slots = 4000
-    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
-        first, second = pool.submit(memory_of_halves, states, slots).result()
+    np.save(file := tmp_path / "states.npy", states)
+    program = f"from tests.unit.search.test_gumbel import *; print(*memory_of_halves(np.load(sys.argv[1]), {slots}))"
+    first, second = map(int, subprocess.check_output([sys.executable, "-c", program, file], timeout=300).split())
     assert 0.5 * first < second < 2 * first
     assert second > slots // 2 * 17 * states.shape[1] * 2, "the states alone"
 
