@@ -5,13 +5,7 @@ import re
 from pathlib import Path
 from typing import Annotated, Self
 
-from pydantic import (
-    AfterValidator,
-    BeforeValidator,
-    Field,
-    ValidationInfo,
-    model_validator,
-)
+from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic.config import JsonDict
 
 from config.addresses import NODE_PORT, addresses_of, as_address, as_listening_host, as_public_url

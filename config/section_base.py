@@ -1,9 +1,6 @@
 """Defines what all sections of the settings share."""
 
-from pydantic import (
-    BaseModel,
-    ConfigDict,
-)
+from pydantic import BaseModel, ConfigDict
 
 from config.addresses import parts_of
 
