@@ -42,7 +42,7 @@ BUILT_IN_PLAYERS = {  # the weakest first
 EXPERT = "expert"  # a trained net that comes with RingRift, for every game
 EXPERT_ELOS = {  # docs/measurements.md
     "square8_2p": 1950,
-    "square8_3p": 1510,
+    "square8_3p": 1560,
     "square8_4p": 1510,
     "square19_2p": 1950,
     "square19_3p": 1480,
