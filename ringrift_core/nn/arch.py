@@ -14,7 +14,7 @@ class Arch:
 
     name: str
     blocks: int
-    channels: int
+    channels: int  # a multiple of 32: the int8 kernels compute so many at once, and check no bounds
 
 
 ARCHS = {
