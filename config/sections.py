@@ -61,10 +61,10 @@ class SelfplaySettings(Section):
         le=100_000,
         description="decisions per game that are sampled from the search result; after those, the best move is played",
     )
-    find_wins: bool | None = Field(
-        default=None,
+    find_wins: bool = Field(
+        default=False,
         description="on square8 and hex8, this node's selfplay checks at each decision whether the player can win in "
-        "this turn; null: for nets with three or four players",
+        "this turn",
     )
     minutes_per_job: float = Field(default=10, gt=0, le=1440, description="length of a job")
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")

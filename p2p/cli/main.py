@@ -173,11 +173,7 @@ def warmup(
 
 
 FindWinsOption = Annotated[
-    bool | None,
-    typer.Option(
-        help="Check at each decision whether the player can win in this turn; square8 and hex8 only "
-        "(default: for nets with three or four players)."
-    ),
+    bool, typer.Option(help="Check at each decision whether the player can win in this turn; square8 and hex8 only.")
 ]
 
 
@@ -203,7 +199,7 @@ def selfplay(
         int | None, typer.Option(min=0, help="Simulations per fast search (default: a quarter of --sims).")
     ] = None,
     opening_max: Annotated[int, typer.Option(min=0, help="Each game starts with 0 to this many random decisions.")] = 6,
-    find_wins: FindWinsOption = None,
+    find_wins: FindWinsOption = False,
     opponent: Annotated[
         list[str] | None, typer.Option(help="MODEL=SHARE: play this share of the games against MODEL (repeatable).")
     ] = None,

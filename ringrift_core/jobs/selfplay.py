@@ -108,9 +108,6 @@ def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
     """The selfplay settings from a spec; `by_net`: a net judges the positions."""
     cheap, share = spec.searches
     considered = max(2, min(CONSIDERED_MAX, spec.sims // 2))
-    key = ConfigKey.parse(spec.game)
-    pays_off = by_net and key.players > 2  # docs/measurements.md
-    find_wins = pays_off if spec.find_wins is None else spec.find_wins
     return SelfplaySettings(
         sims=spec.sims,
         cheap_sims=cheap,
@@ -119,7 +116,7 @@ def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
         drawn_decisions=spec.drawn_decisions,
         opponent_shares=tuple(opponent.share for opponent in spec.opponents),
         search=SearchSettings(considered, value_weight=NET_VALUE_WEIGHT) if by_net else SearchSettings(),
-        find_wins=find_wins and can_find_wins(key),
+        find_wins=spec.find_wins and can_find_wins(ConfigKey.parse(spec.game)),
     )
 
 

@@ -82,7 +82,7 @@ class SelfplaySpec(Spec):
     full_share: Annotated[float, Field(gt=0, le=1)] | None = None  # None: 1 below 32 simulations, else 0.3
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Annotated[int, Field(ge=0)] = 20
-    find_wins: bool | None = None  # on small boards; None: if a net plays, with three or four players
+    find_wins: bool = False  # has no effect on the large boards
     opponents: tuple[OpponentSpec, ...] = ()
     slots: Annotated[int, Field(ge=1, le=65_536)] | None = None  # games at once; None: the model's best batch
     memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # to choose `slots` by; None: no limit

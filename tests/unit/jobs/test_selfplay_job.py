@@ -66,19 +66,18 @@ def test_nets_search_with_other_settings_than_the_heuristic_and_the_shard_has_th
 
 
 @pytest.mark.parametrize(
-    ("game", "by_net", "asked", "expected"),
+    ("game", "asked", "expected"),
     [
-        ("hex8_3p", True, None, True),
-        ("square8_4p", True, None, True),
-        ("hex8_3p", True, False, False),
-        ("hex8_3p", False, None, False),
-        ("hex8_2p", True, None, False),
-        ("hex8_2p", False, True, True),
-        ("square19_3p", True, True, False),
+        ("hex8_3p", {}, False),
+        ("hex8_2p", {}, False),
+        ("hex8_2p", {"find_wins": True}, True),
+        ("square8_4p", {"find_wins": True}, True),
+        ("square19_3p", {"find_wins": True}, False),
     ],
 )
+@pytest.mark.parametrize("by_net", [False, True])
 def test_which_selfplay_looks_for_wins(tmp_path: Path, game, by_net, asked, expected):
-    assert settings_of(spec(tmp_path, game=game, find_wins=asked), by_net=by_net).find_wins is expected
+    assert settings_of(spec(tmp_path, game=game, **asked), by_net=by_net).find_wins is expected
 
 
 def test_openings_are_random_and_everything_else_is_searched(tmp_path: Path):
