@@ -27,9 +27,10 @@ def test_nets_keep_coming_rows_are_used_and_gpus_are_busy(gpus, least):
     assert gpus == 0 or found.lost <= 0.03
 
 
-def test_more_machines_make_stronger_nets():
-    strengths = [after(gpus, HOURS).elo for gpus in (0, 1, 10, 100)]
+def test_more_machines_never_make_weaker_nets_and_a_hundred_times_as_many_make_stronger_ones():
+    strengths = [after(gpus, HOURS).elo for gpus in (0, 1, 10, 100, 1000)]
     assert strengths == sorted(strengths)
+    assert all(few < many for few, many in zip(strengths, strengths[2:], strict=False))
 
 
 def test_a_size_that_never_changes_is_left_behind():
