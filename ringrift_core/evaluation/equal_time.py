@@ -4,8 +4,8 @@ At equal time for a decision the faster one searches more deeply; their speeds a
 once as the match itself has. At equal simulations only what they have learned counts.
 """
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from time import perf_counter
 
 import numpy as np
@@ -15,6 +15,7 @@ from ringrift_core.evaluation.openings import openings_for
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer
@@ -52,9 +53,20 @@ def equal_time_match(
     key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, games: int, seed: int, beat: Callable[[], None]
 ) -> EqualTimeResult:
     """Play `one` against copies of `other`; `beat` is called after each decision, and may end the match."""
-    sims = equal_sims(key, one, other, seed, beat)
+    sims = min((equal_sims(key, one, it, seed, beat) for it in _ways(other, one)), key=lambda it: it[0] / it[1])
     result = _match(key, [(one, sims[0]), (other, sims[1])], games, seed, beat)
     return EqualTimeResult(result.share(0)[0], sims)
+
+
+def _ways(judge: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:
+    """A net as it is, and in its rival's precision if that differs.
+
+    A disturbed measurement can have chosen a slow precision for it. The rival must not win by that: nets never shrink.
+    """
+    yield judge
+    own, other = judge.evaluator, rival.evaluator
+    if isinstance(own, NetEvaluator) and isinstance(other, NetEvaluator) and own.dtype != other.dtype:
+        yield replace(judge, evaluator=replace(own, dtype=other.dtype))
 
 
 def is_weaker(key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]) -> bool:
