@@ -115,7 +115,7 @@ class TrainingSettings(Hyperparameters, Section):
         description="steps per later training run; auto: about two samples per new row; 0: as many as the data allows",
     )
     batch_size: BatchSize | Literal["auto"] = Field(
-        default="auto", description="samples per step; auto: 256, and up to 4,096 in long runs"
+        default="auto", description="samples per step; auto: 256, and up to 8,192 in long runs or on many GPUs"
     )
     ema_decay: float = Field(
         default=0.999, ge=0, lt=1, description="per-step decay of the moving average of weights that gets published"

@@ -6,12 +6,19 @@ because only the node sees how much memory each device has left.
 
 from config.schema import Settings
 from config.sections import GPU_SLOTS_MAX
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task
+from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask
+
+ROWS_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
 
 
 def uses_gpu(task: Task) -> bool:
     """Whether a net computes in the job; the heuristic and random play need cores only."""
     return not (isinstance(task, SelfplayTask) and task.model in NET_FREE_EVALUATORS)
+
+
+def devices_of(task: Task) -> int:
+    """How many devices a job can use at the same time."""
+    return max(1, task.batch // ROWS_PER_DEVICE) if isinstance(task, TrainingTask) else 1
 
 
 def slots_per_device(cores: int, gpus: int, settings: Settings) -> int:

@@ -2,7 +2,7 @@
 
 A loop learns best when each new row is sampled about PASSES times. So a run learns from all rows that are new since the
 last one, unless that would take longer than RUN_S. Where training cannot keep up with selfplay, selfplay searches more
-deeply: it then makes fewer rows with better targets, at the same cost.
+deeply: it then makes fewer rows at the same cost, and all of them are used.
 
 All speeds come from the latest runs in the state. Values that a user has set are never changed.
 """
@@ -12,8 +12,10 @@ from dataclasses import dataclass
 from itertools import chain, takewhile
 
 from config.schema import Settings
+from managers.deciders.gpu_slots import ROWS_PER_DEVICE, devices_of
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, Jobs, JobStatus
+from managers.state.members import is_guest
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingOutcome, TrainingTask
 from ringrift_core.jobs.spec import searches_of
 from ringrift_core.nn.net_size import cost_of, size_of_net
@@ -24,12 +26,15 @@ SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that 
 BEGIN_S = 10.0  # about what a run takes to begin and to end
 NET_S = 60.0  # between the starts of two runs, at least
 RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes
-CONTEST_S = 450.0  # for the runs of two competing nets; their matches take the rest of ten minutes
-BATCH_LEAST, BATCH_MAX = 256, 4096
+CONTEST_S = 240.0  # for the runs of two competing nets; the matches of the largest take the rest of ten minutes
+BATCH_LEAST, BATCH_MAX = 256, 4096  # larger only to use more GPUs
 STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
+STEPS_LEAST = 100  # that a run keeps when its batch is enlarged for more GPUs
+GPUS_PER_TRAINER = 20  # of the cluster for each one that trains; KataGo had 10, AlphaZero 80
+TRAINERS = (2, 4, 8)  # numbers of GPUs that divide a batch
 SIMS_LEAST, SIMS_MAX = 16, 2048
 BEHIND = 1.5  # searches get deeper when training would have to be this many times faster
-AHEAD = 0.75  # and less deep when even then it would need only this part of its speed
+AHEAD = 1.0  # and less deep when even then it would need less than this part of its speed
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +43,8 @@ class Speed:
 
     samples_per_s: float  # without the time that a run takes to begin and to end
     batch: int  # with which it learned that fast
-    rows_per_s: float  # between the latest two runs; 0 after the first
+    reserve: float  # how many times as many GPUs of that machine a larger batch would get
+    rows_per_s: float  # between the latest two runs; 0 after the first, and if a smaller net made them
     since: float  # when the earlier of them was queued
     latest_at: float  # when the latest was queued
 
@@ -91,9 +97,7 @@ class LearningPace:
         if batch == "auto":
             # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
             steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, most / speed.batch)
-            batch = BATCH_LEAST
-            while batch < BATCH_MAX and samples / batch > steps_max:
-                batch *= 2
+            batch = _batch(samples, steps_max, _trainers(state))
         return RunSize(max(1, round(samples / batch)), batch)
 
     def sims(self, state: ClusterState, game: str) -> int:
@@ -110,7 +114,8 @@ class LearningPace:
         lately = takewhile(lambda it: it.until >= speed.since, _searches(state, game))
         if any(it.sims != sims for it in lately):
             return sims  # the present search has not been measured alone
-        load = sum(PASSES * it.rows_per_s / it.samples_per_s for it in speeds.values())
+        is_free = self.settings.training.steps == self.settings.training.batch_size == "auto"
+        load = sum(PASSES * it.rows_per_s / it.samples_per_s / (it.reserve if is_free else 1) for it in speeds.values())
         load /= self.settings.training.max_concurrent_jobs * self._rows(sims)
         while sims < SIMS_MAX and load * self._rows(sims) > BEHIND:
             sims *= 2
@@ -123,6 +128,31 @@ class LearningPace:
         selfplay = self.settings.selfplay
         cheap, full = searches_of(sims, selfplay.cheap_sims, selfplay.full_share)
         return full / (full * sims + (1 - full) * cheap)
+
+
+def _trainers(state: ClusterState) -> int:
+    """How many GPUs of one machine should train.
+
+    Measured speeds cannot tell this: a run on one GPU has few samples, so a small batch, and so one GPU again.
+    """
+    gpus = [member.gpus for member in state.members.values() if member.is_real and not is_guest(member.node)]
+    most = min(max(gpus, default=0), sum(gpus) // GPUS_PER_TRAINER)
+    return max((count for count in TRAINERS if count <= most), default=1)
+
+
+def _reserve(state: ClusterState, job: Job, task: TrainingTask) -> float:
+    """How many times as many GPUs as a run had should train on its machine."""
+    member = state.members.get(job.node or "")
+    return 1.0 if member is None else max(1.0, min(_trainers(state), member.gpus) / devices_of(task))
+
+
+def _batch(samples: float, steps_max: float, trainers: int) -> int:
+    """The smallest batch that needs at most `steps_max` steps, and uses all `trainers` if STEPS_LEAST remain."""
+    filling = trainers * ROWS_PER_DEVICE if trainers > 1 else 0
+    batch, wanted = BATCH_LEAST, min(filling, samples / STEPS_LEAST)
+    while 2 * batch <= max(BATCH_MAX, filling) and (samples / batch > steps_max or 2 * batch <= wanted):
+        batch *= 2
+    return batch
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,10 +185,13 @@ def _speeds(state: ClusterState, games: tuple[str, ...]) -> Iterator[tuple[str, 
         between_s, rows = latest.queued_at - earlier.queued_at, task.rows_made - before.rows_made
         # A smaller net says nothing of a larger one, and short runs seem slow.
         job, run = max(found[:2], key=lambda it: (_cost_of_net(it[0]), _samples_per_s(*it)))
+        player = state.learner(game).nets.get(before.parent or "")
+        has_grown = player is not None and _cost_of_file(game, player.size_bytes) < _cost_of_net(job)
         speed = Speed(
             samples_per_s=_samples_per_s(job, run),
             batch=run.batch,
-            rows_per_s=rows / between_s if between_s > 0 else 0.0,
+            reserve=_reserve(state, job, run),
+            rows_per_s=rows / between_s if between_s > 0 and not has_grown else 0.0,
             since=earlier.queued_at,
             latest_at=latest.queued_at,
         )
@@ -168,7 +201,11 @@ def _speeds(state: ClusterState, games: tuple[str, ...]) -> Iterator[tuple[str, 
 def _cost_of_net(job: Job) -> float:
     """The cost of the net that a run has made."""
     assert isinstance(job.outcome, TrainingOutcome)
-    return cost_of(job.game, size_of_net(job.game, job.outcome.size_bytes))
+    return _cost_of_file(job.game, job.outcome.size_bytes)
+
+
+def _cost_of_file(game: str, size_bytes: int) -> float:
+    return cost_of(game, size_of_net(game, size_bytes))
 
 
 def _samples_per_s(job: Job, task: TrainingTask) -> float:

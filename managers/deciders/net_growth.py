@@ -1,30 +1,56 @@
 """Decides when nets grow; pure.
 
-Occasionally a run trains the next larger net as well, and the one that plays better in the same time continues
-(ringrift_core/jobs/contest.py). Nets therefore grow only when it pays off, on any hardware.
+When training has stopped making new champions, a run trains the next larger net as well, and the one that plays better
+in the same time continues (ringrift_core/jobs/contest.py). The wait is counted in samples, so nets grow sooner on more
+machines.
 """
 
 from config.schema import Settings
 from config.sections import NET_SIZES
+from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetRecord
-from managers.state.tasks import EITHER
+from managers.state.tasks import EITHER, is_contest
 from ringrift_core.errors import RulesError
 from ringrift_core.nn.net_size import cost_of, size_of_net
 
 FIRST_SIZE = "nano"
-EVERY_S = 2700.0  # between two contests where there are GPUs; each configuration has one in turn
-CPU_EVERY_S = 6 * 3600.0  # elsewhere: on cores a larger net costs six times as much, and seldom pays
-SAMPLES_LEAST = 1 << 23  # before the first; two cores need about two hours for this many
+STALLED_SAMPLES = 1 << 23  # without a gain before a contest; two cores need about two hours for this many
+REST = 2.0  # after a contest, ordinary runs get this many times its duration, or too many rows would stay unused
+RETRY_S = 3600.0  # after a contest without a result: the larger net may not fit in memory
 
 
-def next_size(learner: Learner, net: NetRecord, settings: Settings, *, on_gpu: bool) -> str | None:
+def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> str | None:
     """The size in which a net is trained further, or two that compete; None: as it is. A net never shrinks."""
-    (present, *larger), asked = _sizes_from(learner.game, net), settings.training.size
+    (present, *larger), asked = _sizes_from(game, net), settings.training.size
     if asked != "auto":
         return asked if asked in larger else None
-    parent, every_s = learner.nets.get(net.parent or ""), (EVERY_S if on_gpu else CPU_EVERY_S) * len(settings.games)
-    is_due = parent is not None and net.at // every_s > parent.at // every_s and net.samples_total >= SAMPLES_LEAST
-    return f"{present}{EITHER}{larger[0]}" if larger and is_due else None
+    if not larger or not _has_stalled(state.learner(game), net):
+        return None
+    return f"{present}{EITHER}{larger[0]}" if net.at > _rest_until(state, game, len(settings.games)) else None
+
+
+def _has_stalled(learner: Learner, net: NetRecord) -> bool:
+    """Whether the last STALLED_SAMPLES that led to a net made neither a champion by a gauntlet nor a larger net."""
+    champions = {reign.sha256 for reign in learner.reigns if reign.kind == "gate"}
+    size, since = size_of_net(learner.game, net.size_bytes), net.samples_total - STALLED_SAMPLES
+    while net.samples_total > since:
+        parent = learner.nets.get(net.parent or "")
+        if parent is None or parent.samples_total >= net.samples_total:
+            return False  # its history is unknown, as for a net that a person has added
+        if net.sha256 in champions or size_of_net(learner.game, parent.size_bytes) != size:
+            return False
+        net = parent
+    return True
+
+
+def _rest_until(state: ClusterState, game: str, games: int) -> float:
+    """When the rest after a configuration's latest contest ends; `games` configurations share the time for contests."""
+    for job in reversed(state.jobs.finished.values()):
+        if is_contest(job.task) and job.game == game and job.ended_at is not None:
+            if job.outcome is None or job.started_at is None:
+                return job.ended_at + RETRY_S
+            return job.started_at + (1 + REST) * games * (job.ended_at - job.started_at)
+    return 0.0
 
 
 def larger_size(game: str, net: NetRecord, wanted: str) -> str:

@@ -21,7 +21,6 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.members import Member, is_guest, unreal_text
 from managers.state.tasks import (
-    EITHER,
     CanaryTask,
     GauntletOutcome,
     GauntletTask,
@@ -30,6 +29,7 @@ from managers.state.tasks import (
     SelfplayOutcome,
     TrainingOutcome,
     TrainingTask,
+    is_contest,
     nets_of,
 )
 
@@ -229,7 +229,7 @@ class NodeSelector:
 def keeper_of(state: ClusterState, job: Job) -> str | None:
     """The node on which the larger net of a contest was trained last; None if it has no GPU while others have."""
     task = job.task
-    if not isinstance(task, TrainingTask) or EITHER not in (task.size or ""):
+    if not is_contest(task):
         return None
     for past in reversed(state.jobs.finished.values()):
         is_same = isinstance(past.task, TrainingTask) and (past.game, past.task.size) == (job.game, task.size)

@@ -95,8 +95,7 @@ class TrainingCoordinator:
         """As `next_size`; after a failure the net stays as it is, because a larger one needs more memory."""
         if failure_streak(state, learner.game, "training").count:
             return None
-        has_gpus = any(member.gpus for member in state.members.values())
-        return next_size(learner, net, self._settings, on_gpu=has_gpus)
+        return next_size(state, learner.game, net, self._settings)
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """The training of a small net from nothing, on the newest games; RulesError when there are too few."""

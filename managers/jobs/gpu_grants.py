@@ -22,7 +22,6 @@ from managers.deciders.gpu_slots import slots_per_device
 from managers.runtime.gpu_probe import Gpu
 from managers.state.line import one_line
 from managers.state.ports import Report
-from managers.state.tasks import Task, TrainingTask
 from ringrift_core.capacity import usable_cores
 
 CPU = "cpu"  # the device that a job reports when its net computes on cores
@@ -30,7 +29,6 @@ CARD = "GPU-"  # prefix of the UUID of a whole card; that of a slice begins with
 GIB = 1 << 30
 NEEDED_BYTES = {"training": 3 * GIB}  # that must be free on a device; CUDA itself takes 0.5 GB
 JUDGE_BYTES = GIB  # the same for all other kinds, which only evaluate positions
-ROWS_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
 REST_S = 300.0  # without jobs, for a device on which one failed
 DEVICE_MAX = 100  # characters of a device's name
 
@@ -111,11 +109,6 @@ class GpuGrants:
 def needed_bytes(kind: str) -> int:
     """Free memory that a device must have for a job of a kind."""
     return NEEDED_BYTES.get(kind, JUDGE_BYTES)
-
-
-def devices_of(task: Task) -> int:
-    """How many devices a job can use at the same time."""
-    return max(1, task.batch // ROWS_PER_DEVICE) if isinstance(task, TrainingTask) else 1
 
 
 def name_of(gpu: Gpu) -> str:

@@ -19,8 +19,8 @@ from itertools import count
 from pydantic import ValidationError
 
 from config.schema import Settings
-from managers.deciders.gpu_slots import uses_gpu
-from managers.jobs.gpu_grants import GpuGrants, device_in, device_trouble, devices_of, name_of, names_of
+from managers.deciders.gpu_slots import devices_of, uses_gpu
+from managers.jobs.gpu_grants import GpuGrants, device_in, device_trouble, name_of, names_of
 from managers.jobs.job_meter import JobMeter
 from managers.jobs.job_outcome import outcome_of
 from managers.jobs.job_progress import JobGauge

@@ -3,7 +3,7 @@
 Field names and meanings are those of the job specs (docs/formats/job.md).
 """
 
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypeGuard
 
 from pydantic import Field
 
@@ -230,3 +230,8 @@ class CanaryOutcome(StateRecord):
 JobOutcome = Annotated[
     SelfplayOutcome | TrainingOutcome | GauntletOutcome | PartOutcome | CanaryOutcome, Field(discriminator="kind")
 ]
+
+
+def is_contest(task: Task) -> TypeGuard[TrainingTask]:
+    """Whether a task is a training run in which two sizes compete."""
+    return isinstance(task, TrainingTask) and EITHER in (task.size or "")

@@ -37,6 +37,7 @@ def size_of_net(game: str, size_bytes: int) -> str:
     return min(ARCHS, key=lambda size: abs(size_bytes - WEIGHT_BYTES * weights_of(game, size)))
 
 
+@cache
 def weights_of(game: str, size: str) -> int:
     """Number of weights of a net."""
     return sum(layer.weights for layer in layers_of(game, size))

@@ -180,6 +180,8 @@ class FakeNode:
             self._later(attempt, settings.jobs.hang_seconds, lambda: self._failed(attempt, "no report"))
         elif job.kind != "selfplay":
             seconds = self.sim.plan.machines.job_s(job.task, rng, self._cost(job.task))
+            if isinstance(job.task, TrainingTask) and len(sizes := (job.task.size or "").split(EITHER)) > 1:
+                seconds += self.sim.plan.machines.matches_s(*map(self.sim.world.cost_of_size, sizes))
             if isinstance(job.task, GauntletTask) and job.task.champion is not None:
                 self._later(attempt, seconds / 3, lambda: self._qualified(attempt))
             self._later(attempt, seconds, lambda: self._done(attempt))

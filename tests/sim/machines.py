@@ -4,9 +4,12 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from managers.jobs.gpu_grants import devices_of
+from managers.deciders.gpu_slots import devices_of
 from managers.state.tasks import SelfplayTask, Task, TrainingTask
+from ringrift_core.evaluation.equal_time import SHORT_GAMES, SHORT_SIMS
+from ringrift_core.jobs.contest import GAMES
 from ringrift_core.jobs.spec import searches_of
+from ringrift_core.players.names import NET_SIMS
 from tests.sim.hidden_strengths import Strengths
 from tests.sim.sized_strengths import SizedStrengths
 
@@ -31,6 +34,10 @@ class AnyMachines:
     def job_s(self, task: Task, rng: np.random.Generator, _cost: float) -> float:
         """How long a job takes that ends by itself; `_cost` times as long with its net as with the smallest."""
         return float(rng.uniform(*JOB_S[task.kind]))
+
+    def matches_s(self, _smaller: float, _larger: float) -> float:
+        """How long the matches of a contest take between nets that cost so much."""
+        return 0.0
 
 
 @dataclass(frozen=True)
@@ -66,6 +73,11 @@ class Learners(AnyMachines):
         samples = task.steps * task.batch
         checked_s = 2.5e-6 * max(250_000, samples)
         return 10 + checked_s + cost * samples / (self.samples_per_s * min(self.devices, devices_of(task)))
+
+    def matches_s(self, smaller: float, larger: float) -> float:
+        """Both matches are played on one device; at equal time both sides cost as much as the smaller net."""
+        sims = GAMES * NET_SIMS * smaller + SHORT_GAMES * SHORT_SIMS * (smaller + larger) / 2
+        return 756 / 16 * sims / (3 * self.samples_per_s)
 
 
 SMALL = Learners(judged_per_s=4_400, samples_per_s=2_500, beside=0.3)  # two cores

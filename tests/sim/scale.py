@@ -24,9 +24,9 @@ def plan_of(count: int, size: str = "auto") -> Plan:
     if not count:
         return Plan(1, settings, {"a": 2}, machines=SMALL)
     nodes, cores = [f"n{number}" for number in range(min(count, 10))], 16 if count == 1 else 8
-    devices = min(8, max(1, count // len(nodes)))
-    machines = gpus(count, cores * len(nodes), devices)
-    return Plan(1, settings, dict.fromkeys(nodes, cores), gpus=dict.fromkeys(nodes, devices), machines=machines)
+    each = count // len(nodes)
+    machines = gpus(count, cores * len(nodes), min(8, each))  # a real machine has eight at most
+    return Plan(1, settings, dict.fromkeys(nodes, cores), gpus=dict.fromkeys(nodes, each), machines=machines)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """The loop sets itself, from a laptop to a thousand GPUs: nets keep coming and grow, and every row is learned from."""
 
 from functools import cache
+from itertools import pairwise
 
 import pytest
 
@@ -27,10 +28,14 @@ def test_nets_keep_coming_rows_are_used_and_gpus_are_busy(gpus, least):
     assert gpus == 0 or found.lost <= 0.03
 
 
-def test_more_machines_never_make_weaker_nets_and_a_hundred_times_as_many_make_stronger_ones():
-    strengths = [after(gpus, HOURS).elo for gpus in (0, 1, 10, 100, 1000)]
-    assert strengths == sorted(strengths)
-    assert all(few < many for few, many in zip(strengths, strengths[2:], strict=False))
+@pytest.mark.parametrize(("few", "many"), list(pairwise((0, 1, 10, 100, 1000))))
+def test_ten_times_the_machines_make_a_stronger_net(few, many):
+    assert after(few, HOURS).elo < after(many, HOURS).elo
+
+
+def test_a_thousand_gpus_have_a_larger_net_sooner_than_a_hundred():
+    """Both later reach the limit of a size, where chance could put their strengths in order."""
+    assert after(100, 2).elo + 100 < after(1000, 2).elo
 
 
 def test_a_size_that_never_changes_is_left_behind():

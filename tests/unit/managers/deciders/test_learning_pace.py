@@ -82,6 +82,32 @@ def test_a_smaller_batch_which_gets_fewer_gpus_is_chosen_only_if_there_is_time(c
     assert pace().run_size(cluster.state, GAME, cost).batch == batch
 
 
+@pytest.mark.parametrize(
+    ("gpus", "samples", "batch"),
+    [
+        ([16] * 40, 1_024_000, 8192),
+        ([8] * 12, 512_000, 4096),
+        ([8] * 5, 512_000, 2048),  # the others play
+        ([2] * 50, 512_000, 2048),
+        ([1] * 50, 512_000, 512),  # as without GPUs
+        ([8] * 12, 51_200, 1024),  # a larger batch would leave too few steps
+    ],
+)
+def test_a_slow_net_is_trained_on_several_gpus_where_the_cluster_has_many(cluster: Learning, gpus, samples, batch):
+    for number, count in enumerate(gpus):
+        cluster.join(f"n{number}", gpus=count)
+    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=samples)
+    cluster.counted(10**6, 10**9)
+    assert pace().run_size(cluster.state, GAME).batch == batch
+
+
+def test_the_gpus_that_a_guest_claims_do_not_change_the_batch(cluster: Learning):
+    cluster.join("guest.0123abcd", gpus=200)
+    cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=256_000)
+    cluster.counted(10**6, 10**9)
+    assert pace().run_size(cluster.state, GAME).batch == 256
+
+
 def test_a_run_takes_no_longer_than_a_new_net_may_and_then_has_larger_batches(cluster: Learning):
     cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
     cluster.run(rows=500_000, between_s=100, took_s=10 + BEGIN_S, samples=256_000)
@@ -155,6 +181,26 @@ def test_nothing_changes_before_the_present_search_was_measured_alone(cluster: L
     assert pace().sims(cluster.state, GAME) == 256
     cluster.run(rows=10**9, between_s=300, took_s=300, samples=3_000_000)
     assert pace().sims(cluster.state, GAME) == 256
+
+
+def test_the_rows_of_a_smaller_net_are_not_compared_with_the_training_of_a_larger_one(cluster: Learning):
+    busy(cluster, 16, 1_500_000)
+    for wanted in (16, 16, 64):  # the larger net plays from the end of its first run on
+        cluster.run(rows=1_500_000, between_s=300, took_s=300, samples=500_000, size="micro")
+        assert pace().sims(cluster.state, GAME) == wanted
+
+
+@pytest.mark.parametrize(("gpus", "batch", "wanted"), [(8, 2048, 64), (8, 8192, 256), (2, 2048, 256)])
+def test_more_gpus_train_before_selfplay_searches_deeply(cluster: Learning, gpus, batch, wanted):
+    cluster.join(session=2, gpus=gpus)
+    for number in range(20):
+        cluster.join(f"n{number}", gpus=8)
+    cluster.run(rows=500_000, between_s=600, took_s=300, samples=640_000)
+    cluster.plays(256)
+    for _ in range(2):
+        cluster.run(rows=1_400_000, between_s=300, took_s=300, samples=3_000_000, batch=batch)
+    assert pace().sims(cluster.state, GAME) == wanted
+    assert pace(training={"batch_size": batch}).sims(cluster.state, GAME) == 256
 
 
 def test_a_trainer_that_several_configurations_share_counts_for_all_of_them(cluster: Learning):

@@ -2,58 +2,111 @@
 
 import pytest
 
-from managers.deciders.net_growth import SAMPLES_LEAST, larger_size, next_size, run_cost
-from managers.state.learners import Learner, NetRecord
+from managers.deciders.net_growth import STALLED_SAMPLES, larger_size, next_size, run_cost
+from managers.state.commands import Complete, Fail
+from managers.state.learners import Learner, NetRecord, Reign
+from managers.state.tasks import TrainingOutcome
 from ringrift_core.errors import RulesError
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
-from tests.commanded import GAME, OTHER_GAME, A, B, C
+from tests.commanded import GAME, OTHER_GAME, A, Commanded, training
 from tests.game_settings import settings_of
 
 
-def net(size: str, at: float = 0.0, samples: int = SAMPLES_LEAST, parent: str | None = A) -> NetRecord:
+def net(size: str, waits: float = 0.0, number: int = 1) -> NetRecord:
+    """The child of net `number - 1`, with `waits` times the samples that a contest waits for."""
     return NetRecord(
-        sha256=B if parent else A, size_bytes=WEIGHT_BYTES * weights_of(GAME, size), version=1, parent=parent, at=at,
-        samples_total=samples, evaluations=0, job="t",
+        sha256=f"{number:064x}", size_bytes=WEIGHT_BYTES * weights_of(GAME, size), version=1,
+        parent=f"{number - 1:064x}", at=1.0, samples_total=int(waits * STALLED_SAMPLES), evaluations=0, job="t",
     )  # fmt: skip
 
 
-def size_of_next(present: NetRecord, *, parent_at=0.0, games=(GAME,), asked="auto", on_gpu=True) -> str | None:
-    learner = Learner(game=GAME, nets={A: net("nano", parent_at, parent=None)})
-    return next_size(learner, present, settings_of(*games, training={"size": asked}), on_gpu=on_gpu)
+def lineage(**waits_by_size: list[float]) -> list[NetRecord]:
+    each = [(size, waits) for size, series in waits_by_size.items() for waits in series]
+    return [net(*it, number) for number, it in enumerate(each, 1)]
+
+
+def size_of_next(nets, champions=(), *, how="gate", asked="auto", cluster=None, games=(GAME,)) -> str | None:
+    reigns = tuple(
+        Reign(sha256=it.sha256, seq=1, at=0.0, kind=how, replaced=None, evidence=None, reason="") for it in champions
+    )
+    learner = Learner(game=GAME, nets={it.sha256: it for it in nets}, reigns=reigns)
+    state = (cluster or Commanded("a")).state.model_copy(update={"learners": {GAME: learner}})
+    return next_size(state, GAME, nets[-1], settings_of(*games, training={"size": asked}))
 
 
 @pytest.mark.parametrize(
-    ("before", "at", "size", "wanted"),
+    ("size", "waits", "wanted"),
     [
-        (2690, 2710, "nano", "nano or micro"),
-        (2710, 2800, "nano", None),
-        (2690, 2710, "small", "small or base"),
-        (2690, 2710, "huge", None),
+        ("nano", [0.5, 0.9, 1.4], None),
+        ("nano", [0.5, 1.4, 1.6], "nano or micro"),
+        ("small", [0.5, 1.7, 1.8], "small or base"),
+        ("huge", [0.5, 1.4, 1.6], None),
     ],
 )
-def test_the_first_run_in_45_minutes_lets_two_sizes_compete(before, at, size, wanted):
-    assert size_of_next(net(size, at), parent_at=before) == wanted
+def test_two_sizes_compete_when_many_samples_have_made_no_champion(size, waits, wanted):
+    nets = lineage(**{size: waits})
+    assert size_of_next(nets, nets[:1]) == wanted
 
 
-def test_contests_are_rare_where_nets_compute_on_cores():
-    assert size_of_next(net("nano", 2710), parent_at=2690, on_gpu=False) is None
-    assert size_of_next(net("nano", 6 * 3600 + 10), parent_at=6 * 3600 - 10, on_gpu=False) == "nano or micro"
+@pytest.mark.parametrize(("games", "rest_s"), [((GAME,), 600), ((GAME, OTHER_GAME), 1500)])
+def test_contests_take_a_third_of_the_time_at_most(games, rest_s):
+    cluster = Commanded("a")
+    cluster.join()
+    job = cluster.queued(training().model_copy(update={"size": "nano or micro"}))
+    fence = cluster.running(job)
+    cluster.later(300)
+    made = TrainingOutcome(candidate=A, size_bytes=1, version=1, steps=1, samples_total=1, rows=1, evaluations=0)
+    cluster.do(Complete(job=job, fence=fence, outcome=made))
+    first, last = lineage(nano=[0, 2])
+    for after_s, wanted in ((rest_s - 10, None), (rest_s + 10, "nano or micro")):
+        nets = [first, last.model_copy(update={"at": cluster.now + after_s})]
+        assert size_of_next(nets, cluster=cluster, games=games) == wanted
 
 
-def test_configurations_share_the_time_for_contests():
-    assert size_of_next(net("nano", 2710), parent_at=2690, games=(GAME, OTHER_GAME)) is None
-    assert size_of_next(net("nano", 5410), parent_at=5390, games=(GAME, OTHER_GAME)) == "nano or micro"
+def test_a_contest_that_failed_at_once_is_not_repeated_soon():
+    cluster = Commanded("a")
+    cluster.join()
+    job = cluster.queued(training().model_copy(update={"size": "nano or micro"}))
+    while job in cluster.state.jobs.active:
+        cluster.later(600)
+        cluster.do(Fail(job=job, fence=cluster.running(job), reason="not enough memory"))
+    first, last = lineage(nano=[0, 2])
+    for after_s, wanted in ((3500, None), (3700, "nano or micro")):
+        assert size_of_next([first, last.model_copy(update={"at": cluster.now + after_s})], cluster=cluster) == wanted
 
 
-def test_a_young_net_and_one_from_elsewhere_are_trained_as_they_are():
-    assert size_of_next(net("nano", 2710, samples=SAMPLES_LEAST - 1), parent_at=2690) is None
-    assert size_of_next(net("nano", 2710, parent=C), parent_at=2690) is None
+def test_a_net_that_still_improves_has_no_contest():
+    nets = lineage(nano=[0.5, 1.4, 1.6])
+    assert size_of_next(nets, nets[:2]) is None
+    assert size_of_next(nets, nets) is None
+
+
+def test_champions_without_a_gauntlet_or_from_other_parents_show_no_gain():
+    nets, other = lineage(nano=[0, 1.1]), net("nano", 50, 9)
+    assert size_of_next(nets, nets, how="manual") == "nano or micro"
+    assert size_of_next([other, *nets], [other]) == "nano or micro"
+
+
+@pytest.mark.parametrize("smaller", [3, 9])  # a net that was kept between contests has fewer samples than its parent
+@pytest.mark.parametrize(("waits", "wanted"), [([3.5, 4.4], None), ([3.5, 4.6], "micro or small")])
+def test_the_wait_begins_again_with_a_larger_net(smaller, waits, wanted):
+    nets = lineage(nano=[smaller], micro=waits)
+    assert size_of_next(nets, nets[:1]) == wanted
+
+
+def test_a_net_from_elsewhere_is_trained_as_it_is():
+    assert size_of_next(lineage(nano=[1.1])) is None
+
+
+def test_nets_that_name_each_other_as_parents_get_an_answer():
+    first, second = lineage(nano=[0.9, 1.1])
+    assert size_of_next([first.model_copy(update={"parent": second.sha256}), second]) is None
 
 
 def test_a_net_grows_to_the_size_in_the_settings_and_never_shrinks():
-    assert size_of_next(net("nano"), asked="small") == "small"
-    assert size_of_next(net("small"), asked="small") is None
-    assert size_of_next(net("base"), asked="small") is None
+    assert size_of_next([net("nano")], asked="small") == "small"
+    assert size_of_next([net("small")], asked="small") is None
+    assert size_of_next([net("base")], asked="small") is None
 
 
 def test_a_size_that_a_person_asks_for_is_a_larger_one():

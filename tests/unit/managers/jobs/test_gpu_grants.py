@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from managers.jobs.gpu_grants import GIB, REST_S, GpuGrants, device_trouble, devices_of
+from managers.deciders.gpu_slots import devices_of
+from managers.jobs.gpu_grants import GIB, REST_S, GpuGrants, device_trouble
 from managers.runtime.gpu_probe import Gpu
 from tests.commanded import A, selfplay, training
 
