@@ -323,7 +323,7 @@ def test_a_setting_is_explained_with_its_source(said, tmp_path: Path):
     loaded = said("training:\n  batch_size: 512\n")
     assert loaded.explain("training.batch_size") == (
         f"training.batch_size: 512 ({tmp_path}/loop.yaml:2; default auto): "
-        "samples per step; auto: 256, and up to 4,096 in long runs"
+        "samples per step; auto: 256, and up to 8,192 in long runs or on many GPUs"
     )
     assert loaded.explain("seed") == "seed: 1 (default): base seed from which every job's seed is derived"
     assert len(loaded.explain("scheduler").splitlines()) == 6
