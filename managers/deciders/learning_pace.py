@@ -2,7 +2,7 @@
 
 A loop learns best when each new row is sampled about PASSES times. So a run learns from all rows that are new since the
 last one, unless that would take longer than RUN_S. Where training cannot keep up with selfplay, selfplay searches more
-deeply: it then makes fewer rows at the same cost, and all of them are used.
+deeply: it then makes fewer rows at the same cost.
 
 All speeds come from the latest runs in the state. Values that a user has set are never changed.
 """
@@ -44,7 +44,8 @@ class Speed:
     samples_per_s: float  # without the time that a run takes to begin and to end
     batch: int  # with which it learned that fast
     reserve: float  # how many times as many GPUs of that machine a larger batch would get
-    rows_per_s: float  # between the latest two runs; 0 after the first, and if a smaller net made them
+    rows_per_s: float  # between the latest two runs; 0 after the first
+    has_grown: bool  # a smaller net made those rows, so the two speeds cannot be compared
     since: float  # when the earlier of them was queued
     latest_at: float  # when the latest was queued
 
@@ -109,13 +110,13 @@ class LearningPace:
         sims = SIMS_LEAST if playing is None else max(SIMS_LEAST, playing.sims)
         speeds = self.speeds(state)
         speed = speeds.get(game)
-        if speed is None or not speed.rows_per_s:
+        if speed is None or not speed.rows_per_s or any(it.has_grown for it in speeds.values()):
             return sims
         lately = takewhile(lambda it: it.until >= speed.since, _searches(state, game))
         if any(it.sims != sims for it in lately):
             return sims  # the present search has not been measured alone
-        is_free = self.settings.training.steps == self.settings.training.batch_size == "auto"
-        load = sum(PASSES * it.rows_per_s / it.samples_per_s / (it.reserve if is_free else 1) for it in speeds.values())
+        is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
+        load = sum(PASSES * it.rows_per_s / it.samples_per_s / (it.reserve if is_auto else 1) for it in speeds.values())
         load /= self.settings.training.max_concurrent_jobs * self._rows(sims)
         while sims < SIMS_MAX and load * self._rows(sims) > BEHIND:
             sims *= 2
@@ -186,12 +187,12 @@ def _speeds(state: ClusterState, games: tuple[str, ...]) -> Iterator[tuple[str, 
         # A smaller net says nothing of a larger one, and short runs seem slow.
         job, run = max(found[:2], key=lambda it: (_cost_of_net(it[0]), _samples_per_s(*it)))
         player = state.learner(game).nets.get(before.parent or "")
-        has_grown = player is not None and _cost_of_file(game, player.size_bytes) < _cost_of_net(job)
         speed = Speed(
             samples_per_s=_samples_per_s(job, run),
             batch=run.batch,
             reserve=_reserve(state, job, run),
-            rows_per_s=rows / between_s if between_s > 0 and not has_grown else 0.0,
+            rows_per_s=rows / between_s if between_s > 0 else 0.0,
+            has_grown=player is not None and _cost_of_file(game, player.size_bytes) < _cost_of_net(job),
             since=earlier.queued_at,
             latest_at=latest.queued_at,
         )

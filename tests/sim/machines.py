@@ -13,6 +13,7 @@ from ringrift_core.players.names import NET_SIMS
 from tests.sim.hidden_strengths import Strengths
 from tests.sim.sized_strengths import SizedStrengths
 
+JUDGED_PER_SIM = 756 / 16  # positions of a game of hex8, for each simulation of its searches
 JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 45.0)}
 
 
@@ -60,7 +61,7 @@ class Learners(AnyMachines):
     def games_per_s(self, task: SelfplayTask) -> float:
         """A search costs what its simulations cost."""
         cheap, full = searches_of(task.sims, task.cheap_sims, task.full_share)
-        return self.judged_per_s / (756 / 16 * max(1.0, full * task.sims + (1 - full) * cheap))
+        return self.judged_per_s / (JUDGED_PER_SIM * max(1.0, full * task.sims + (1 - full) * cheap))
 
     def rows_per_game(self, task: SelfplayTask) -> float:
         """Only full searches are learned from."""
@@ -77,7 +78,7 @@ class Learners(AnyMachines):
     def matches_s(self, smaller: float, larger: float) -> float:
         """Both matches are played on one device; at equal time both sides cost as much as the smaller net."""
         sims = GAMES * NET_SIMS * smaller + SHORT_GAMES * SHORT_SIMS * (smaller + larger) / 2
-        return 756 / 16 * sims / (3 * self.samples_per_s)
+        return JUDGED_PER_SIM * sims / (3 * self.samples_per_s)
 
 
 SMALL = Learners(judged_per_s=4_400, samples_per_s=2_500, beside=0.3)  # two cores

@@ -211,6 +211,15 @@ def test_a_trainer_that_several_configurations_share_counts_for_all_of_them(clus
     assert pace(GAME, OTHER_GAME).sims(cluster.state, GAME) == 32
 
 
+def test_the_search_stays_when_the_net_of_another_configuration_grows(cluster: Learning):
+    busy(cluster, 32, 200_000)
+    for _ in range(2):
+        cluster.run(rows=1_000_000, between_s=300, took_s=300, samples=3_000_000, game=OTHER_GAME)
+    assert pace(GAME, OTHER_GAME).sims(cluster.state, GAME) == 32
+    cluster.run(rows=1_000_000, between_s=300, took_s=300, samples=500_000, game=OTHER_GAME, size="micro")
+    assert pace(GAME, OTHER_GAME).sims(cluster.state, GAME) == 32
+
+
 def test_simulations_that_a_person_has_set_stay(cluster: Learning):
     busy(cluster, 16, 40_000_000)
     assert pace(selfplay={"sims": 20}).sims(cluster.state, GAME) == 20
