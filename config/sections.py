@@ -17,6 +17,7 @@ from config.section_base import DAY_S, Section
 
 NetSize = Literal["nano", "micro", "small", "base", "large", "huge"]
 NET_SIZES: tuple[str, ...] = get_args(NetSize)  # the smallest first
+MACHINES_MAX = 8  # that share a training run; all weights pass through the link of one of them
 GPU_SLOTS_MAX = 64  # jobs that share a GPU
 GpuSlots = Annotated[int, Field(ge=1, le=GPU_SLOTS_MAX)]
 Trusted = Literal["own", "rented", "invited"]  # machines, each with those before it
@@ -93,6 +94,10 @@ class TrainingSettings(Hyperparameters, Section):
         default=0, ge=0, le=30 * DAY_S, description="minimum time between the starts of two training runs"
     )
     max_concurrent_jobs: int = Field(default=1, ge=1, le=1024, description="maximum number of concurrent training runs")
+    machines: Annotated[int, Field(ge=1, le=MACHINES_MAX)] | Literal["auto"] = Field(
+        default="auto",
+        description="machines that share a training run; auto: as many as a long run needs, up to a fifth of the GPUs",
+    )
     size: NetSize | Literal["auto"] = Field(
         default="auto",
         description=(

@@ -36,6 +36,8 @@ from managers.jobs.data_counter import DataCounter
 from managers.jobs.distillation import Distillation
 from managers.jobs.gpu_use import gpu_use_of
 from managers.jobs.own_selfplay import OwnSelfplay
+from managers.jobs.own_training import OwnTraining
+from managers.jobs.rival_training import RivalTraining
 from managers.local_node import LocalNode
 from managers.promotion.evidence import Evidence
 from managers.promotion.first_nets import FirstNets
@@ -70,6 +72,7 @@ REQUESTS = frozenset({"AUTO_PROMOTION"})  # only of nets that people submit
 EVALUATION = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK"})
 EVERYTHING = EVALUATION | {
     "QUEUE_POPULATOR", "TRAINING_COORDINATOR", "FIRST_NETS", "DATA_COUNTER", "OWN_SELFPLAY", "DISTILLATION",
+    "RIVAL_TRAINING",
 }  # fmt: skip
 QUEUED_BY = {  # without the service, jobs of the kind stay in the queue
     "selfplay": "QUEUE_POPULATOR", "training": "TRAINING_COORDINATOR", "canary": "SHADOW_TOURNAMENT",
@@ -130,6 +133,7 @@ class Pipeline:
         # this node's machine
         self._resources = ResourceWatch(settings, node.folder.root, own_probe())
         self.own_selfplay = OwnSelfplay(node.jobs, node.machine, time.monotonic)
+        self._own_training = OwnTraining(node.jobs, files.inputs, node, node.machine)
 
         # deciders
         doubts = node.membership.reliance.doubts
@@ -235,6 +239,7 @@ class Pipeline:
             self._service("OWN_SELFPLAY", self._run_own_selfplay, wake=False),
             Service(name="PROMOTION_DESK", run=self.promotion.run),
             self.evidence.service,
+            RivalTraining(self._own_training, self.training, self.node.clock).service,
             *self._distillation(),
             *self._first_nets(),
         ]
@@ -245,9 +250,8 @@ class Pipeline:
         size = self.node.settings.training.distilled_size
         if size is None or is_guest(self.node.name):
             return ()
-        node, role = self.node, self.node.role(DISTILLATION_LEADER)
-        made = Distillation(size, node.jobs, self.files.inputs, self.training, role, node, node.machine, node.clock)
-        return (made.service,)
+        role = self.node.role(DISTILLATION_LEADER)
+        return (Distillation(size, self._own_training, self.training, role, self.node.clock).service,)
 
     def _first_nets(self) -> tuple[Service, ...]:
         """What lets configurations begin with the net of a related one, if they need not begin with random weights."""

@@ -14,7 +14,7 @@ interruption and never finish.
 
 import math
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from types import MappingProxyType
@@ -23,7 +23,8 @@ from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, retry_text
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.job_memory import GB, exhausted_nodes, job_bytes, needed_bytes
-from managers.deciders.node_selector import NodeSelector
+from managers.deciders.net_growth import rival_beside
+from managers.deciders.node_selector import NodeSelector, Ranked
 from managers.deciders.room import NodeCapacity, Obstacle, Room, gpus_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.selfplay_teams import processes_of
@@ -94,7 +95,7 @@ class Dispatcher:
         self, state: ClusterState, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
     ) -> "RoomTable":
         selector = NodeSelector(state, unfit, Trust.of(self._settings, self._doubted()))
-        return RoomTable(state, selector, self._rooms(state, selector, machines))
+        return RoomTable(state, selector, self._rooms(state, selector, machines), self._settings)
 
     def _rooms(
         self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, NodeCapacity]
@@ -137,8 +138,11 @@ class RoomTable:
     is full for the next. So the computing time grows with jobs plus nodes and not with their product.
     """
 
-    def __init__(self, state: ClusterState, selector: NodeSelector, rooms: Mapping[str, Room]) -> None:
+    def __init__(
+        self, state: ClusterState, selector: NodeSelector, rooms: Mapping[str, Room], settings: Settings
+    ) -> None:
         self._state = state
+        self._settings = settings
         self._selector = selector
         self._rooms = rooms
         self._exhausted = exhausted_nodes(state)
@@ -223,11 +227,18 @@ class RoomTable:
             return None
         given = {node: room.assigned_cores for node, room in self._rooms.items()}
         with_gpu = {node for node, room in self._rooms.items() if room.suits(job)}
-        for it in self._selector.rank_nodes(job, given, with_gpu):
+        for it in self._sparing_rival(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
             if not it.unfit and it.node not in barred and self._rooms[it.node].fits(job):
                 return self._rooms[it.node]
         self._nowhere.add(size)
         return None
+
+    def _sparing_rival(self, job: Job, ranked: Sequence[Ranked], with_gpu: Set[str]) -> Sequence[Ranked]:
+        """For a training run, the node that trains the larger net comes last, but before those without a GPU."""
+        rival = rival_beside(self._state, job.game, self._settings) if job.kind == "training" else None
+        if rival is None:
+            return ranked
+        return sorted(ranked, key=lambda it: (it.node not in with_gpu, it.node == rival.node))
 
     def _way(self, job: Job) -> RoomQueue:
         """The rooms for selfplay jobs like this one, ranked once at the start of the decision."""

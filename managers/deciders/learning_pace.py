@@ -13,6 +13,7 @@ from itertools import chain, takewhile
 
 from config.schema import Settings
 from managers.deciders.gpu_slots import ROWS_PER_DEVICE, devices_of
+from managers.deciders.training_machines import SHARE_S, machines_max
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, Jobs, JobStatus
 from managers.state.members import is_guest
@@ -92,7 +93,9 @@ class LearningPace:
         most = STEPS_MAX * BATCH_LEAST if speed is None else RUN_S * speed.samples_per_s
         samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained.rows)
         if cost > 1:
-            most *= CONTEST_S / RUN_S / cost
+            # Helpers start again for each net, so two shared runs are slower than the measured one.
+            starting_s = SHARE_S if machines_max(state, self.settings) > 1 else 0.0
+            most *= (CONTEST_S - starting_s) / RUN_S / cost
             samples = min(most, max(samples, window_rows(learner.total.rows)))
         batch = training.batch_size
         if batch == "auto":

@@ -2,12 +2,17 @@
 
 When training has stopped making new champions, a run trains the next larger net as well, and the one that plays better
 in the same time continues (ringrift_core/jobs/contest.py). The wait is counted in samples, so nets grow sooner on more
-machines.
+machines. Where several machines may train, there is also such a contest each time the samples have doubled, and a
+larger net that has lost is trained beside the loop until the next one.
 """
+
+from dataclasses import dataclass
 
 from config.schema import Settings
 from config.sections import NET_SIZES
+from managers.deciders.training_machines import machines_max
 from managers.state.cluster_state import ClusterState
+from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
 from managers.state.tasks import EITHER, is_contest
 from ringrift_core.errors import RulesError
@@ -19,14 +24,45 @@ REST = 2.0  # after a contest, ordinary runs get this many times its duration, o
 RETRY_S = 3600.0  # after a contest without a result: the larger net may not fit in memory
 
 
+@dataclass(frozen=True, slots=True)
+class Rival:
+    """A larger net that has lost a contest, and the node that keeps it."""
+
+    node: str
+    size: str
+
+
 def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> str | None:
     """The size in which a net is trained further, or two that compete; None: as it is. A net never shrinks."""
     (present, *larger), asked = _sizes_from(game, net), settings.training.size
     if asked != "auto":
         return asked if asked in larger else None
-    if not larger or not _has_stalled(state.learner(game), net):
+    learner = state.learner(game)
+    is_due = _has_stalled(learner, net) or (_has_doubled(learner, net) and machines_max(state, settings) > 1)
+    if not larger or not is_due:
         return None
     return f"{present}{EITHER}{larger[0]}" if net.at > _rest_until(state, game, len(settings.games)) else None
+
+
+def rival_beside(state: ClusterState, game: str, settings: Settings) -> Rival | None:
+    """The larger net that should be trained beside the loop now; None during a contest, and on too few machines."""
+    learner = state.learner(game)
+    net = learner.nets.get(learner.player or "")
+    if net is None or settings.training.size != "auto" or machines_max(state, settings) == 1:
+        return None
+    latest = _latest_contest(state, game)
+    if latest is None or latest.outcome is None or latest.node not in state.members or not is_contest(latest.task):
+        return None
+    smaller, _, larger = (latest.task.size or "").partition(EITHER)
+    is_competing = any(is_contest(job.task) for job in state.jobs.of_game(game, "training"))
+    return None if is_competing or smaller != size_of_net(game, net.size_bytes) else Rival(latest.node, larger)
+
+
+def _has_doubled(learner: Learner, net: NetRecord) -> bool:
+    """Whether the run that made a net has passed 1, 2, 4, ... times STALLED_SAMPLES."""
+    parent = learner.nets.get(net.parent or "", net)
+    before, after = ((it.samples_total // STALLED_SAMPLES).bit_length() for it in (parent, net))
+    return after > before
 
 
 def _has_stalled(learner: Learner, net: NetRecord) -> bool:
@@ -45,12 +81,16 @@ def _has_stalled(learner: Learner, net: NetRecord) -> bool:
 
 def _rest_until(state: ClusterState, game: str, games: int) -> float:
     """When the rest after a configuration's latest contest ends; `games` configurations share the time for contests."""
-    for job in reversed(state.jobs.finished.values()):
-        if is_contest(job.task) and job.game == game and job.ended_at is not None:
-            if job.outcome is None or job.started_at is None:
-                return job.ended_at + RETRY_S
-            return job.started_at + (1 + REST) * games * (job.ended_at - job.started_at)
-    return 0.0
+    job = _latest_contest(state, game)
+    if job is None or job.ended_at is None:
+        return 0.0
+    if job.outcome is None or job.started_at is None:
+        return job.ended_at + RETRY_S
+    return job.started_at + (1 + REST) * games * (job.ended_at - job.started_at)
+
+
+def _latest_contest(state: ClusterState, game: str) -> Job | None:
+    return next((it for it in reversed(state.jobs.finished.values()) if is_contest(it.task) and it.game == game), None)
 
 
 def larger_size(game: str, net: NetRecord, wanted: str) -> str:

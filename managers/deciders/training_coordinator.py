@@ -8,8 +8,10 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, failure_streak, pause_after_failures
 from managers.deciders.gauntlet_pace import ALWAYS
+from managers.deciders.gpu_slots import devices_of
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
-from managers.deciders.net_growth import FIRST_SIZE, larger_size, next_size, run_cost
+from managers.deciders.net_growth import FIRST_SIZE, larger_size, next_size, rival_beside, run_cost
+from managers.deciders.training_machines import machines_max
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
@@ -96,6 +98,16 @@ class TrainingCoordinator:
         if failure_streak(state, learner.game, "training").count:
             return None
         return next_size(state, learner.game, net, self._settings)
+
+    def rival_task(self, state: ClusterState, game: str) -> TrainingTask | None:
+        """The loop's present run, for the larger net beside it: as many of its steps as one machine has time for."""
+        rival, learner = rival_beside(state, game, self._settings), state.learner(game)
+        task = next((it.task for it in state.jobs.of_game(game, "training")), None)
+        if rival is None or not isinstance(task, TrainingTask):
+            return None
+        run = self._pace.run_size(state, game, run_cost(game, learner.nets[learner.player or ""], rival.size))
+        steps = run.steps * run.batch // (task.batch * machines_max(state, self._settings, devices_of(task)))
+        return task.model_copy(update={"parent": None, "size": rival.size, "steps": min(task.steps, max(1, steps))})
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """The training of a small net from nothing, on the newest games; RulesError when there are too few."""

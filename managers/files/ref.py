@@ -10,7 +10,7 @@ from ringrift_core.selfplay.manifest import PARTS_MAX, STEM_DIGITS
 
 SIZE_MAX = 1 << 30  # of a file that can be fetched
 Guest = Annotated[str, Field(pattern=f"^{GUEST.pattern}$")]
-Kind = Literal["net", "shard", "match", "gauntlet", "part", "run"]  # the last two are never listed
+Kind = Literal["net", "shard", "match", "gauntlet", "part", "run", "weights"]  # the last three are never listed
 KINDS: tuple[Kind, ...] = ("net", "shard", "match", "gauntlet")
 
 

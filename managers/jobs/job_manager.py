@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
+from types import MappingProxyType
 
 from pydantic import ValidationError
 
@@ -61,8 +62,9 @@ PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine wait
 PAUSE_LEAST_S = 1.0  # before a canary that the machine made fail is given back
 SPOT_SHARD_S = 1.0  # between two shards of a job on a machine that may be gone at any time
 FEEDING = 4  # processes of a training run for each of its GPUs; selfplay that waits for the same GPU leaves them cores
-OWN = "own-"  # prefix of the jobs of OwnSelfplay and Distillation, which are not in the state; they remove the folders
+OWN = "own-"  # prefix of the jobs of OwnSelfplay and OwnTraining, which are not in the state; they remove the folders
 FOLDERS_KEPT = 50  # of ended jobs, for people who want to look into them
+UNCHANGED: Mapping[str, object] = MappingProxyType({})  # no changes to a spec
 OnReport = Callable[[Job, Report], None]
 
 logger = logging.getLogger(__name__)
@@ -119,7 +121,7 @@ class JobHost:
     settings: Settings
     folder: NodeFolder
 
-    async def order(self, job: Job, cores: int, gpus: str = "") -> Order:
+    async def order(self, job: Job, cores: int, gpus: str = "", changes: Mapping[str, object] = UNCHANGED) -> Order:
         """Make the folders of a job and return the launcher's order for it; StorageError when they cannot be made."""
         kept = self.folder
         settings = self.settings
@@ -145,7 +147,7 @@ class JobHost:
             name=job.id,
             fence=job.fence,
             kind=job.kind,
-            spec=spec.model_dump_json().encode(),
+            spec=spec.model_copy(update=changes).model_dump_json().encode(),
             folder=kept.job(job.id),
             cores=cores,
             gpu=gpus or None,
@@ -191,6 +193,7 @@ class JobManager:
         self.pause = ""  # why this node runs no jobs now and returns those it has; "" when it may
         self.selfplay_pause = ""  # why no selfplay runs here, set by OwnSelfplay; "" when it may run
         self._running: dict[str, ActiveJob] = {}
+        self.own_trainings: dict[str, Job] = {}  # those that are not in the state, set by OwnTraining
         self._numbers = count(1)
         self._closing = False
 
@@ -198,6 +201,11 @@ class JobManager:
     def running(self) -> Mapping[str, ActiveJob]:
         """The jobs that have a process, or are about to get one."""
         return self._running
+
+    @property
+    def trainings(self) -> list[Job]:
+        """All training on this node; it may read any shard that was here when it was queued."""
+        return [*(it.job for it in self._running.values() if it.job.kind == "training"), *self.own_trainings.values()]
 
     @property
     def stop_s(self) -> float:

@@ -1,6 +1,5 @@
 """Makes the spec for a job's child process from its task: digests become paths on this node."""
 
-from pathlib import Path
 from typing import Literal
 
 from managers.runtime.node_folder import NodeFolder
@@ -38,7 +37,7 @@ def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: P
             return _selfplay(task, folder, seed_of(f"{seed}/{job.id}", job.fence))
         case TrainingTask():
             here = task.model_copy(update={"precision": precision_here(task, precision)})
-            return _training(here, folder, folder.run(job.id), cores)
+            return _training(here, folder, job.id, cores)
         case GauntletTask():
             return _gauntlet(task, folder, job.id)
         case PartTask():
@@ -89,7 +88,7 @@ def _selfplay(task: SelfplayTask, folder: NodeFolder, seed: int) -> SelfplaySpec
     )
 
 
-def _training(task: TrainingTask, folder: NodeFolder, out: Path, cores: int) -> TrainingSpec:
+def _training(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> TrainingSpec:
     same = task.model_dump(exclude={"parent", "size", "games_made", "gate"})
     size, _, rival = (task.size or "").partition(EITHER)
     return TrainingSpec(
@@ -97,7 +96,8 @@ def _training(task: TrainingTask, folder: NodeFolder, out: Path, cores: int) -> 
         size=size or None,
         rival=RivalSpec(size=rival, kept=folder.rival(task.game)) if rival else None,
         data=(folder.shards(task.game), folder.fetched_shards(task.game)),
-        out=out,
+        out=folder.run(name),
+        rounds=folder.rounds(name),
         parent=None if task.parent is None else folder.net(task.parent),
         registry=folder.models,
         threads=cores,

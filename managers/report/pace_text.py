@@ -1,6 +1,9 @@
-"""Says in a sentence or two how a configuration learns, and why; pure."""
+"""Says in a few sentences how a configuration learns, and why; pure."""
 
+from config.schema import Settings
 from managers.deciders.learning_pace import SIMS_LEAST, LearningPace
+from managers.deciders.net_growth import rival_beside
+from managers.deciders.training_machines import machines_max
 from managers.state.cluster_state import ClusterState
 from ringrift_core.nn.net_size import size_of_net
 
@@ -17,6 +20,16 @@ def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
     if settings.selfplay.sims == "auto" and sims > SIMS_LEAST:
         searches += ", because training could not keep up if games were played faster"
     if settings.training.steps == "auto":
-        return f"{searches}. Training uses each new position about twice."
+        return f"{searches}. Training uses each new position about twice.{_machines_text(state, settings, game)}"
     steps = f"{run.steps} steps" if run.steps else "as many steps as the games allow"
-    return f"{searches}. Training runs have {steps}, as set in training.steps."
+    return f"{searches}. Training runs have {steps}, as set in training.steps.{_machines_text(state, settings, game)}"
+
+
+def _machines_text(state: ClusterState, settings: Settings, game: str) -> str:
+    """Further sentences where more than one machine trains."""
+    most, rival = machines_max(state, settings), rival_beside(state, game, settings)
+    if most == 1:
+        return ""
+    when = " when it would take one machine too long" if settings.training.machines == "auto" else ""
+    larger = "" if rival is None else f" A {rival.size} net on {rival.node} will take over if it becomes stronger."
+    return f" Up to {most} machines share a run{when}.{larger}"

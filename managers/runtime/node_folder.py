@@ -163,6 +163,10 @@ class NodeFolder:
         """The folder of a training run."""
         return self.job(name) / "run"
 
+    def rounds(self, name: str) -> Path:
+        """The folder through which a training run exchanges weights with its helpers."""
+        return self.job(name) / "rounds"
+
     def dry_run(self, name: str) -> Path:
         """The saved progress of a dry-run gauntlet, which is not part of the replicated state."""
         return self.root / "data" / "dry_runs" / name

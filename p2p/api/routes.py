@@ -27,6 +27,7 @@ from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.consensus.following import Proposed
 from p2p.exchange.refs import ChunkList, ManifestPage, RunRef
+from p2p.exchange.round_transfer import DoubtedNodes, HelpRequest, WeightsRef
 from p2p.exchange.spread_plans import ParentAnswer, ParentForm
 from p2p.membership.admission import Admitted, JoinForm
 from p2p.membership.bootstrap import Adoption, Card
@@ -347,6 +348,11 @@ ROUTES = (
           None, RunRef),
     get("/cluster/runs/{job}", "this node's newest copy of a training run, for another node to resume from",
         RunRef, NODES),
+    Route("POST", "/cluster/runs/{job}/helpers", NODES, "help with the caller's training run; responds when this node "
+          "is ready", None, HelpRequest, status=204),
+    Route("POST", "/cluster/runs/{job}/rounds", NODES, "train from the caller's weights for one round; responds with "
+          "the change", WeightsRef, WeightsRef),
+    get("/cluster/doubted", "the members that the leader does not trust with training for now", DoubtedNodes, NODES),
     Route("POST", "/cluster/pause", frozenset({Principal.VOTER}), "pause or resume this node, on the leader's order",
           MemberAnswer, MachineOrder),
     get("/cluster/voters", "the voters, their leader, any missing voters, and what a pending voter change is "

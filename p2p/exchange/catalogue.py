@@ -81,8 +81,9 @@ class Catalogue:
         return await asyncio.get_running_loop().run_in_executor(self._thread, self.read_contents)
 
     def serve_unlisted(self, sha256: str, path: Path) -> None:
-        """Serve a file by its digest without listing it."""
+        """Serve a file by its digest without listing it, in place of what its path held before."""
         with self._lock:
+            self.unlisted = {digest: it for digest, it in self.unlisted.items() if it != path}
             self.unlisted[sha256] = path
             while len(self.unlisted) > UNLISTED_MAX:
                 del self.unlisted[next(iter(self.unlisted))]

@@ -87,6 +87,9 @@ class DownloadInstaller:
 
     def _put(self, file: PartialFile, sha256: str, kind: Kind, game: str, manifest: bytes | None) -> Path:
         target = target_of(self._folder, sha256, kind, game)
+        if kind == "weights":  # the training process checks them
+            file.move(target)
+            return target
         if manifest is not None:
             file.move(target)
             write_whole(target.with_suffix(MANIFEST), manifest)  # last: a shard is complete once it has a manifest
@@ -120,6 +123,8 @@ def target_of(folder: NodeFolder, sha256: str, kind: Kind, game: str) -> Path:
             return folder.parts(game) / f"{stem}.json"
         case "run":
             return folder.run_copies / f"{sha256}{RUN_COPY}"
+        case "weights":
+            return folder.incoming / f"{sha256}.weights"  # until it is moved to the folder of a job
         case "gauntlet":
             return folder.gauntlet(game, stem)
 

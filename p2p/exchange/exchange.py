@@ -17,11 +17,13 @@ from p2p.exchange.node_files import NodeFiles, champions_of
 from p2p.exchange.part_keeper import PartKeeper
 from p2p.exchange.retention import Retention
 from p2p.exchange.run_copies import RunCopies
+from p2p.exchange.run_helper import RunHelper
 from p2p.exchange.run_mover import RunMover
 from p2p.exchange.shard_keeper import ShardKeeper
 from p2p.exchange.shard_merger import ShardMerger
 from p2p.exchange.shard_reader import ShardReader
 from p2p.exchange.shard_source import ShardSource
+from p2p.exchange.shared_runs import SharedRuns
 from p2p.exchange.unfinished_games import UnfinishedGames
 from p2p.net.json_answer import Handlers
 from p2p.net.node_calls import NodeCalls
@@ -45,11 +47,12 @@ class Exchange(NodeFiles):
         self.handover = Handover(self)
         self.runs = RunCopies(self)
         self.inputs = ExchangeInputs(self, RunMover(self, self.runs.store))
+        self.shared_runs, self.helper = SharedRuns(self), RunHelper(self, self.inputs)
         self.unfinished = UnfinishedGames(self)
         self.keepers = self.shards, self.models  # whose passes people can request
         shards = self.shards, self.new_shards, self.merger, Retention(self)
         others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
-        self.services = tuple(part.service for part in (*shards, *others))
+        self.services = tuple(part.service for part in (*shards, *others, self.shared_runs, self.helper))
 
     @property
     def handlers(self) -> Handlers:

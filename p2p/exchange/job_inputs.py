@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from managers.cluster.size import is_large
+from managers.jobs.job_manager import OWN
 from managers.state.jobs import Job
 from managers.state.members import is_guest
 from managers.state.ports import LaunchError
@@ -49,7 +50,8 @@ class ExchangeInputs:
                 for sha256 in () if is_alone else nets_of(job.task):
                     await self._net_of(job, sha256)
                 if isinstance(job.task, TrainingTask):
-                    await self._runs.bring(job)
+                    if not job.id.startswith(OWN):  # no other node has a copy of such a run
+                        await self._runs.bring(job)
                     if not (await self._continues(job) or is_alone):
                         await self._choose_shards(job.task)
         except TimeoutError:

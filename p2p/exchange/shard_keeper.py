@@ -78,7 +78,7 @@ class ShardKeeper:
         self._table.missing = await asyncio.to_thread(missing_of, silent, there, self._replaced)
         wanted = [ref for ref in self._wanted(mine, holders, alive) if not self._is_paused(ref.sha256)]
         fetch, drop = self._affordable(mine, wanted, holders, alive)
-        if drop and not any(it.job.kind == "training" for it in self._node.jobs.running.values()):
+        if drop and not self._node.jobs.trainings:
             await asyncio.to_thread(self._table.delete, drop)
         elif drop:
             fetch = []  # there is room again once nobody reads them

@@ -75,7 +75,8 @@ class ShardMerger:
 
     def _oldest_training(self, game: str) -> float:
         """When the oldest training that has not ended was queued; infinity if there is none."""
-        return min((job.queued_at for job in self._node.state.jobs.of_game(game, "training")), default=inf)
+        jobs = (*self._node.state.jobs.of_game(game, "training"), *self._node.jobs.trainings)
+        return min((job.queued_at for job in jobs if job.game == game), default=inf)
 
     async def _found_in(self, merged: Ref, nodes: list[str], parts: Sequence[Ref]) -> Sequence[Ref]:
         """Return the parts whose games are all in a merged shard, which is fetched from `nodes` if it is not here."""

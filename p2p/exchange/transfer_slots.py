@@ -1,7 +1,7 @@
 """TransferSlots: decides which files are fetched first, and lets urgent ones have the network.
 
 Nets are the most urgent, because nodes play with old ones until a new one is here. Results come next, since decisions
-wait for them, and shards and copies of training runs last.
+wait for them, and so do the weights of a shared run. Shards and copies of training runs come last.
 """
 
 import asyncio
@@ -12,7 +12,8 @@ from contextlib import asynccontextmanager, suppress
 
 from managers.files.ref import Kind
 
-URGENCY: dict[Kind, int] = {"net": 0, "gauntlet": 1, "part": 1, "match": 2, "shard": 3, "run": 3}  # the lowest first
+# The lowest comes first.
+URGENCY: dict[Kind, int] = {"net": 0, "gauntlet": 1, "part": 1, "match": 2, "weights": 2, "shard": 3, "run": 3}
 GIVES_WAY_S = 0.5  # longest pause after each piece of data, while a more urgent file is fetched
 
 

@@ -208,7 +208,7 @@ class Node:
         # what must not wait for the next pass of a service
         link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
         report.wakes(self._heartbeat.wake)
-        local.report_listeners.append(exchange.runs.on_report)
+        local.report_listeners += [exchange.runs.on_report, exchange.shared_runs.on_report]
         if settings.node.spot:  # it may be gone before SHARD_SYNC looks
             local.report_listeners.append(exchange.new_shards.on_report)
 

@@ -95,6 +95,10 @@ def run(spec: AnySpec, stop: JobControl) -> None:
         from ringrift_core.jobs.canary import run_canary  # noqa: PLC0415
 
         run_canary(spec, stop.emit, stop)
+    elif spec.helps is not None:
+        from ringrift_core.jobs.helper import run_helper  # noqa: PLC0415
+
+        run_helper(spec, spec.helps, stop.emit, stop)
     elif spec.rival is not None:
         from ringrift_core.jobs.contest import run_contest  # noqa: PLC0415
 

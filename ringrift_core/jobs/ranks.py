@@ -49,6 +49,13 @@ def device_of(spec: TrainingSpec) -> torch.device:
     return device
 
 
+def of_first_rank(value: torch.Tensor) -> torch.Tensor:
+    """Replace a tensor on the CPU by that of the first rank; all ranks must call this."""
+    if dist.is_initialized():
+        dist.broadcast(value, 0)
+    return value
+
+
 class StopVote:
     """Tells all ranks at the same step that one of them was asked to stop.
 

@@ -129,6 +129,8 @@ class TrainingSpec(Hyperparameters, Spec):
     parent: Path | None = None  # the checkpoint to start from; None: random weights
     size: Annotated[str | None, InAnyCase] = None  # of the net, at least the parent's; None: the parent's
     rival: RivalSpec | None = None  # a larger net that competes with this one (contest.py)
+    rounds: Path | None = None  # folder through which other machines may make some of the steps (rounds.py)
+    helps: Path | None = None  # folder through which this job makes steps for another run instead (helper.py)
     seed: Seed
     steps: Annotated[int, Field(ge=0)] = 0  # 0: two passes over the window, if the rows allow that many
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256

@@ -24,6 +24,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.job_control import Emit
 from ringrift_core.jobs.ranks import StopVote, device_of, ranks
+from ringrift_core.jobs.rounds import Rounds
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointHead
@@ -101,9 +102,7 @@ class Run:
         way = self._tuned()
         alone_on_cores = rank.of == 1 and self._device.type == "cpu"
         self._threads = ThreadTuner(way.threads, self._cores if alone_on_cores else 1)
-        self._trainer = Trainer(
-            self._net, settings, self._device, bf16=way.precision == "bf16", distributed=rank.of > 1
-        )
+        self.trainer = Trainer(self._net, settings, self._device, bf16=way.precision == "bf16", distributed=rank.of > 1)
         if (spec.out / STATE).exists():
             self._resume()
 
@@ -112,9 +111,9 @@ class Run:
         self._identity = self._claimed()
         self._steps = self._steps_on(self._window)
         self._stream = self._stream_of(self._window)
-        self._trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
+        self.trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
         self._resume()
-        if self._trainer.step_number > self._steps or not self._trainer.is_finite():
+        if self.trainer.step_number > self._steps or not self.trainer.is_finite():
             raise StorageError(f"{self._spec.out / STATE}: not a resumable training state")
 
     def _tuned(self) -> RunSettings:
@@ -133,13 +132,13 @@ class Run:
     def go(self, stopped: Callable[[], bool]) -> None:
         """Make the remaining steps, then write the candidate."""
         out = self._spec.out
-        if self._trainer.step_number >= self._steps and (out / CANDIDATE).exists():
+        if self.trainer.step_number >= self._steps and (out / CANDIDATE).exists():
             made = load_checkpoint(out / CANDIDATE, self._key)
             self._done(made.head, made.sha256)
             return
-        journal = Journal(out, self._trainer.step_number) if self._rank.writes else None
+        journal = Journal(out, self.trainer.step_number) if self._rank.writes else None
         try:
-            with self._feed() as batches:
+            with self.feed() as batches:
                 done = self._learn(batches, journal, stopped)
             if done:
                 self._finish(journal)
@@ -147,25 +146,29 @@ class Run:
             if journal is not None:
                 journal.close()
 
-    def _feed(self) -> AbstractContextManager[Iterator[Batch]]:
+    def feed(self) -> AbstractContextManager[Iterator[Batch]]:
         """This rank's batches from the stream's cursor on."""
         loaders = loaders_for(self._device, self._cores)
-        return feed(self._stream, self._assembler, self._rank, self._trainer.step_number, loaders)
+        return feed(self._stream, self._assembler, self._rank, self.trainer.step_number, loaders)
 
     def _learn(self, batches: Iterator[Batch], journal: Journal | None, stopped: Callable[[], bool]) -> bool:
         """Make steps; True when all are made, False when the run was stopped before."""
-        trainer, vote = self._trainer, StopVote(self._rank)
+        trainer, vote = self.trainer, StopVote(self._rank)
         reported, since = monotonic(), trainer.step_number
         logged, logged_step = reported, since
         pending: list[Losses] = []
-        self._report("device", device=trainer.computed_on)
-        while trainer.step_number < self._steps:
+        self.report("device", device=trainer.computed_on)
+        shared, every = self._spec.rounds, self._spec.save_every
+        rounds = None if shared is None else Rounds(shared, trainer, self._rank, self.report)
+        while (before := trainer.step_number) < self._steps:
             pending.append(trainer.step(*next(batches)))
             self._threads.after_step()
+            if rounds is not None:
+                rounds.after_step()
             step = trainer.step_number
             stopping = vote(stopped())
-            saving = stopping or step % self._spec.save_every == 0 or step == self._steps
-            if saving or step % LOG_EVERY == 0:
+            saving = stopping or step // every > before // every or step == self._steps
+            if saving or step // LOG_EVERY > before // LOG_EVERY:
                 means = self._means(pending)
                 pending = []
                 if journal is not None:
@@ -178,12 +181,12 @@ class Run:
                 logged, logged_step = monotonic(), step
                 if monotonic() - reported >= REPORT_EVERY_S:
                     rate = (step - since) * self._spec.batch / (monotonic() - reported)
-                    self._report("progress", **means, samples_per_s=round(rate, 1))
+                    self.report("progress", **means, samples_per_s=round(rate, 1))
                     reported, since = monotonic(), step
             if saving:
                 self._save()
             if stopping:
-                self._report("stopped")
+                self.report("stopped")
                 return False
         vote.close()
         return True
@@ -198,7 +201,7 @@ class Run:
             journal.write(self._steps, "validation", validation)
         path = self._spec.out / CANDIDATE
         head = self._head(validation)
-        self._done(head, save_checkpoint(path, self._trainer.average, head))
+        self._done(head, save_checkpoint(path, self.trainer.average, head))
 
     def _done(self, head: CheckpointHead, sha256: str) -> None:
         """Register the finished candidate if the spec names a registry, then report it."""
@@ -207,7 +210,7 @@ class Run:
         path = self._spec.out / CANDIDATE
         if self._spec.registry is not None:
             ModelRegistry(self._spec.registry).register(path, datetime.now(UTC))
-        self._report(
+        self.report(
             "done",
             candidate=str(path),
             sha256=sha256,
@@ -227,7 +230,7 @@ class Run:
         identity = np.zeros(len(rows), np.int64)
         means = dict.fromkeys((field.name for field in fields(Losses)), 0.0)
         for which in np.array_split(np.arange(len(rows)), -(-len(rows) // VALIDATION_BATCH)):
-            losses = self._trainer.judge(*self._assembler.assemble(rows.take(which), identity[which]))
+            losses = self.trainer.judge(*self._assembler.assemble(rows.take(which), identity[which]))
             for name, value in parts(losses).items():
                 means[name] += float(value) * len(which) / len(rows)
         return means
@@ -244,10 +247,10 @@ class Run:
 
     def _refuse_infinite(self, losses: dict[str, float]) -> None:
         """TrainingError when a loss or a weight is not finite."""
-        if all(map(isfinite, losses.values())) and self._trainer.is_finite():
+        if all(map(isfinite, losses.values())) and self.trainer.is_finite():
             return
         raise TrainingError(
-            f"the loss became NaN or infinite at step {self._trainer.step_number}; the last good state is saved: "
+            f"the loss became NaN or infinite at step {self.trainer.step_number}; the last good state is saved: "
             "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
         )
 
@@ -272,7 +275,7 @@ class Run:
                 f"{path}: this run's training data is for a different game or different rules (its game is "
                 f"{window.config_key}); choose another folder"
             )
-        self._report(
+        self.report(
             "window",
             sha256=window.sha256,
             shards=len(window.shards),
@@ -326,10 +329,10 @@ class Run:
 
     def _save(self) -> None:
         if self._rank.writes:
-            state = TrainState(self._identity, self._stream.cursor, self._trainer.state())
+            state = TrainState(self._identity, self._stream.cursor, self.trainer.state())
             write_state(self._spec.out / STATE, state)
-            note_saved(self._spec.out, self._trainer.step_number)
-            self._report("saved")
+            note_saved(self._spec.out, self.trainer.step_number)
+            self.report("saved")
 
     def _resume(self) -> None:
         path = self._spec.out / STATE
@@ -337,14 +340,14 @@ class Run:
         if state.run != self._identity:
             raise StorageError(f"{path} belongs to another run; choose another folder")
         try:
-            self._trainer.resume(state.trainer)
+            self.trainer.resume(state.trainer)
         except (LookupError, RuntimeError, ValueError, TypeError, AttributeError) as error:
             reason = str(error).splitlines()[0] if str(error) else type(error).__name__
             raise StorageError(
                 f"{path} does not match the net being trained, so the run cannot resume: {reason}"
             ) from error
         self._stream.cursor = state.cursor
-        self._report("resumed")
+        self.report("resumed")
 
     def _first_net(self) -> Net:
         """The parent's net, enlarged to the size in the spec, or a new one; the same on all ranks and after a stop."""
@@ -388,9 +391,10 @@ class Run:
         if self._rank.of > 1:
             dist.barrier()
 
-    def _report(self, event: str, **values: object) -> None:
+    def report(self, event: str, **values: object) -> None:
+        """Emit a report with the step of the run, on the first rank only."""
         if self._rank.writes:
-            standing = {} if event == "window" else {"step": self._trainer.step_number, "steps": self._steps}
+            standing = {} if event == "window" else {"step": self.trainer.step_number, "steps": self._steps}
             self._emit({"event": event, **standing, **values})
 
 

@@ -63,6 +63,7 @@ class Trainer:
         self.average = deepcopy(self.net).eval().requires_grad_(requires_grad=False)
         self.step_number = 0
         self.learning_rate = 0.0  # of the last step
+        self.gain = 1.0  # factor on the learning rate while other machines help
         self.settings = settings
         self._parts = 1  # number of parts into which a batch is split
         own_kernels = device.type == "cpu" and not bf16 and jit.COMPILED and net.arch.channels % LANES == 0
@@ -86,9 +87,14 @@ class Trainer:
         """The device that holds the net's parameters: "cpu" or a UUID."""
         return device_name(next(self.net.parameters()))
 
-    def step(self, inputs: Inputs, targets: Targets, starts: IntArray | None = None) -> Losses:
-        """Learn from one batch; returns its losses, detached. Given its `row_starts`, a step never waits for a GPU."""
-        self.learning_rate = self.settings.learning_rate * rate_share(self.step_number, self.settings.steps)
+    def step(
+        self, inputs: Inputs, targets: Targets, starts: IntArray | None = None, *, rate: float | None = None
+    ) -> Losses:
+        """Learn from one batch; returns its losses, detached. Given its `row_starts`, a step never waits for a GPU.
+
+        `rate` replaces the learning rate of the schedule.
+        """
+        self.learning_rate = self.rate_at(self.step_number) if rate is None else rate
         for group in self._optimiser.param_groups:
             group["lr"] = self.learning_rate
         losses = self._differentiate(inputs, targets, starts)
@@ -97,6 +103,21 @@ class Trainer:
         self.step_number += 1
         self._follow()
         return losses
+
+    def rate_at(self, step: int) -> float:
+        """The learning rate of a step."""
+        return self.gain * self.settings.learning_rate * rate_share(step, self.settings.steps)
+
+    def weights(self) -> Tensor:
+        """A copy of the trained weights on the CPU, [weights]; their order is the same on every device."""
+        return torch.cat([it.detach().flatten() for it in self.net.parameters()]).cpu()
+
+    @torch.no_grad()
+    def load_weights(self, weights: Tensor) -> None:
+        """Continue from other weights; the average starts there too, and the optimiser keeps its moments."""
+        parts = weights.split([it.numel() for it in self.net.parameters()])  # type: ignore[no-untyped-call]
+        for trained, average, part in zip(self.net.parameters(), self.average.parameters(), parts, strict=True):
+            average.copy_(trained.copy_(part.view(trained.shape)))
 
     def _differentiate(self, inputs: Inputs, targets: Targets, starts: IntArray | None = None) -> Losses:
         """Compute the gradients of a batch, in as many parts as the memory of the GPU needs."""

@@ -117,6 +117,7 @@ class Local:
         self.name, self.settings, self.folder = node.settings.node.node_id, node.settings, node.folder
         self.clock = NOON.timestamp
         self.membership = SimpleNamespace(files_of=lambda _node: "")
+        self.machine = SimpleNamespace(unfit="")
         self.events = SimpleNamespace(publish_copied=lambda _game, _games: None)
 
     @property
@@ -133,8 +134,8 @@ class Local:
 
     @property
     def jobs(self) -> Any:
-        training = SimpleNamespace(job=SimpleNamespace(kind="training"))
-        return SimpleNamespace(running={"training": training} if self.world.reading else {})
+        training = SimpleNamespace(game=GAME, queued_at=0.0)
+        return SimpleNamespace(trainings=[training] if self.world.reading else [])
 
 
 def run(tmp_path: Path, test: Test, names: tuple[str, ...] = NAMES, **exchange: float) -> None:

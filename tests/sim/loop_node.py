@@ -6,7 +6,10 @@ from typing import TYPE_CHECKING
 
 from managers.deciders.gpu_slots import slots_per_device, uses_gpu
 from managers.deciders.job_memory import GB, job_bytes
+from managers.deciders.net_growth import rival_beside
 from managers.deciders.room import NodeCapacity
+from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.training_machines import machines_for
 from managers.jobs.data_counter import count_pause_s
 from managers.jobs.gpu_grants import GpuGrants
 from managers.runtime.gpu_probe import Gpu
@@ -24,6 +27,9 @@ from managers.state.tasks import (
     TrainingOutcome,
     TrainingTask,
 )
+from ringrift_core.nn.net_size import weights_of
+from tests.sim.machines import HELPED_WORTH, helped_s
+from tests.sim.sized_strengths import SizedStrengths
 
 if TYPE_CHECKING:
     from tests.sim.loop import Client, Loop
@@ -71,6 +77,8 @@ class FakeNode:
     played_s: dict[str, float] = field(default_factory=dict)  # core-seconds of selfplay, by configuration
     canary_s: dict[str, float] = field(default_factory=dict)  # seconds of shadow tournaments, by configuration
     grants: GpuGrants = field(default_factory=lambda: GpuGrants(lambda _devices: 1))
+    _rival_run: TrainingTask | None = None
+    _rival_rows: int = 0
     _due_t: float = 0.0
     _counter: "Client | None" = None
 
@@ -162,6 +170,36 @@ class FakeNode:
         for name, job in mine.items():
             if name not in self.running and state.halt is None:
                 self._start(job)
+        if isinstance(self.sim.world, SizedStrengths):
+            self._train_rival(*self.sim.settings.games)
+
+    def _train_rival(self, game: str) -> None:
+        """Do what RIVAL_TRAINING does."""
+        sim = self.sim
+        is_free = sim.world.keeps(self.name) and all(it.job.kind != "training" for it in self.running.values())
+        rival = rival_beside(sim.state, game, sim.settings) if is_free else None
+        if rival is None or rival.node != self.name:
+            self._rival_run = None
+        elif self._rival_run is None:
+            task = TrainingCoordinator(sim.settings).rival_task(sim.state, game)
+            if task is not None and task.rows_made != self._rival_rows:
+                self._rival_run, self._rival_rows = task, task.rows_made
+                sim.after(sim.plan.machines.job_s(task, sim.rng, self._cost(task)), lambda: self._rival_done(task))
+
+    def _rival_done(self, task: TrainingTask) -> None:
+        if self._rival_run is task:
+            self._rival_run = None
+            self.sim.world.train_rival(task, self.name)
+
+    def _helped_s(self, job: Job) -> float:
+        """The time that helpers save a training; their samples are worth less."""
+        sim, task, saved_s = self.sim, job.task, 0.0
+        for size in (task.size or sim.world.size[task.parent]).split(EITHER):
+            alone_s = sim.plan.machines.steps_s(task, sim.world.cost_of_size(size))
+            found_s = helped_s(alone_s, machines_for(sim.state, sim.settings, job, alone_s), weights_of(job.game, size))
+            sim.world.worth[task.seed, size] = 1 - (1 - HELPED_WORTH) * found_s / alone_s
+            saved_s += found_s
+        return saved_s
 
     def _start(self, job: Job) -> None:
         client = self._client(f"jobs/{job.id}/{job.fence}")
@@ -180,6 +218,8 @@ class FakeNode:
             self._later(attempt, settings.jobs.hang_seconds, lambda: self._failed(attempt, "no report"))
         elif job.kind != "selfplay":
             seconds = self.sim.plan.machines.job_s(job.task, rng, self._cost(job.task))
+            if job.kind == "training" and isinstance(self.sim.world, SizedStrengths):
+                seconds -= self._helped_s(job)
             if isinstance(job.task, TrainingTask) and len(sizes := (job.task.size or "").split(EITHER)) > 1:
                 seconds += self.sim.plan.machines.matches_s(*map(self.sim.world.cost_of_size, sizes))
             if isinstance(job.task, GauntletTask) and job.task.champion is not None:

@@ -8,12 +8,16 @@ from managers.deciders.gpu_slots import devices_of
 from managers.state.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.evaluation.equal_time import SHORT_GAMES, SHORT_SIMS
 from ringrift_core.jobs.contest import GAMES
+from ringrift_core.jobs.rounds import ROUNDS
 from ringrift_core.jobs.spec import searches_of
 from ringrift_core.players.names import NET_SIMS
 from tests.sim.hidden_strengths import Strengths
 from tests.sim.sized_strengths import SizedStrengths
 
 JUDGED_PER_SIM = 756 / 16  # positions of a game of hex8, for each simulation of its searches
+HELPER_BEGIN_S = 45.0  # until helpers have their games and are ready
+LINK_BYTES_S = 125e6  # of the machine that has a shared run
+HELPED_WORTH = 0.3  # of a helper's sample; less than `benchmarks.shared_runs` measures, which has small batches
 JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 45.0)}
 
 
@@ -35,6 +39,10 @@ class AnyMachines:
     def job_s(self, task: Task, rng: np.random.Generator, _cost: float) -> float:
         """How long a job takes that ends by itself; `_cost` times as long with its net as with the smallest."""
         return float(rng.uniform(*JOB_S[task.kind]))
+
+    def steps_s(self, _task: TrainingTask, _cost: float) -> float:
+        """The part of `job_s` that helpers can shorten."""
+        return 0.0
 
     def matches_s(self, _smaller: float, _larger: float) -> float:
         """How long the matches of a contest take between nets that cost so much."""
@@ -71,14 +79,23 @@ class Learners(AnyMachines):
         """Trainings take as long as their samples need."""
         if not isinstance(task, TrainingTask):
             return super().job_s(task, rng, cost)
-        samples = task.steps * task.batch
-        checked_s = 2.5e-6 * max(250_000, samples)
-        return 10 + checked_s + cost * samples / (self.samples_per_s * min(self.devices, devices_of(task)))
+        checked_s = 2.5e-6 * max(250_000, task.steps * task.batch)
+        return 10 + checked_s + self.steps_s(task, cost)
+
+    def steps_s(self, task: TrainingTask, cost: float) -> float:
+        return cost * task.steps * task.batch / (self.samples_per_s * min(self.devices, devices_of(task)))
 
     def matches_s(self, smaller: float, larger: float) -> float:
         """Both matches are played on one device; at equal time both sides cost as much as the smaller net."""
         sims = GAMES * NET_SIMS * smaller + SHORT_GAMES * SHORT_SIMS * (smaller + larger) / 2
         return JUDGED_PER_SIM * sims / (3 * self.samples_per_s)
+
+
+def helped_s(alone_s: float, machines: int, weights: int) -> float:
+    """How much of a run's time its helpers save; they wait while weights and changes pass through one link."""
+    round_s, transfers_s = alone_s / ROUNDS / machines, 1 + 2 * (machines - 1) * 2 * weights / LINK_BYTES_S
+    speed = 1 + (machines - 1) * round_s / (round_s + transfers_s)
+    return max(0.0, alone_s - HELPER_BEGIN_S) * (1 - 1 / speed)
 
 
 SMALL = Learners(judged_per_s=4_400, samples_per_s=2_500, beside=0.3)  # two cores

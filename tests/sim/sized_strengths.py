@@ -19,6 +19,7 @@ class SizedStrengths(Strengths):
         super().__init__(seed)
         self._beside = beside
         self.size: dict[str, str] = {}  # by net
+        self.worth: dict[tuple, float] = {}  # of the samples of shared runs, by seed and size
         self._rivals: dict[tuple, float] = {}  # larger nets that have not won yet, by node, game and size
 
     def size_bytes(self, name: str, game: str) -> int:
@@ -33,6 +34,15 @@ class SizedStrengths(Strengths):
         times = cost_of("hex8_2p", size) / cost_of("hex8_2p", "nano")
         return (self._beside + times) / (self._beside + 1)
 
+    def keeps(self, node: str) -> bool:
+        """Whether a node has had a contest."""
+        return any(it[0] == node for it in self._rivals)
+
+    def train_rival(self, task: TrainingTask, node: str) -> None:
+        """A run beside the loop has ended."""
+        key = (node, task.game, task.size)
+        self._rivals[key] = learned(task, task.size, self._rivals[key])
+
     def trained(self, task: TrainingTask, node: str | None = None) -> str:
         """The net that a training makes; of two sizes the one that is stronger at equal time."""
         name = self.name_of(task)
@@ -43,11 +53,13 @@ class SizedStrengths(Strengths):
         larger = list(began)[1:]
         if larger:  # it has been trained in earlier contests on this node
             began[larger[0]] = max(began[larger[0]], self._rivals.get((node, task.game, larger[0]), 0.0))
-        found = {
-            size: CEILING_ELO[size] - (CEILING_ELO[size] - elo) * exp(-task.steps * task.batch / SAMPLES)
-            for size, elo in began.items()
-        }
+        found = {size: learned(task, size, elo, self.worth.get((task.seed, size), 1.0)) for size, elo in began.items()}
         self._rivals |= {(node, task.game, size): found[size] for size in larger}
         self.size[name] = max(found, key=lambda size: found[size] - DOUBLED_ELO * log2(self.cost_of_size(size)))
         self.elo[name] = found[self.size[name]]
         return name
+
+
+def learned(task: TrainingTask, size: str, elo: float, worth: float = 1.0) -> float:
+    """The strength of a net after a run."""
+    return CEILING_ELO[size] - (CEILING_ELO[size] - elo) * exp(-worth * task.steps * task.batch / SAMPLES)

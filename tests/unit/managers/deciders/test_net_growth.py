@@ -122,3 +122,13 @@ def test_a_run_takes_as_long_as_the_nets_that_it_trains():
     assert as_it_is == 1
     assert 3 < grown < 7
     assert both == pytest.approx(1 + grown)
+
+
+@pytest.mark.parametrize(
+    ("gpus", "waits", "wanted"), [(5, [3.9, 4.1], "nano or micro"), (5, [2.9, 3.1], None), (1, [3.9, 4.1], None)]
+)
+def test_with_machines_to_spare_a_net_that_still_improves_has_a_contest_at_each_doubling(gpus, waits, wanted):
+    cluster, nets = Commanded("a"), lineage(nano=waits)
+    for node in "ab":
+        cluster.join(node, gpus=gpus)
+    assert size_of_next(nets, nets, cluster=cluster) == wanted

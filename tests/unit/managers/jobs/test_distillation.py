@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.jobs import distillation
+from managers.jobs import own_training
 from managers.jobs.distillation import DAY_S, FAILED_S, Distillation
 from managers.state.cluster_role import ClusterRole
 from managers.state.commands import HaltAll, ResumeAll, TakeRole
@@ -36,16 +36,8 @@ class Trainer(Node):
         write = Proposer(self.consensus, "a/1/DISTILLATION", lambda: cluster.now).propose_once
         role = ClusterRole(DISTILLATION_LEADER, "a", 1, cluster, write, lambda: cluster.now)
         coordinator = TrainingCoordinator(self.manager.host.settings)
-        self.made = Distillation(
-            "nano",
-            self.manager,
-            self.inputs,
-            coordinator,
-            role,
-            cluster,
-            self.machine,
-            lambda: cluster.now,
-        )
+        training = own_training.OwnTraining(self.manager, self.inputs, cluster, self.machine)
+        self.made = Distillation("nano", training, coordinator, role, lambda: cluster.now)
         self.made._registry = SimpleNamespace(production=lambda _: SimpleNamespace(arch=self.arch))
         net = self.manager.host.folder.net(SMALL)
         net.parent.mkdir(parents=True)
@@ -71,7 +63,7 @@ def succeed(child: FakeChild) -> None:
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Commanded:
-    monkeypatch.setattr(distillation, "CHECK_S", 0.001)
+    monkeypatch.setattr(own_training, "CHECK_S", 0.001)
     made = Commanded("a")
     made.join()
     made.counted(1000)

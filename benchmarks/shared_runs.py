@@ -1,0 +1,101 @@
+"""What the steps of helpers are worth, compared with those of one machine.
+
+    python -m benchmarks.shared_runs SHARDS --game hex8_3p
+
+A net is trained further in several ways; the machines are simulated one after the other, with the shipped merging.
+Prints by how much the loss falls on games that no way has trained on.
+"""
+
+import argparse
+from collections.abc import Callable, Iterator
+from copy import deepcopy
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+import numba
+import numpy as np
+import torch
+
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.helper import WARMUP_STEPS
+from ringrift_core.jobs.rounds import ROUNDS
+from ringrift_core.nn.net import Net
+from ringrift_core.training.batches import Batch, BatchBuilder
+from ringrift_core.training.feed import feed
+from ringrift_core.training.rank import Rank
+from ringrift_core.training.round_weights import Change, ChangeMerger
+from ringrift_core.training.stream import SampleStream
+from ringrift_core.training.trainer import Trainer, TrainerSettings
+from ringrift_core.training.window import ShardStore, commit_window
+
+CPU = torch.device("cpu")
+BATCH, RATE = 64, 1e-3
+
+
+def trained(net: Net, batches: Iterator[Batch], steps: int, rate: float = RATE) -> Net:
+    """The net that a run publishes."""
+    trainer = Trainer(deepcopy(net).requires_grad_(), TrainerSettings(steps=steps, learning_rate=rate), CPU)
+    for _ in range(steps):
+        trainer.step(*next(batches))
+    return trainer.average
+
+
+def shared(net: Net, batches: Iterator[Batch], steps: int, machines: int) -> Net:
+    """The net of a run in which each machine makes `steps`."""
+    settings, each = TrainerSettings(steps=machines * steps, learning_rate=RATE), steps // ROUNDS
+    first, *helpers = (Trainer(deepcopy(net).requires_grad_(), settings, CPU) for _ in range(machines))
+    merger = ChangeMerger()
+    for _ in range(ROUNDS):
+        start, rate = first.weights(), first.rate_at(first.step_number + each // 2)
+        for _ in range(each):
+            first.step(*next(batches))
+        changes = [Change(first.weights() - start, each)]
+        for helper in helpers:
+            helper.load_weights(start.bfloat16())
+            for _ in range(each):
+                helper.step(*next(batches), rate=rate * min(1.0, (helper.step_number + 1) / WARMUP_STEPS))
+            changes.append(Change((helper.weights() - start.bfloat16()).bfloat16(), each))
+        first.load_weights(start + merger.merge(changes))
+        first.step_number += len(helpers) * each
+        first.gain = merger.gain
+    return first.average
+
+
+def main() -> None:
+    """The command line."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("shards", type=Path)
+    parser.add_argument("--game", default="hex8_3p")
+    parser.add_argument("--size", default="nano")
+    parser.add_argument("--before", type=int, default=1600, help="steps that the net has made at the start")
+    parser.add_argument("--machines", type=int, nargs="+", default=[2, 4, 8])
+    parser.add_argument("--steps", type=int, default=800, help=f"of each machine; a multiple of {ROUNDS}")
+    parser.add_argument("--seed", type=int, default=1)
+    asked = parser.parse_args()
+    numba.set_num_threads(1)
+    torch.set_num_threads(1)
+    torch.manual_seed(asked.seed)
+    key, store, steps = ConfigKey.parse(asked.game), ShardStore((asked.shards,)), asked.steps
+    stream = SampleStream(store, commit_window(store, key, datetime.now(UTC), None), BATCH, asked.seed, 0.05)
+    builder, kept = BatchBuilder(key, CPU), stream.validation()
+    held = builder.assemble(kept, np.zeros(len(kept), np.int64))
+    with feed(stream, builder, Rank(), 0, loaders=0) as batches:
+        parent = trained(Net(key, asked.size), batches, asked.before, 2 * RATE)
+
+    def show(name: str, run: Callable[[Net, Iterator[Batch]], Net]) -> None:
+        with feed(replace(stream), builder, Rank(), 0, loaders=0) as same:
+            nets = parent, run(parent, same)
+        before, after = (Trainer(it, TrainerSettings(steps=1), CPU).judge(*held).total for it in nets)
+        print(f"{name}: {before - after:.3f}", flush=True)
+
+    show("one machine", partial(trained, steps=steps))
+    show("one machine, four times the learning rate", partial(trained, steps=steps, rate=4 * RATE))
+    for count in asked.machines:
+        show(f"{count} machines", partial(shared, steps=steps, machines=count))
+        show(f"one machine, {count} times as long", partial(trained, steps=count * steps))
+
+
+if __name__ == "__main__":
+    main()

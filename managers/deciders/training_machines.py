@@ -1,0 +1,52 @@
+"""How many machines share a training run, and which may help; pure.
+
+The state allows one training job for each configuration, so helpers have no job in it: the node that has the run asks
+them (p2p/exchange/helper_team.py). The leader only sees that the run was faster.
+"""
+
+from math import ceil
+
+from config.schema import Settings
+from config.sections import MACHINES_MAX
+from managers.deciders.gpu_slots import devices_of
+from managers.deciders.trust import Trust
+from managers.state.apply import seed_of
+from managers.state.cluster_state import ClusterState
+from managers.state.jobs import Job
+from managers.state.members import Member, is_guest, nodes_in
+
+GPUS_PER_SHARE = 5  # one in this many may train: enough to draw each row twice at 32 simulations
+GUEST_GPUS_MAX = 8  # that count, whatever a guest claims
+SHARE_S = 90.0  # of work for each machine; with much less, a helper would spend most of the run starting
+
+
+def machines_max(state: ClusterState, settings: Settings, devices: int = 1) -> int:
+    """How many machines may share a run that can use this many GPUs on each."""
+    members = _able(state, settings)
+    if settings.training.machines != "auto":
+        return max(1, min(settings.training.machines, len(members)))
+    gpus = [min(it.gpus, GUEST_GPUS_MAX) if is_guest(it.node) else it.gpus for it in members]
+    runs = min(settings.training.max_concurrent_jobs, len(settings.games))
+    each = min(devices, max(gpus, default=1))
+    return max(1, min(MACHINES_MAX, len(gpus), sum(gpus) // (GPUS_PER_SHARE * each * runs)))
+
+
+def machines_for(state: ClusterState, settings: Settings, job: Job, alone_s: float) -> int:
+    """How many machines should share a run that would take its own node `alone_s`."""
+    most = machines_max(state, settings, devices_of(job.task))
+    return max(1, min(most, ceil(alone_s / SHARE_S))) if settings.training.machines == "auto" else most
+
+
+def helpers_for(state: ClusterState, settings: Settings, job: Job) -> list[str]:
+    """The nodes that may help with a run, the best first; the order is stable, so they can reuse their shards."""
+    busy, devices = {it.node for it in state.jobs.active.values() if it.kind == "training"}, devices_of(job.task)
+    free = [it for it in _able(state, settings) if it.node not in busy]
+    free.sort(key=lambda it: (-min(devices, it.gpus), is_guest(it.node), seed_of(f"{job.game}/{it.node}", 0)))
+    return [it.node for it in free]
+
+
+def _able(state: ClusterState, settings: Settings) -> list[Member]:
+    """The members that may train; those without a GPU only if a person has set the number of machines."""
+    trust, needs_gpu = Trust.of(settings), settings.training.machines == "auto"
+    found = (it for it in nodes_in(state.members).values() if it.cores and (it.gpus or not needs_gpu))
+    return [it for it in found if it.is_real and not it.draining and not trust.refusal(it.node, "training")]

@@ -1,0 +1,44 @@
+"""Handlers through which the node that has a training run lets this node make some of its steps."""
+
+from aiohttp import web
+
+from p2p.api.guard import SENDER
+from p2p.exchange.round_transfer import HelpRequest, WeightsRef
+from p2p.exchange.run_helper import RunHelper
+from p2p.exchange.shared_runs import SharedRuns
+from p2p.net.errors import RequestError, body_of
+from p2p.net.json_answer import Handlers, serialized_answer
+from ringrift_core.errors import RingriftError
+
+
+def run_helper_handlers(helper: RunHelper, runs: SharedRuns) -> Handlers:
+    """The handlers, by route."""
+
+    async def join(request: web.Request) -> web.Response:
+        asked = await body_of(request, HelpRequest)
+        try:
+            await helper.join(request[SENDER], request.match_info["job"], asked)
+        except RingriftError as error:
+            raise _refusal(error) from error
+        return web.Response(status=204)
+
+    async def train(request: web.Request) -> web.Response:
+        start = await body_of(request, WeightsRef)
+        try:
+            change = await helper.round(request[SENDER], request.match_info["job"], start)
+        except RingriftError as error:
+            raise _refusal(error) from error
+        return serialized_answer(change.model_dump_json())
+
+    async def doubted(_request: web.Request) -> web.Response:
+        return serialized_answer(runs.doubted().model_dump_json())
+
+    return {
+        "POST /cluster/runs/{job}/helpers": join,
+        "POST /cluster/runs/{job}/rounds": train,
+        "GET /cluster/doubted": doubted,
+    }
+
+
+def _refusal(error: RingriftError) -> RequestError:
+    return RequestError(f"this node cannot help with the training run: {error}", 409, code="not_helping")

@@ -1,0 +1,66 @@
+"""Carries the files of a round between the node that has a training run and its helpers."""
+
+import asyncio
+import hashlib
+from pathlib import Path
+from typing import Annotated
+
+from pydantic import Field
+
+from config.sections import MACHINES_MAX, NetSize
+from managers.files.ref import PeerMessage
+from managers.state.record import Count, Digest, Name
+from p2p.exchange.node_files import NodeFiles
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import move_whole
+
+READY_S = 180.0  # for a helper to fetch its games and start
+ROUND_S = 900.0  # for a round, with both transfers
+
+
+class HelpRequest(PeerMessage):
+    """Asks a node to help with a training run."""
+
+    fence: Count  # of the caller's assignment
+    size: NetSize
+    machines: Annotated[int, Field(ge=2, le=MACHINES_MAX)]  # that share the run
+
+
+class DoubtedNodes(PeerMessage):
+    """The members whose results have failed the leader's checks; they may not help."""
+
+    nodes: tuple[Name, ...] = ()
+
+
+class WeightsRef(PeerMessage):
+    """A file of weights, or of changes to them, that the sender serves as a blob."""
+
+    sha256: Digest
+
+
+async def offer_weights(files: NodeFiles, path: Path) -> WeightsRef:
+    """Let other nodes download a file; StorageError when it cannot be read."""
+    sha256 = await asyncio.to_thread(_digest, path)
+    files.catalogue.serve_unlisted(sha256, path)
+    return WeightsRef(sha256=sha256)
+
+
+async def fetch_weights(files: NodeFiles, ref: WeightsRef, game: str, node: str, target: Path) -> None:
+    """Download a file from a node; FetchError if it does not come, StorageError if it cannot be stored."""
+    path = await files.fetcher.fetch(ref.sha256, "weights", game, [node])
+    await asyncio.to_thread(_move, path, target)
+
+
+def _move(path: Path, target: Path) -> None:
+    try:
+        move_whole(path, target)
+    finally:
+        path.unlink(missing_ok=True)  # if the job has ended, its folder may be gone
+
+
+def _digest(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+    except OSError as error:
+        raise StorageError(f"{path}: cannot be read ({error.strerror})") from error

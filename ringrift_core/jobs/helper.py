@@ -1,0 +1,59 @@
+"""The helper's job: makes steps for a run on another machine (rounds.py), from its own window, until it is stopped."""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from time import monotonic, sleep
+
+import torch
+
+from ringrift_core.jobs.job_control import Emit
+from ringrift_core.jobs.ranks import of_first_rank, ranks
+from ringrift_core.jobs.spec import TrainingSpec
+from ringrift_core.jobs.training import Run
+from ringrift_core.training.batches import Batch
+from ringrift_core.training.round_files import CHANGE, START, RoundHead
+from ringrift_core.training.round_weights import read_weights, write_weights
+from ringrift_core.training.trainer import Trainer
+
+POLL_S = 0.02
+WARMUP_STEPS = 10  # a helper joins with a new optimiser, whose first steps are too long
+
+
+def run_helper(spec: TrainingSpec, folder: Path, emit: Emit, stopped: Callable[[], bool]) -> None:
+    """Answer each START in the folder with a CHANGE; reports `ready` whenever it waits for the next one."""
+    with ranks(spec) as rank:
+        run = Run(spec, rank, emit)
+        run.begin()
+        with run.feed() as batches:
+            run.trainer.step(*next(batches), rate=0.0)  # the first step is slow, and would hold up a round
+            run.report("device", device=run.trainer.computed_on)
+            run.report("ready")
+            while _arrives(folder / START, stopped):
+                head, start = read_weights(folder / START, len(run.trainer.weights()))
+                run.trainer.load_weights(start)
+                steps = _learn(run.trainer, batches, head, stopped)
+                if rank.writes:
+                    (folder / START).unlink()
+                    made = head.model_copy(update={"steps": steps})
+                    write_weights(folder / CHANGE, made, run.trainer.weights() - start)
+                run.report("ready")
+        run.report("stopped")
+
+
+def _arrives(path: Path, stopped: Callable[[], bool]) -> bool:
+    """Wait for a file; False if the job is stopped first."""
+    while True:
+        stopping, exists = of_first_rank(torch.tensor([int(stopped()), int(path.exists())]))
+        if stopping or exists:
+            return not stopping
+        sleep(POLL_S)
+
+
+def _learn(trainer: Trainer, batches: Iterator[Batch], asked: RoundHead, stopped: Callable[[], bool]) -> int:
+    """Make the steps of a round, as far as its time allows; returns how many."""
+    until = monotonic() + asked.seconds
+    for made in range(1, asked.steps + 1):
+        trainer.step(*next(batches), rate=asked.learning_rate * min(1.0, trainer.step_number / WARMUP_STEPS))
+        if of_first_rank(torch.tensor(int(stopped() or monotonic() > until))):
+            return made
+    return asked.steps

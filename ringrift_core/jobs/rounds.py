@@ -1,0 +1,109 @@
+"""Lets other machines make some of the steps of a run (docs/design/training.md#several-machines).
+
+The run never waits for them. Its node closes a round when their changes have arrived; the run then merges these with
+its own, counts their steps as made, and writes the weights for the next round.
+"""
+
+import shutil
+from collections.abc import Callable, Iterator
+from math import ceil
+from pathlib import Path
+from time import monotonic
+
+import torch
+
+from ringrift_core.errors import StorageError
+from ringrift_core.jobs.ranks import of_first_rank
+from ringrift_core.storage import make_folder, read_bounded
+from ringrift_core.training.rank import Rank
+from ringrift_core.training.round_files import CLOSED, CLOSED_BYTES_MAX, START, ClosedRound, RoundHead
+from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
+from ringrift_core.training.trainer import Trainer
+
+ROUNDS = 16  # of a run; more would learn a little more, for as much more traffic
+STEPS_LEAST = 12  # of a round; within the ten steps that AdamW remembers, its momentum and ours swing together
+TIMED_STEPS = 10  # before the run reports its pace
+PATIENCE = 1.5  # a helper may take this many times as long as this machine
+LENGTH_MAX = 4.0  # of a helper's change, as a multiple of this machine's
+TAKEN = "taken.json"
+
+
+class Rounds:
+    """The rounds of one run, on the machine that has the job."""
+
+    def __init__(self, folder: Path, trainer: Trainer, rank: Rank, report: Callable[..., None]) -> None:
+        """`report` takes the name of an event and its values."""
+        self._folder = folder / trainer.net.arch.name  # a contest trains two sizes
+        self._trainer, self._rank, self._report = trainer, rank, report
+        self._merger = ChangeMerger()
+        self._open: RoundHead | None = None
+        self._start = torch.zeros(0)  # the weights from which the open round began
+        self._made, self._timed_from = 0, 0.0
+
+    def after_step(self) -> None:
+        """Call this on all ranks after each step; it may change the trainer's weights and raise its step."""
+        self._made += 1
+        if self._made == 1:  # the first step is slow, and is not timed
+            self._timed_from = monotonic()
+        elif self._made == TIMED_STEPS and self._rank.writes:
+            shutil.rmtree(self._folder, ignore_errors=True)  # of an earlier attempt
+            make_folder(self._folder)
+            self._report("pace", size=self._folder.name, alone_s=round(self._left * self._step_s, 1))
+        elif self._made > TIMED_STEPS and of_first_rank(torch.tensor(int((self._folder / CLOSED).exists()))):
+            self._next_round()
+
+    @property
+    def _left(self) -> int:
+        return self._trainer.settings.steps - self._trainer.step_number
+
+    @property
+    def _step_s(self) -> float:
+        return (monotonic() - self._timed_from) / (self._made - 1)
+
+    def _next_round(self) -> None:
+        weights, steps, helpers = self._trainer.weights(), 0, 0
+        if self._rank.writes:
+            taken = (self._folder / CLOSED).replace(self._folder / TAKEN)  # the node may write the next one at any time
+            closed = ClosedRound.model_validate_json(read_bounded(taken, CLOSED_BYTES_MAX))
+            helpers = closed.helpers
+            if self._open is not None:
+                own = Change(weights - self._start, self._trainer.step_number - self._open.step)
+                changes = [*self._changes(closed, self._open, own)]
+                weights, steps = self._start + self._merger.merge([own, *changes]), sum(it.steps for it in changes)
+        if steps := int(of_first_rank(torch.tensor(steps))):
+            self._trainer.load_weights(of_first_rank(weights))
+            self._trainer.step_number += min(steps, self._left)
+        self._open, self._trainer.gain = None, float(of_first_rank(torch.tensor(self._merger.gain if helpers else 1.0)))
+        if helpers and self._left:
+            self._begin(weights, helpers + 1)
+
+    def _changes(self, closed: ClosedRound, asked: RoundHead, own: Change) -> Iterator[Change]:
+        """The changes that can be used; reports each helper."""
+        for helper, path in closed.changes.items():
+            try:
+                change = _checked(path, asked, own)
+            except StorageError as error:
+                self._report("rejected", helper=helper, reason=str(error))
+            else:
+                self._report("helped", helper=helper, helper_steps=change.steps)
+                yield change
+            path.unlink(missing_ok=True)
+
+    def _begin(self, weights: torch.Tensor, machines: int) -> None:
+        step = self._trainer.step_number
+        steps = ceil(min(self._left / machines, max(STEPS_LEAST, self._trainer.settings.steps / ROUNDS / machines)))
+        seconds, rate = PATIENCE * steps * self._step_s, self._trainer.rate_at(step + steps // 2)
+        self._open = RoundHead(step=step, steps=steps, seconds=seconds, learning_rate=rate)
+        self._start = weights
+        write_weights(self._folder / START, self._open, weights)
+        self._report("round", machines=machines)
+
+
+def _checked(path: Path, asked: RoundHead, own: Change) -> Change:
+    """Read a helper's change; StorageError unless the steps that it was asked for can have made it."""
+    head, weights = read_weights(path, len(own.weights))
+    if head.step != asked.step or head.steps > asked.steps:
+        raise StorageError("the change belongs to a different round")
+    if weights.float().norm() > LENGTH_MAX * max(1.0, head.steps / own.steps) * own.weights.norm():
+        raise StorageError("the change is far larger than the one made on this machine")
+    return Change(weights, head.steps)

@@ -1,0 +1,47 @@
+"""The files through which several machines share a run (docs/formats/training.md#rounds). Nothing here needs torch.
+
+Training processes write and read them in a folder; nodes carry them between machines.
+"""
+
+from pathlib import Path
+from typing import Annotated, Literal
+
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+
+from ringrift_core.errors import StorageError
+
+START = "start.weights"  # from which all machines begin a round
+CHANGE = "change.weights"  # that a helper has made to them
+CLOSED = "closed.json"  # ends a round, and asks for the next one
+HEAD_BYTES_MAX = 1024
+CLOSED_BYTES_MAX = 1 << 16
+
+
+class RoundHead(BaseModel):
+    """The first line of a file of weights, or of changes to them."""
+
+    model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
+
+    form: Literal["ringrift.round/1"] = "ringrift.round/1"
+    step: Annotated[int, Field(ge=0)]  # of the run, when the round began
+    steps: Annotated[int, Field(ge=1)]  # that a helper should make, or has made
+    seconds: Annotated[float, Field(ge=0)]  # after which a slow helper stops with fewer steps
+    learning_rate: Annotated[float, Field(ge=0)]
+
+
+class ClosedRound(BaseModel):
+    """What the helpers have delivered."""
+
+    changes: dict[str, Path]  # by helper
+    helpers: Annotated[int, Field(ge=0)]  # in the next round
+
+
+def read_round_head(path: Path) -> RoundHead:
+    """Read the first line of a file of weights; StorageError when it is another file."""
+    try:
+        with path.open("rb") as file:
+            return RoundHead.model_validate_json(file.readline(HEAD_BYTES_MAX))
+    except OSError as error:
+        raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
+    except ValidationError:
+        raise StorageError(f"{path}: not a file of weights") from None

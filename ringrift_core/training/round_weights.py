@@ -1,0 +1,66 @@
+"""Stores and merges what several machines have learned from the same weights, each with its own batches.
+
+The mean of n changes is less noisy than one machine's, but no longer. A higher learning rate makes it sqrt(n) times as
+long, and so does momentum from round to round (Chen and Huo 2016, blockwise model-update filtering). Either of them
+alone learns less.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import hypot
+from pathlib import Path
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.training.round_files import HEAD_BYTES_MAX, RoundHead, read_round_head
+
+STORED = np.dtype("<i2")  # the bits of a bfloat16; helpers return only changes, so the run's weights are never rounded
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """What one machine has learned in a round."""
+
+    weights: Tensor  # [weights] at its end minus those at its start
+    steps: int
+
+
+class ChangeMerger:
+    """Merges the rounds of one run."""
+
+    def __init__(self) -> None:
+        self.gain = 1.0  # factor on the learning rate of the next round: sqrt(n) after n equally fast machines
+        self._momentum = torch.zeros(())
+
+    def merge(self, changes: Sequence[Change]) -> Tensor:
+        """What to add to the weights from which a round began; a single change is returned as it is."""
+        steps = sum(it.steps for it in changes)
+        mean = torch.zeros(len(changes[0].weights))
+        for change in changes:
+            mean.add_(change.weights, alpha=change.steps / steps)
+        self.gain = steps / hypot(*(it.steps for it in changes))
+        kept = 1 - 1 / self.gain
+        self._momentum = kept * self._momentum + mean
+        return mean + kept * self._momentum
+
+
+def write_weights(path: Path, head: RoundHead, weights: Tensor) -> None:
+    """Replace a file of weights atomically."""
+    bits = weights.bfloat16().view(torch.int16).numpy().astype(STORED)
+    write_whole(path, head.model_dump_json().encode() + b"\n" + bits.tobytes())
+
+
+def read_weights(path: Path, count: int) -> tuple[RoundHead, Tensor]:
+    """Read a file from another machine; StorageError unless it has `count` finite weights."""
+    head, size_bytes = read_round_head(path), count * STORED.itemsize
+    content = read_bounded(path, HEAD_BYTES_MAX + size_bytes).partition(b"\n")[2]
+    if len(content) != size_bytes:
+        raise StorageError(f"{path}: the weights are for a different net")
+    weights = torch.from_numpy(np.frombuffer(content, STORED).astype(np.int16)).view(torch.bfloat16)
+    if not weights.isfinite().all():
+        raise StorageError(f"{path}: some weights are NaN or infinite")
+    return head, weights

@@ -1,0 +1,44 @@
+"""How many machines share a run, and which are asked."""
+
+import pytest
+
+from managers.deciders.training_machines import helpers_for, machines_for
+from managers.state.commands import Drain
+from managers.state.members import INVITED, SESSION_LEAST
+from tests.commanded import OTHER_GAME, Commanded, training
+from tests.game_settings import settings_of
+
+
+@pytest.mark.parametrize(
+    ("gpus", "batch", "alone_s", "asked", "machines"),
+    [
+        ([0] * 50, 256, 999, "auto", 1),
+        ([1] * 9, 256, 999, "auto", 1),
+        ([1] * 10, 4096, 999, "auto", 2),
+        ([1] * 99, 256, 60, "auto", 1),  # one keeps up
+        ([1] * 99, 256, 250, "auto", 3),
+        ([1] * 99, 256, 9999, "auto", 8),
+        ([8] * 12, 4096, 999, "auto", 4),
+        ([16], 256, 999, "auto", 1),
+        ([1] * 99, 256, 999, 1, 1),
+        ([0] * 3, 256, 1, 5, 3),
+    ],
+)
+def test_a_long_run_gets_a_fifth_of_the_gpus_unless_a_person_has_chosen(gpus, batch, alone_s, asked, machines):
+    cluster = Commanded("a")
+    for number, count in enumerate(gpus):
+        cluster.join(f"n{number}", gpus=count)
+    job = cluster.job(cluster.queued(training().model_copy(update={"batch": batch})))
+    assert machines_for(cluster.state, settings_of(training={"machines": asked}), job, alone_s) == machines
+
+
+def test_only_free_nodes_that_are_trusted_with_training_help():
+    cluster, invited = Commanded("a"), INVITED.ljust(len("guest.") + 8, "1")
+    for node, gpus in {"a": 8, "one": 1, "four": 4, "cpu": 0, "busy": 8, "leaving": 8, invited: 2}.items():
+        cluster.join(node, gpus=gpus, session=SESSION_LEAST)
+    cluster.do(Drain(node="leaving"))
+    cluster.running(cluster.queued(training(OTHER_GAME)), "busy")
+    cluster.running(name := cluster.queued(training().model_copy(update={"batch": 4096})))
+    assert helpers_for(cluster.state, settings_of(), cluster.job(name)) == ["four", "one"]
+    trusting = settings_of(jobs={"trained_by": "invited"})
+    assert helpers_for(cluster.state, trusting, cluster.job(name)) == ["four", invited, "one"]

@@ -1,0 +1,141 @@
+"""A run and its helper, with a test in the place of their nodes: what is merged, what is rejected, who waits."""
+
+import json
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+import torch
+
+from ringrift_core.jobs.helper import run_helper
+from ringrift_core.jobs.rounds import STEPS_LEAST
+from ringrift_core.jobs.training import run_training
+from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.net_size import weights_of
+from ringrift_core.storage import write_whole
+from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHead
+from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
+from tests.training_shards import KEY, games, shard, spec, train
+
+COUNT = weights_of(KEY, "nano")
+HEAD = RoundHead(step=5, steps=3, seconds=600, learning_rate=1e-3)
+
+
+@pytest.fixture(scope="module")
+def data(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("data")
+    shard(folder, games(count=40, seed=3))
+    return folder
+
+
+def close(folder, helpers=1, **changes):
+    write_whole(folder / CLOSED, ClosedRound(changes=changes, helpers=helpers).model_dump_json().encode())
+
+
+def net_of(reports):
+    return torch.cat([it.detach().flatten() for it in load_checkpoint(Path(reports[-1]["candidate"])).net.parameters()])
+
+
+def helped(data, out, answer):
+    """The reports of a run of 20 steps with one round, which `answer(path, head)` answers, or None never does."""
+    folder, reports = out / "rounds" / "nano", []
+
+    def node(report):
+        reports.append(report)
+        if report["event"] == "pace":
+            close(folder)
+        elif report["event"] == "round" and answer is not None:
+            answer(folder / CHANGE, read_weights(folder / START, COUNT)[0])
+            close(folder, helpers=0, b=folder / CHANGE)
+
+    run_training(spec(data, out / "run", steps=20, save_every=5, rounds=folder.parent), node, lambda: False)
+    return reports
+
+
+@pytest.fixture(scope="module")
+def alone(data, tmp_path_factory):
+    return net_of(train(spec(data, tmp_path_factory.mktemp("alone"), steps=20, save_every=20)))
+
+
+def answer(value=0.0, count=COUNT, **changes):
+    return lambda path, head: write_weights(path, head.model_copy(update=changes), torch.full((count,), value))
+
+
+@pytest.mark.parametrize("steps", [[7], [5, 5, 5, 5], [20, 3, 9]])
+def test_on_a_steady_slope_a_round_goes_as_far_as_the_steps_of_all_machines(steps):
+    merger = ChangeMerger()
+    for _ in range(30):
+        moved = merger.merge([Change(torch.tensor([merger.gain * it]), it) for it in steps])
+    assert float(moved) == pytest.approx(sum(steps))
+
+
+def test_the_steps_of_a_helper_count_and_its_change_is_in_the_net(data, tmp_path):
+    still, moved = (helped(data, tmp_path / str(it), answer(it)) for it in (0.0, 2e-4))
+    assert [it["step"] for it in moved if it["event"] == "saved"] == [5, 10, 17, 20]
+    assert float((net_of(moved) - net_of(still)).median()) == pytest.approx(2e-4, rel=0.1)
+
+
+def test_a_run_whose_helpers_never_answer_ends_as_if_alone(data, tmp_path, alone):
+    assert torch.equal(net_of(helped(data, tmp_path, None)), alone)
+
+
+@pytest.mark.parametrize(
+    ("given", "reason"),
+    [
+        (answer(float("nan")), "NaN or infinite"),
+        (answer(1.0), "far larger"),
+        (answer(1e38), "far larger"),
+        (answer(count=COUNT - 1), "a different net"),
+        (answer(step=3), "a different round"),
+        (answer(steps=1000), "a different round"),
+        (lambda path, _: path.write_bytes(b"\xff" * 5000), "not a file of weights"),
+        (lambda *_: None, "cannot be read"),
+    ],
+)
+def test_a_bad_change_is_rejected_and_leaves_no_trace(data, tmp_path, alone, given, reason):
+    reports = helped(data, tmp_path, given)
+    (rejected,) = (it for it in reports if it["event"] == "rejected")
+    assert reason in rejected["reason"]
+    assert torch.equal(net_of(reports), alone)
+
+
+@pytest.mark.parametrize(("seconds", "steps"), [(600, 3), (0, 1)])
+def test_a_helper_returns_its_change_to_the_given_weights_in_time(data, tmp_path, alone, seconds, steps):
+    write_weights(tmp_path / START, HEAD.model_copy(update={"seconds": seconds}), alone)
+    run_helper(spec(data, tmp_path / "run", seed=9), tmp_path, lambda _: None, (tmp_path / CHANGE).exists)
+    head, change = read_weights(tmp_path / CHANGE, COUNT)
+    assert (head.step, head.steps) == (HEAD.step, steps)
+    assert 0 < change.abs().max() < steps * HEAD.learning_rate
+
+
+@pytest.mark.timeout(300)  # on a busy machine
+def test_a_run_and_a_helper_may_each_have_several_processes(data, tmp_path):
+    def start(name, **changes):
+        path = tmp_path / f"{name}.json"
+        path.write_text(spec(data, tmp_path / name, steps=150, save_every=999, **changes).model_dump_json())
+        words = [sys.executable, "-m", "ringrift_core.jobs", str(path), "--processes", "2"]
+        process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.PIPE))
+        stack.callback(process.terminate)
+        return process
+
+    def report(process, event):
+        reports = (json.loads(line) for line in process.stdout if line.startswith(b"{"))
+        return next(it for it in reports if it["event"] == event)
+
+    folder = tmp_path / "nano"
+    with ExitStack() as stack:
+        helper = start("helper", helps=tmp_path, seed=9)
+        report(helper, "ready")
+        run = start("run", rounds=tmp_path)
+        report(run, "pace")
+        close(folder)
+        report(run, "round")
+        (folder / START).rename(tmp_path / START)
+        report(helper, "ready")
+        close(folder, b=tmp_path / CHANGE)
+        assert 0 < report(run, "helped")["helper_steps"] <= STEPS_LEAST
+        assert report(run, "done")["step"] == 150
+        helper.terminate()
+        assert (run.wait(), helper.wait()) == (0, 0)
