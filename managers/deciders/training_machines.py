@@ -1,7 +1,7 @@
 """How many machines share a training run, and which may help; pure.
 
 The state allows one training job for each configuration, so helpers have no job in it: the node that has the run asks
-them (p2p/exchange/helper_team.py). The leader only sees that the run was faster.
+the leader for their names, and then calls them (p2p/exchange/shared_runs.py).
 """
 
 from math import ceil

@@ -27,7 +27,7 @@ from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.consensus.following import Proposed
 from p2p.exchange.refs import ChunkList, ManifestPage, RunRef
-from p2p.exchange.round_transfer import DoubtedNodes, HelpRequest, WeightsRef
+from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from p2p.exchange.spread_plans import ParentAnswer, ParentForm
 from p2p.membership.admission import Admitted, JoinForm
 from p2p.membership.bootstrap import Adoption, Card
@@ -352,7 +352,8 @@ ROUTES = (
           "is ready", None, HelpRequest, status=204),
     Route("POST", "/cluster/runs/{job}/rounds", NODES, "train from the caller's weights for one round; responds with "
           "the change", WeightsRef, WeightsRef),
-    get("/cluster/doubted", "the members that the leader does not trust with training for now", DoubtedNodes, NODES),
+    Route("POST", "/cluster/runs/{job}/team", NODES, "ask the leader how many machines should share a training run, "
+          "and which may", TeamPlan, RunPace),
     Route("POST", "/cluster/pause", frozenset({Principal.VOTER}), "pause or resume this node, on the leader's order",
           MemberAnswer, MachineOrder),
     get("/cluster/voters", "the voters, their leader, any missing voters, and what a pending voter change is "

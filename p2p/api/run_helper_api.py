@@ -1,9 +1,9 @@
-"""Handlers through which the node that has a training run lets this node make some of its steps."""
+"""Handlers through which the node that has a training run finds helpers and lets them make some of its steps."""
 
 from aiohttp import web
 
 from p2p.api.guard import SENDER
-from p2p.exchange.round_transfer import HelpRequest, WeightsRef
+from p2p.exchange.round_transfer import HelpRequest, RunPace, WeightsRef
 from p2p.exchange.run_helper import RunHelper
 from p2p.exchange.shared_runs import SharedRuns
 from p2p.net.errors import RequestError, body_of
@@ -30,13 +30,14 @@ def run_helper_handlers(helper: RunHelper, runs: SharedRuns) -> Handlers:
             raise _refusal(error) from error
         return serialized_answer(change.model_dump_json())
 
-    async def doubted(_request: web.Request) -> web.Response:
-        return serialized_answer(runs.doubted().model_dump_json())
+    async def plan(request: web.Request) -> web.Response:
+        pace = await body_of(request, RunPace)
+        return serialized_answer(runs.plan(request.match_info["job"], pace).model_dump_json())
 
     return {
         "POST /cluster/runs/{job}/helpers": join,
         "POST /cluster/runs/{job}/rounds": train,
-        "GET /cluster/doubted": doubted,
+        "POST /cluster/runs/{job}/team": plan,
     }
 
 

@@ -28,9 +28,9 @@ logger = logging.getLogger(__name__)
 class HelperTeam:
     """The helpers of one run of one net."""
 
-    def __init__(self, files: NodeFiles, job: Job, request: HelpRequest, on_failure: Callable[[str], None]) -> None:
-        self.job, self._files, self._request, self._on_failure = job, files, request, on_failure
-        self.folder = files.node.folder.rounds(job.id) / request.size
+    def __init__(self, files: NodeFiles, job: Job, size: str, on_failure: Callable[[str], None]) -> None:
+        self.job, self._files, self._size, self._on_failure = job, files, size, on_failure
+        self.folder = files.node.folder.rounds(job.id) / size
         self._helpers: dict[str, asyncio.Event] = {}  # those that are ready; the event is set when one is dropped
         self._joined, self._begun = asyncio.Event(), asyncio.Event()
 
@@ -41,11 +41,12 @@ class HelperTeam:
         elif report["event"] == "rejected":
             self._drop(str(report.get("helper")), report.get("reason"))
 
-    async def run(self, nodes: Iterator[str]) -> None:
+    async def run(self, machines: int, nodes: Iterator[str]) -> None:
         """Hold rounds with the first `nodes` that help, until cancelled; StorageError (grouped) if the disk fails."""
+        request = HelpRequest.model_validate({"fence": self.job.fence, "size": self._size, "machines": machines})
         async with asyncio.TaskGroup() as group:
-            for _ in range(self._request.machines - 1):
-                group.create_task(self._fill_place(nodes))
+            for _ in range(machines - 1):
+                group.create_task(self._fill_place(request, nodes))
             while True:
                 await self._joined.wait()
                 self._joined.clear()
@@ -54,10 +55,10 @@ class HelperTeam:
                     await self._begun.wait()
                     changes = await self._round()
 
-    async def _fill_place(self, unasked: Iterator[str]) -> None:
+    async def _fill_place(self, request: HelpRequest, unasked: Iterator[str]) -> None:
         for node in unasked:
             try:
-                await self._ask(node, "helpers", self._request, READY_S)
+                await self._ask(node, "helpers", request, READY_S)
             except CallError as error:  # older versions refuse it too
                 self._drop(node, error)
                 continue

@@ -1,4 +1,4 @@
-"""Carries the files of a round between the node that has a training run and its helpers."""
+"""The messages and files that nodes send each other to share a training run."""
 
 import asyncio
 import hashlib
@@ -26,10 +26,17 @@ class HelpRequest(PeerMessage):
     machines: Annotated[int, Field(ge=2, le=MACHINES_MAX)]  # that share the run
 
 
-class DoubtedNodes(PeerMessage):
-    """The members whose results have failed the leader's checks; they may not help."""
+class RunPace(PeerMessage):
+    """Asks the leader for helpers."""
 
-    nodes: tuple[Name, ...] = ()
+    alone_s: Annotated[float, Field(ge=0)]  # that the rest of the run would take without them
+
+
+class TeamPlan(PeerMessage):
+    """The leader's answer."""
+
+    machines: Annotated[int, Field(ge=1, le=MACHINES_MAX)] = 1
+    nodes: tuple[Name, ...] = ()  # that may help, the best first
 
 
 class WeightsRef(PeerMessage):

@@ -35,11 +35,12 @@ class Machine(Node):
     """What the exchange reads of a LocalNode, with processes that the test plays."""
 
     def __init__(self, root, mesh, name):
-        super().__init__(root / name, mesh.cluster, training={"machines": 3})
+        super().__init__(root / name, mesh.cluster, training={"machines": 3 if name == "n2" else "auto"})
         self.name, self.jobs, self.silent, self.machines = name, self.manager, {}, {}
         self.settings, self.folder, self.clock = self.jobs.host.settings, self.jobs.host.folder, lambda: 0.0
         self.jobs.host = replace(self.jobs.host, node=name)
         self.membership = SimpleNamespace(files_of=lambda _: "", reliance=SimpleNamespace(doubted={}))
+        self.unfit = {}
         self.installer = SimpleNamespace(installed={})
 
     @property
@@ -56,7 +57,7 @@ class Machine(Node):
 
 
 class Team:
-    """`n1` has the run, and `n2` is the leader."""
+    """`n1` has the run, and `n2` is the leader, whose settings count."""
 
     def __init__(self, root):
         self.mesh = mesh = Mesh()
@@ -114,11 +115,13 @@ def team(tmp_path, monkeypatch):
     return Team(tmp_path)
 
 
-@pytest.mark.parametrize("name", OTHERS[:2])  # at least one of them would be chosen
-@pytest.mark.parametrize("why", ["old", "doubted", "paused", "training"])
+@pytest.mark.parametrize("name", OTHERS[1:])  # at least one of them would be chosen
+@pytest.mark.parametrize("why", ["old", "doubted", "unfit", "paused", "training"])
 def test_nodes_that_cannot_help_are_passed_over(team, name, why):
     if why == "doubted":
         team.nodes["n2"].membership.reliance.doubted[name] = "its match was false"
+    elif why == "unfit":
+        team.nodes["n2"].unfit[name] = "it does not start its jobs"
     elif why == "paused":
         team.nodes[name].machine.unfit = "paused"
     elif why == "training":

@@ -17,7 +17,7 @@ from tests.sim.sized_strengths import SizedStrengths
 JUDGED_PER_SIM = 756 / 16  # positions of a game of hex8, for each simulation of its searches
 HELPER_BEGIN_S = 45.0  # until helpers have their games and are ready
 LINK_BYTES_S = 125e6  # of the machine that has a shared run
-HELPED_WORTH = 0.3  # of a helper's sample; less than `benchmarks.shared_runs` measures, which has small batches
+HELPED_WORTH = 0.3  # of a helper's sample; about the least that `benchmarks.shared_runs` measures
 JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 45.0)}
 
 

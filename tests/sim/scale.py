@@ -1,6 +1,6 @@
 """A simulated loop with all settings left to it, on a laptop or on many GPUs.
 
-`python -m tests.sim.scale GPUS HOURS [--size nano]` prints a JSON line with the figures of its last hour.
+`python -m tests.sim.scale GPUS HOURS [--size nano] [--machines 1]` prints as JSON the figures of its last hour.
 """
 
 import argparse
@@ -18,9 +18,9 @@ LOOK_S = 10.0
 BEGIN_S = 15.0  # of a selfplay job, in which its core waits
 
 
-def plan_of(count: int, size: str = "auto") -> Plan:
+def plan_of(count: int, size: str = "auto", sharing: int | str = "auto") -> Plan:
     """A laptop for 0 GPUs; ten nodes stand for larger clusters than that, because the deciders see only sums."""
-    settings = Settings.model_validate({"games": (GAME,), "training": {"size": size}})
+    settings = Settings.model_validate({"games": (GAME,), "training": {"size": size, "machines": sharing}})
     if not count:
         return Plan(1, settings, {"a": 2}, machines=SMALL)
     nodes, cores = [f"n{number}" for number in range(min(count, 10))], 16 if count == 1 else 8
@@ -77,8 +77,9 @@ def main() -> None:
     parser.add_argument("gpus", type=int)
     parser.add_argument("hours", type=int)
     parser.add_argument("--size", default="auto")
+    parser.add_argument("--machines", type=int)
     asked = parser.parse_args()
-    sim = Loop(plan_of(asked.gpus, asked.size))
+    sim = Loop(plan_of(asked.gpus, asked.size, asked.machines or "auto"))
     sim.run((asked.hours - 1) * HOUR_S)
     print(json.dumps(asdict(last_hour(sim, asked.gpus))))
 

@@ -13,8 +13,8 @@ HOURS = 3 if SCALE == 1 else 24
 
 
 @cache
-def after(gpus: int, hours: int, size: str = "auto") -> LastHour:
-    sim = Loop(plan_of(gpus, size))
+def after(gpus: int, hours: int, size: str = "auto", machines: int | str = "auto") -> LastHour:
+    sim = Loop(plan_of(gpus, size, machines))
     sim.run((hours - 1) * HOUR_S)
     return last_hour(sim, gpus)
 
@@ -30,12 +30,17 @@ def test_nets_keep_coming_rows_are_used_and_gpus_are_busy(gpus, least):
 
 @pytest.mark.parametrize(("few", "many"), list(pairwise((0, 1, 10, 100, 1000))))
 def test_ten_times_the_machines_make_a_stronger_net(few, many):
-    assert after(few, HOURS).elo < after(many, HOURS).elo
+    hours = min(HOURS, 10) if few == 100 else HOURS  # within a day, both reach the limit of the largest size
+    assert after(few, hours).elo < after(many, hours).elo
 
 
 def test_a_thousand_gpus_have_a_larger_net_sooner_than_a_hundred():
     """Both later reach the limit of a size, where chance could put their strengths in order."""
-    assert after(100, 2).elo + 100 < after(1000, 2).elo
+    assert after(100, 3).elo + 100 < after(1000, 3).elo
+
+
+def test_training_on_one_machine_is_left_behind():
+    assert after(10, HOURS, machines=1).elo + 100 < after(10, HOURS).elo
 
 
 def test_a_size_that_never_changes_is_left_behind():

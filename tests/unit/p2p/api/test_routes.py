@@ -69,8 +69,7 @@ PATHS = (
     | {("POST", "/cluster/pause"): {V}, ("GET", "/cluster/gossip"): {V, W}, ("POST", "/cluster/event"): {V, W}}
     | {("POST", f"/cluster/games/{'a' * 64}"): {V, W}, ("POST", "/cluster/shards"): {V, W}}
     | {(method, "/cluster/runs/training-1"): {V, W} for method in ("GET", "POST")}
-    | {("POST", f"/cluster/runs/training-1/{what}"): {V, W} for what in ("helpers", "rounds")}
-    | {("GET", "/cluster/doubted"): {V, W}}
+    | {("POST", f"/cluster/runs/training-1/{what}"): {V, W} for what in ("helpers", "rounds", "team")}
     | {("POST", f"/blobs/{'a' * 64}/parent"): {V, W}, ("GET", "/cluster/rental"): {V, W}}
 )
 
