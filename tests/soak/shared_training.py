@@ -1,0 +1,41 @@
+"""`python -m tests.soak.shared_training FOLDER`: times the first run of two real nodes, alone and shared, in turns.
+
+Selfplay rests until there is a net, so each node has a core for the run.
+"""
+
+import argparse
+from pathlib import Path
+from time import sleep
+
+from tests.e2e.test_moved_training import COMPUTES, journal
+from tests.mesh_cluster import SETTINGS, Cluster
+
+RUN = (
+    COMPUTES, "node.cores=1", "games=[hex8_2p]", "selfplay.bootstrap_games=3000", "training.bootstrap_steps=8000",
+    "training.batch_size=64", "training.precision=fp32", "training.threads=1",
+)  # fmt: skip
+
+
+def first_run(folder: Path, machines: int) -> str:
+    """How long the steps took, and where the net is."""
+    folder.mkdir(parents=True)
+    cluster = Cluster(folder, "ab", (*SETTINGS, *RUN, f"training.machines={machines}"))
+    cluster.wait_s = 1800
+    try:
+        cluster.start("a")
+        cluster.until(lambda found: found[0]["role"] == "leader")
+        cluster.start("b", "a")
+        cluster.until(lambda found: found[0]["current_net"] or sleep(3))  # asking often would slow the run
+    finally:
+        cluster.end()
+    (net,) = folder.glob("*/data/jobs/training-*/run/candidate.pth")
+    first, *_, last = journal(net.parent).values()
+    return f"{last['at'] - first['at']:.0f} s, {net}"
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path)
+    root = parser.parse_args().folder
+    for number, count in enumerate((1, 2) * 3):
+        print(f"training.machines={count}: {first_run(root / str(number), count)}", flush=True)
