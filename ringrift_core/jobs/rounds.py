@@ -20,8 +20,8 @@ from ringrift_core.training.round_files import CLOSED, CLOSED_BYTES_MAX, START, 
 from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
 from ringrift_core.training.trainer import Trainer
 
-ROUNDS = 16  # of a run; more would learn a little more, for as much more traffic
-STEPS_LEAST = 12  # of a round; within the ten steps that AdamW remembers, its momentum and ours swing together
+ROUNDS = 16  # of a run; each costs two transfers of the weights for each helper
+STEPS_LEAST = 12  # of a round; with five, the loss rises instead of falling
 TIMED_STEPS = 10  # before the run reports its pace
 PATIENCE = 1.5  # a helper may take this many times as long as this machine
 LENGTH_MAX = 4.0  # of a helper's change, as a multiple of this machine's

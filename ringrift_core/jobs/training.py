@@ -3,7 +3,8 @@
 The folder holds `run.json` (settings), `window.json` (the shards it reads), `state.pt` (the last saved state),
 `train.jsonl` and `tensorboard/` (losses) and, at the end, `candidate.pth`. Started again with the same spec, a run
 continues from its last saved state and ends with the weights that it would have had without the interruption. Under
-torchrun each rank takes its part of every batch, and only rank 0 writes files.
+torchrun each rank takes its part of every batch, and only rank 0 writes files. Steps that other machines make
+(rounds.py) depend on timing, so a run with helpers does not repeat exactly.
 """
 
 import hashlib

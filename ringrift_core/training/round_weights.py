@@ -1,6 +1,6 @@
 """Stores and merges what several machines have learned from the same weights, each with its own batches.
 
-The mean of n changes is less noisy than one machine's, but no longer. A higher learning rate makes it sqrt(n) times as
+The mean of n changes is less noisy than one machine's, but not longer. A higher learning rate makes it sqrt(n) times as
 long, and so does momentum from round to round (Chen and Huo 2016, blockwise model-update filtering). Either of them
 alone learns less.
 """
