@@ -55,6 +55,7 @@ class OwnTraining:
         """Run a job inside `folder_for`, with `changes` to its spec; RingriftError if it fails.
 
         Returns its `done` report, or None if it was stopped because it is no longer wanted or allowed.
+        With `needs_gpu`, a machine whose GPUs are all taken does not fall back to its cores.
         """
         work = asyncio.ensure_future(self._work(job, changes, on_report, needs_gpu=needs_gpu))
         try:
@@ -73,7 +74,7 @@ class OwnTraining:
     ) -> Report | None:
         gpus = self.jobs.gpus.take(job.id, job.kind, devices_of(job.task))
         try:
-            if needs_gpu and not gpus:
+            if needs_gpu and not gpus and self.jobs.gpus.devices():
                 raise LaunchError("no GPU is available")
             await self._inputs.fetch(job)
             child = await self.jobs.launcher.start(await self.jobs.host.order(job, job.cores, names_of(gpus), changes))

@@ -69,9 +69,9 @@ class RivalTraining:
         async def is_wanted() -> bool:
             return self._is_keeper(job.game) and self._training.jobs.trainings == [job]
 
-        kept, needs_gpu = self._host.folder.rival(job.game), self._host.settings.training.machines == "auto"
+        kept = self._host.folder.rival(job.game)
         async with self._training.folder_for(job):
-            done = await self._training.run(job, is_wanted, {"parent": kept, "registry": None}, needs_gpu=needs_gpu)
+            done = await self._training.run(job, is_wanted, {"parent": kept, "registry": None}, needs_gpu=True)
             if done is not None and self._is_keeper(job.game):  # a contest that has begun needs the net as it is
                 await asyncio.to_thread(copy_whole, self._host.folder.run(job.id) / CANDIDATE, kept)
                 logger.info("%s: trained the larger net for %s more steps", job.id, done.get("steps"))

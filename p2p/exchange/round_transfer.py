@@ -1,7 +1,6 @@
 """The messages and files that nodes send each other to share a training run."""
 
 import asyncio
-import hashlib
 from pathlib import Path
 from typing import Annotated
 
@@ -11,7 +10,7 @@ from config.sections import MACHINES_MAX, NetSize
 from managers.files.ref import PeerMessage
 from managers.state.record import Count, Digest, Name
 from p2p.exchange.node_files import NodeFiles
-from ringrift_core.errors import StorageError
+from ringrift_core.blob import chunk_digests
 from ringrift_core.storage import move_whole
 
 READY_S = 180.0  # for a helper to fetch its games and start
@@ -47,9 +46,9 @@ class WeightsRef(PeerMessage):
 
 async def offer_weights(files: NodeFiles, path: Path) -> WeightsRef:
     """Let other nodes download a file; StorageError when it cannot be read."""
-    sha256 = await asyncio.to_thread(_digest, path)
-    files.catalogue.serve_unlisted(sha256, path)
-    return WeightsRef(sha256=sha256)
+    blob, _ = await asyncio.to_thread(chunk_digests, path)
+    files.catalogue.serve_unlisted(blob.sha256, path)
+    return WeightsRef(sha256=blob.sha256)
 
 
 async def fetch_weights(files: NodeFiles, ref: WeightsRef, game: str, node: str, target: Path) -> None:
@@ -63,11 +62,3 @@ def _move(path: Path, target: Path) -> None:
         move_whole(path, target)
     finally:
         path.unlink(missing_ok=True)  # if the job has ended, its folder may be gone
-
-
-def _digest(path: Path) -> str:
-    try:
-        with path.open("rb") as file:
-            return hashlib.file_digest(file, "sha256").hexdigest()
-    except OSError as error:
-        raise StorageError(f"{path}: cannot be read ({error.strerror})") from error

@@ -125,10 +125,9 @@ class RunHelper:
                 given.ready.set()
 
         logger.info("helping %s with %s", given.job.node, given.job.id)
-        changes, needs_gpu = {"helps": self._folder}, bool(self._node.jobs.gpus.devices())
         try:
             async with self._training.folder_for(given.own):
-                await self._training.run(given.own, is_wanted, changes, on_report, needs_gpu=needs_gpu)
+                await self._training.run(given.own, is_wanted, {"helps": self._folder}, on_report, needs_gpu=True)
         except RingriftError as error:
             logger.warning("cannot help with %s: %s", given.job.id, error)
             given.end(str(error))

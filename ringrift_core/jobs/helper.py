@@ -24,12 +24,13 @@ def run_helper(spec: TrainingSpec, folder: Path, emit: Emit, stopped: Callable[[
     with ranks(spec) as rank:
         run = Run(spec, rank, emit)
         run.begin()
+        count = sum(it.numel() for it in run.trainer.net.parameters())
         with run.feed() as batches:
             run.trainer.step(*next(batches), rate=0.0)  # the first step is slow, and would hold up a round
             run.report("device", device=run.trainer.computed_on)
             run.report("ready")
             while _arrives(folder / START, stopped):
-                head, start = read_weights(folder / START, len(run.trainer.weights()))
+                head, start = read_weights(folder / START, count)
                 run.trainer.load_weights(start)
                 steps = _learn(run.trainer, batches, head, stopped)
                 if rank.writes:

@@ -32,6 +32,7 @@ def test_nets_keep_coming_rows_are_used_and_gpus_are_busy(gpus, least):
 def test_ten_times_the_machines_make_a_stronger_net(few, many):
     hours = min(HOURS, 10) if few == 100 else HOURS  # within a day, both reach the limit of the largest size
     assert after(few, hours).elo < after(many, hours).elo
+    assert after(few, HOURS).elo <= after(many, HOURS).elo
 
 
 def test_a_thousand_gpus_have_a_larger_net_sooner_than_a_hundred():
