@@ -1,0 +1,103 @@
+"""Follows selfplay through the two queues on its way to a net: waiting to be counted, and to be trained on. Pure.
+
+Both queues are first in, first out. What is still waiting within its deadline is neither delivered nor lost, so the
+measured shares do not depend on how rarely counts arrive or runs finish. Times are seconds that never fall.
+"""
+
+from collections import deque
+from dataclasses import dataclass
+
+from managers.state.cluster_state import ClusterState
+from managers.state.learners import Learner
+from managers.state.tasks import TrainingTask
+from ringrift_core.training.window_size import window_rows
+
+FIRST_GAME_S = 1200.0  # for a job to finish a game: it plays thousands in lockstep, and large boards take long
+TRAINED_S = 1500.0  # for counted games to be trained on: a run of each configuration is due every 15 minutes at most
+
+
+@dataclass(slots=True)
+class _Batch:
+    """The games that were finished between two polls, and the GPU time that they took."""
+
+    at: float
+    gpu_s: float
+    games: float
+
+
+class UncountedGames:
+    """The games of one configuration that one machine has played and the state has not counted yet."""
+
+    def __init__(self, counted: int) -> None:
+        self._counted = counted
+        self._batches: deque[_Batch] = deque()
+
+    def add(self, at: float, gpu_s: float, games: float) -> None:
+        """Add selfplay; time in which no game ended is charged to the next games that do."""
+        last = self._batches[-1] if self._batches else None
+        if last is None or (last.games and last.at != at):
+            self._batches.append(_Batch(at, gpu_s, games))
+        else:
+            self._batches[-1] = _Batch(at if games else last.at, last.gpu_s + gpu_s, last.games + games)
+
+    def pop_counted(self, counted: int) -> float:
+        """Take the machine's total in the state; returns the GPU seconds of the games by which it has grown."""
+        games, gpu_s = float(counted - self._counted), 0.0
+        self._counted = counted
+        while games > 0 and self._batches:
+            batch = self._batches.popleft()
+            if batch.games > games:
+                left = 1 - games / batch.games
+                self._batches.appendleft(_Batch(batch.at, left * batch.gpu_s, left * batch.games))
+                return gpu_s + (1 - left) * batch.gpu_s
+            games, gpu_s = games - batch.games, gpu_s + batch.gpu_s
+        return gpu_s
+
+    def pop_overdue(self, before: float) -> float:
+        """Give up the games that were finished before a time; returns their GPU seconds."""
+        batches, gpu_s = self._batches, 0.0
+        while batches and batches[0].at + (0.0 if batches[0].games else FIRST_GAME_S) < before:
+            gpu_s += batches.popleft().gpu_s
+        return gpu_s
+
+
+@dataclass(frozen=True, slots=True)
+class SampleOutcomes:
+    """What became of counted samples."""
+
+    trained: float = 0.0
+    skipped: float = 0.0  # a run finished, but its replay window or its steps had no room for them
+    overdue: float = 0.0
+
+
+class UntrainedSamples:
+    """The counted samples of one configuration that no finished training run has seen yet."""
+
+    def __init__(self, learner: Learner) -> None:
+        self._trained = self._resolved = learner.trained_rows
+        self._totals: deque[tuple[float, int]] = deque()  # when, and the samples that were counted by then
+
+    def update(self, at: float, state: ClusterState, game: str) -> SampleOutcomes:
+        """The outcomes since the previous call."""
+        learner, trained, skipped, overdue = state.learner(game), 0.0, 0.0, 0
+        self._totals.append((at, learner.total.rows))
+        if (new := learner.trained_rows - self._trained) > 0:
+            share, samples = min(1.0, _run_capacity(state, learner) / new), self._resolve(learner.trained_rows)
+            trained, skipped = share * samples, (1 - share) * samples
+        self._trained = learner.trained_rows
+        while self._totals[0][0] < at - TRAINED_S:
+            overdue += self._resolve(self._totals.popleft()[1])
+        return SampleOutcomes(trained, skipped, overdue)
+
+    def _resolve(self, total: int) -> int:
+        before, self._resolved = self._resolved, max(self._resolved, total)
+        return self._resolved - before
+
+
+def _run_capacity(state: ClusterState, learner: Learner) -> int:
+    """The most new samples that the latest run can have used: those in its window, and no more than it drew."""
+    window = window_rows(learner.trained_rows)
+    job = state.jobs.get(next((net.job for net in reversed(learner.nets.values()) if net.job), ""))
+    if job is None or not isinstance(job.task, TrainingTask) or not job.task.steps:
+        return window
+    return min(window, job.task.steps * job.task.batch)

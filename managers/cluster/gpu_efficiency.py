@@ -1,0 +1,194 @@
+"""EfficiencyMeter: the share of paid GPU time that reached training, and where the rest went. Pure.
+
+    meter.record(at, state, reports, silent, withdrawn)  # on the leader, about every POLL_S
+    meter.efficiency
+
+Paid time is that of rented machines, from their invitation on. It passes three stages, each measured over the last
+PERIOD_S: a job computes (gpu_time.py), its games are counted, and a training run uses them (backlogs.py). Training and
+evaluation are useful as they are. The share is the product of the stages, so games on their way do not lower it.
+"""
+
+import math
+from collections import defaultdict, deque
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from managers.cluster.backlogs import SampleOutcomes, UncountedGames, UntrainedSamples
+from managers.cluster.gpu_time import Waste, Work, classify_gpu_time
+from managers.cluster.sightings import NodeReport
+from managers.jobs.data_counter import COUNTS_PER_S_MAX, PAUSE_S
+from managers.state.cluster_state import ClusterState
+from managers.state.members import is_guest, is_invited
+from managers.state.record import StateRecord
+
+TARGET_SHARE = 0.8  # below it the bottleneck is named
+PERIOD_S = 1800.0
+POLL_S = 15.0
+GAP_MAX_S = 120.0  # between two polls; of a longer pause, as when the leader slept, nothing is known
+START_S = 900.0  # in which a new machine boots, installs, compiles and gets its first net
+WARN_AFTER_S = 300.0  # of each machine's time, beyond its start, before a low share is a problem
+COUNTED_S = 240.0  # for a finished game to be written and copied; the pause between a node's counts is added
+Key = TypeVar("Key")
+
+
+class GpuEfficiency(StateRecord):
+    """What became of the GPU time of rented machines recently; a machine without a known GPU counts as one."""
+
+    period_s: float  # that was measured
+    gpu_hours: float  # paid for in that period
+    share: float  # that reached training, 0 to 1
+    wasted: dict[str, float]  # the rest by cause (Waste), the largest first
+    bottleneck: str | None  # the main cause; None unless the share is below TARGET_SHARE
+    needs_attention: bool  # the share is low, machines are still rented, and a normal start does not explain it
+
+
+@dataclass(slots=True)
+class _Interval:
+    """The GPU seconds between two polls, and the outcomes of earlier ones that became known."""
+
+    began: float
+    wasted: dict[Waste, float] = field(default_factory=lambda: defaultdict(float))
+    startup: dict[tuple[str, Waste], float] = field(default_factory=dict)  # of `wasted`: on new machines, by node
+    worked: dict[str | None, float] = field(default_factory=lambda: defaultdict(float))  # by Work.selfplay_game
+    worked_by_node: dict[str, float] = field(default_factory=lambda: defaultdict(float))
+    counted_s: float = 0.0
+    uncounted_s: float = 0.0
+    samples: dict[str, SampleOutcomes] = field(default_factory=dict)  # by configuration
+
+
+class EfficiencyMeter:
+    """Measures the rented machines of a cluster while this node leads it."""
+
+    def __init__(self) -> None:
+        self._polled_at: float | None = None
+        self._elapsed_s = 0.0  # without gaps; all other times here are on this scale
+        self._intervals: deque[_Interval] = deque()
+        self._rented_at: dict[str, float] = {}
+        self._uncounted: dict[str, dict[str, UncountedGames]] = {}  # by node and configuration
+        self._untrained: dict[str, UntrainedSamples] = {}
+        self.efficiency: GpuEfficiency | None = None  # None: nothing was rented in the period
+
+    def record(
+        self,
+        at: float,
+        state: ClusterState,
+        reports: Mapping[str, NodeReport],
+        silent: Collection[str] = (),
+        withdrawn: Collection[str] = (),
+    ) -> None:
+        """Poll the cluster, unless the previous poll is less than POLL_S old; `at` is monotonic seconds.
+
+        `reports` are the latest heartbeats by node; `withdrawn` are the guests whose games were retracted.
+        """
+        if self._polled_at is not None and at - self._polled_at < POLL_S:
+            return
+        passed_s = 0.0 if self._polled_at is None else min(GAP_MAX_S, at - self._polled_at)
+        self._intervals.append(_Interval(self._elapsed_s))
+        self._polled_at, self._elapsed_s = at, self._elapsed_s + passed_s
+        while self._intervals[0].began < self._elapsed_s - PERIOD_S:
+            self._intervals.popleft()
+        rented = [member for node, member in state.members.items() if is_guest(node) and not is_invited(node)]
+        self._rented_at = {member.node: self._rented_at.get(member.node, self._elapsed_s) for member in rented}
+        jobs, all_gpus = state.jobs.by_node(), 0
+        for member in rented:
+            node, gpus = member.node, max(1, member.gpus) if member.is_real else 1
+            all_gpus += gpus
+            if node in withdrawn or node in silent:
+                self._intervals[-1].wasted[Waste.RETRACTED if node in withdrawn else Waste.SILENT] += gpus * passed_s
+                continue
+            for use, share in classify_gpu_time(member, jobs.get(node, ()), reports.get(node)):
+                self._charge(state, node, use, share * gpus * passed_s, passed_s)
+        self._update_backlogs(state, withdrawn)
+        self.efficiency = self._summarize(withdrawn, all_gpus)
+
+    def _charge(self, state: ClusterState, node: str, use: Waste | Work, gpu_s: float, passed_s: float) -> None:
+        interval = self._intervals[-1]
+        if isinstance(use, Waste):
+            interval.wasted[use] += gpu_s
+            if gpu_s and self._elapsed_s - self._rented_at[node] <= START_S:
+                interval.startup[node, use] = gpu_s
+            return
+        interval.worked[use.selfplay_game] += gpu_s
+        interval.worked_by_node[node] += gpu_s
+        if (game := use.selfplay_game) is not None:
+            backlogs = self._uncounted.setdefault(node, {})
+            if game not in backlogs:
+                backlogs[game] = UncountedGames(_counted_games(state, node, game))
+            backlogs[game].add(self._elapsed_s, gpu_s, use.games_per_s * passed_s)
+
+    def _update_backlogs(self, state: ClusterState, withdrawn: Collection[str]) -> None:
+        interval, now = self._intervals[-1], self._elapsed_s
+        pause_max_s = 2 * max(PAUSE_S, len(state.members) / COUNTS_PER_S_MAX)  # for each configuration of a node
+        self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node not in withdrawn}
+        for node, backlogs in self._uncounted.items():
+            due = now - COUNTED_S - len(backlogs) * pause_max_s if node in state.members else math.inf
+            for game, backlog in backlogs.items():
+                interval.counted_s += backlog.pop_counted(_counted_games(state, node, game))
+                interval.uncounted_s += backlog.pop_overdue(due)
+        self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node in state.members}
+        for game, learner in state.learners.items():
+            if game not in self._untrained:
+                self._untrained[game] = UntrainedSamples(learner)
+            interval.samples[game] = self._untrained[game].update(now, state, game)
+
+    def _summarize(self, withdrawn: Collection[str], gpus: int) -> GpuEfficiency | None:
+        wasted = _add_up(pair for interval in self._intervals for pair in interval.wasted.items())
+        worked = _add_up(pair for interval in self._intervals for pair in interval.worked.items())
+        paid_s = sum(wasted.values()) + sum(worked.values())
+        if not paid_s:
+            return None
+        wasted = _add_up((*wasted.items(), *self._wasted_work(worked, withdrawn)))
+        useful_s = max(0.0, paid_s - sum(wasted.values()))
+        # The start of a machine that is gone again is not excused, or machines could fail to start for ever
+        starts = (pair for interval in self._intervals for pair in interval.startup.items())
+        excused = _add_up((cause, gpu_s) for (node, cause), gpu_s in starts if node in self._rented_at)
+        expected_s = paid_s - sum(excused.values())
+        needs_attention = bool(gpus) and expected_s >= gpus * WARN_AFTER_S and useful_s < TARGET_SHARE * expected_s
+        causes = sorted(wasted, key=lambda cause: -wasted[cause])
+        main = max(causes, key=lambda cause: wasted[cause] - excused[cause]) if needs_attention else causes[0]
+        return GpuEfficiency(
+            period_s=self._elapsed_s - self._intervals[0].began,
+            gpu_hours=paid_s / 3600,
+            share=useful_s / paid_s,
+            wasted={cause.value: wasted[cause] / paid_s for cause in causes if wasted[cause] > 0},
+            bottleneck=main.value if useful_s < TARGET_SHARE * paid_s else None,
+            needs_attention=needs_attention,
+        )
+
+    def _wasted_work(
+        self, worked: Mapping[str | None, float], withdrawn: Collection[str]
+    ) -> Iterable[tuple[Waste, float]]:
+        """The GPU seconds of jobs that the later stages lose, at the rates of the period."""
+        intervals = self._intervals
+        retracted_s = sum(interval.worked_by_node.get(node, 0.0) for interval in intervals for node in withdrawn)
+        yield Waste.RETRACTED, retracted_s
+        valid = 1 - _ratio(retracted_s, sum(worked.values()))
+        uncounted_s = sum(interval.uncounted_s for interval in intervals)
+        uncounted = _ratio(uncounted_s, uncounted_s + sum(interval.counted_s for interval in intervals))
+        for game, gpu_s in worked.items():
+            if game is None:
+                continue
+            yield Waste.UNCOUNTED, gpu_s * valid * uncounted
+            outcomes = [interval.samples[game] for interval in intervals if game in interval.samples]
+            skipped, overdue = sum(each.skipped for each in outcomes), sum(each.overdue for each in outcomes)
+            samples = skipped + overdue + sum(each.trained for each in outcomes)
+            counted_s = gpu_s * valid * (1 - uncounted)
+            yield Waste.TRAINING_BEHIND, counted_s * _ratio(skipped, samples)
+            yield Waste.TRAINING_STALLED, counted_s * _ratio(overdue, samples)
+
+
+def _counted_games(state: ClusterState, node: str, game: str) -> int:
+    count = state.learner(game).data.get(node)
+    return 0 if count is None else count.games
+
+
+def _add_up(amounts: Iterable[tuple[Key, float]]) -> defaultdict[Key, float]:
+    sums = defaultdict[Key, float](float)
+    for key, amount in amounts:
+        sums[key] += amount
+    return sums
+
+
+def _ratio(part: float, whole: float) -> float:
+    return min(1.0, part / whole) if whole else 0.0

@@ -1,0 +1,74 @@
+"""Rented machines that play, count and train through real commands, while an EfficiencyMeter polls them."""
+
+from managers.cluster.gpu_efficiency import POLL_S, EfficiencyMeter, GpuEfficiency
+from managers.cluster.machine_records import GpuRow, NodeGpus
+from managers.cluster.sightings import NodeReport, RunningJob
+from managers.cluster.versions import PRESENT
+from managers.jobs.job_progress import JobGauge, JobProgress
+from managers.state.commands import CountData
+from managers.state.learners import DataCount
+from managers.state.members import SESSION_LEAST
+from tests.commanded import GAME, A, Commanded, digest, selfplay, training, training_outcome
+
+GAMES_PER_S, SAMPLES_PER_GAME = 2.0, 10
+
+
+class Fleet:
+    """Tests plant a fault by changing an attribute."""
+
+    def __init__(self, machines: int = 4) -> None:
+        self.cluster, self.meter = Commanded("owner"), EfficiencyMeter()
+        self.cluster.join()
+        self.cluster.trained(A, rows_made=1)
+        self.nodes = [f"guest.aa{number:06x}" for number in range(machines)]
+        self.reports, self.games, self.silent, self.withdrawn = {}, {}, set(), set()
+        self.at, self.counted_share, self.count_every_s, self.train_every_s, self.passes = 0.0, 1.0, 60, 300, 2.0
+        for node in self.nodes:
+            self.invite(node)
+
+    def invite(self, node: str) -> None:
+        self.cluster.join(node, cores=0, raft_address="")
+
+    def start(self, node: str, *, job: str | None = "running", busy_percent: float = 85.0, gpus: int = 1) -> None:
+        """The node joins; `job`: running, leased or None."""
+        self.cluster.join(node, session=SESSION_LEAST, gpus=gpus, raft_address="")
+        jobs = ()
+        if job is not None:
+            name = self.cluster.queued(selfplay(model=A))
+            progress = JobProgress(gauge=JobGauge(per_s=GAMES_PER_S))
+            jobs = (RunningJob(job=name, fence=getattr(self.cluster, job)(name, node), word=progress),)
+        if job == "running":
+            self.games[node] = 0.0
+        gpu = GpuRow(
+            index=0, name="GPU", uuid="u", memory_bytes=None, memory_free_bytes=None, busy_percent=busy_percent,
+            trouble="", jobs=tuple(running.job for running in jobs),
+        )  # fmt: skip
+        devices = NodeGpus(devices=(gpu,) * gpus)
+        self.reports[node] = NodeReport(session=SESSION_LEAST, versions=PRESENT, jobs=jobs, gpus=devices)
+
+    def start_all(self, **how) -> "Fleet":
+        for node in self.nodes:
+            self.start(node, **how)
+        return self
+
+    def run(self, minutes: float) -> list[GpuEfficiency]:
+        """Let time pass; the measurement after each poll."""
+        measured = []
+        for _ in range(int(60 * minutes / POLL_S)):
+            self.at += POLL_S
+            for node in self.games.keys() - self.silent - self.withdrawn:
+                self.games[node] += self.counted_share * GAMES_PER_S * POLL_S
+                if self.at % self.count_every_s == 0:
+                    count = DataCount(games=int(self.games[node]), rows=SAMPLES_PER_GAME * int(self.games[node]))
+                    self.cluster.ask(CountData(game=GAME, node=node, count=count))
+            if self.at % self.train_every_s == 0 and self.cluster.learner().untrained.rows:
+                self._train()
+            self.meter.record(self.at, self.cluster.state, self.reports, self.silent, self.withdrawn)
+            measured += filter(None, [self.meter.efficiency])
+        return measured
+
+    def _train(self) -> None:
+        learner = self.cluster.learner()
+        task = training(parent=learner.current, rows_made=learner.total.rows)
+        task = task.model_copy(update={"steps": round(self.passes * learner.untrained.rows / task.batch)})
+        self.cluster.done(self.cluster.queued(task), training_outcome(digest(int(self.at))))
