@@ -93,7 +93,12 @@ class TrainingSettings(Hyperparameters, Section):
     min_interval_seconds: float = Field(
         default=0, ge=0, le=30 * DAY_S, description="minimum time between the starts of two training runs"
     )
-    max_concurrent_jobs: int = Field(default=1, ge=1, le=1024, description="maximum number of concurrent training runs")
+    max_concurrent_jobs: int = Field(
+        default=1,
+        ge=1,
+        le=1024,
+        description="maximum number of concurrent training runs; unless it is set, it rises to one for every two GPUs",
+    )
     machines: Annotated[int, Field(ge=1, le=MACHINES_MAX)] | Literal["auto"] = Field(
         default="auto",
         description="machines that share a training run; auto: as many as a long run needs, up to a fifth of the GPUs",
@@ -144,6 +149,11 @@ class TrainingSettings(Hyperparameters, Section):
         le=256,
         description="threads that the first training run may use, even with fewer cores; null: one per core",
     )
+
+    @property
+    def concurrency_limit(self) -> int | None:
+        """`max_concurrent_jobs` if it was set; None leaves the number of concurrent runs to the cluster."""
+        return self.max_concurrent_jobs if "max_concurrent_jobs" in self.model_fields_set else None
 
 
 class EvaluationSettings(Section):

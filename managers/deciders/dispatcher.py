@@ -227,18 +227,21 @@ class RoomTable:
             return None
         given = {node: room.assigned_cores for node, room in self._rooms.items()}
         with_gpu = {node for node, room in self._rooms.items() if room.suits(job)}
-        for it in self._sparing_rival(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
+        for it in self._spread_trainings(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
             if not it.unfit and it.node not in barred and self._rooms[it.node].fits(job):
                 return self._rooms[it.node]
         self._nowhere.add(size)
         return None
 
-    def _sparing_rival(self, job: Job, ranked: Sequence[Ranked], with_gpu: Set[str]) -> Sequence[Ranked]:
-        """For a training run, the node that trains the larger net comes last, but before those without a GPU."""
-        rival = rival_beside(self._state, job.game, self._settings) if job.kind == "training" else None
-        if rival is None:
+    def _spread_trainings(self, job: Job, ranked: Sequence[Ranked], with_gpu: Set[str]) -> Sequence[Ranked]:
+        """For a training run, nodes whose GPUs are training already come last, but before those without a GPU."""
+        if job.kind != "training":
             return ranked
-        return sorted(ranked, key=lambda it: (it.node not in with_gpu, it.node == rival.node))
+        busy = {node for node in with_gpu if not self._rooms[node].has_gpu_without_training}
+        rivals = {it.node for game in self._settings.games if (it := rival_beside(self._state, game, self._settings))}
+        if not busy and not rivals:
+            return ranked
+        return sorted(ranked, key=lambda it: (it.node not in with_gpu, it.node in busy, it.node in rivals))
 
     def _way(self, job: Job) -> RoomQueue:
         """The rooms for selfplay jobs like this one, ranked once at the start of the decision."""

@@ -13,10 +13,9 @@ from itertools import chain, takewhile
 
 from config.schema import Settings
 from managers.deciders.gpu_slots import ROWS_PER_DEVICE, devices_of
-from managers.deciders.training_machines import SHARE_S, machines_max
+from managers.deciders.training_machines import SHARE_S, concurrent_runs, machines_max, training_gpus
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, Jobs, JobStatus
-from managers.state.members import is_guest
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingOutcome, TrainingTask
 from ringrift_core.jobs.spec import searches_of
 from ringrift_core.nn.net_size import cost_of, size_of_net
@@ -69,7 +68,7 @@ class LearningPace:
     def speeds(self, state: ClusterState) -> Mapping[str, Speed]:
         """The speed of each configuration that has had a run."""
         if self._speeds[0] is not state.jobs:
-            self._speeds = (state.jobs, dict(_speeds(state, self.settings.games)))
+            self._speeds = (state.jobs, dict(_speeds(state, self.settings)))
         return self._speeds[1]
 
     def next_run_at(self, state: ClusterState, game: str) -> float:
@@ -101,7 +100,7 @@ class LearningPace:
         if batch == "auto":
             # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
             steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, most / speed.batch)
-            batch = _batch(samples, steps_max, _trainers(state))
+            batch = _batch(samples, steps_max, _trainers(state, self.settings))
         return RunSize(max(1, round(samples / batch)), batch)
 
     def sims(self, state: ClusterState, game: str) -> int:
@@ -119,8 +118,12 @@ class LearningPace:
         if any(it.sims != sims for it in lately):
             return sims  # the present search has not been measured alone
         is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
-        load = sum(PASSES * it.rows_per_s / it.samples_per_s / (it.reserve if is_auto else 1) for it in speeds.values())
-        load /= self.settings.training.max_concurrent_jobs * self._rows(sims)
+        loads = {
+            name: PASSES * it.rows_per_s / it.samples_per_s / (it.reserve if is_auto else 1)
+            for name, it in speeds.items()
+        }
+        # A configuration has one run at a time, however many the cluster allows.
+        load = max(loads[game], sum(loads.values()) / concurrent_runs(state, self.settings)) / self._rows(sims)
         while sims < SIMS_MAX and load * self._rows(sims) > BEHIND:
             sims *= 2
         while sims > SIMS_LEAST and load * self._rows(sims // 2) < AHEAD:
@@ -134,20 +137,22 @@ class LearningPace:
         return full / (full * sims + (1 - full) * cheap)
 
 
-def _trainers(state: ClusterState) -> int:
+def _trainers(state: ClusterState, settings: Settings) -> int:
     """How many GPUs of one machine should train.
 
     Measured speeds cannot tell this: a run on one GPU has few samples, so a small batch, and so one GPU again.
     """
-    gpus = [member.gpus for member in state.members.values() if member.is_real and not is_guest(member.node)]
+    gpus = training_gpus(state, settings)
     most = min(max(gpus, default=0), sum(gpus) // GPUS_PER_TRAINER)
     return max((count for count in TRAINERS if count <= most), default=1)
 
 
-def _reserve(state: ClusterState, job: Job, task: TrainingTask) -> float:
+def _reserve(state: ClusterState, settings: Settings, job: Job, task: TrainingTask) -> float:
     """How many times as many GPUs as a run had should train on its machine."""
     member = state.members.get(job.node or "")
-    return 1.0 if member is None else max(1.0, min(_trainers(state), member.gpus) / devices_of(task))
+    if member is None or member.gpus <= 1:
+        return 1.0
+    return max(1.0, min(_trainers(state, settings), member.gpus) / devices_of(task))
 
 
 def _batch(samples: float, steps_max: float, trainers: int) -> int:
@@ -174,9 +179,9 @@ def _searches(state: ClusterState, game: str) -> Iterator[PastSearch]:
             yield PastSearch(job.task.sims, state.now if job.ended_at is None else job.ended_at)
 
 
-def _speeds(state: ClusterState, games: tuple[str, ...]) -> Iterator[tuple[str, Speed]]:
+def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Speed]]:
     """The speed of each configuration by its latest two runs that succeeded."""
-    runs: dict[str, list[tuple[Job, TrainingTask]]] = {game: [] for game in games}
+    runs: dict[str, list[tuple[Job, TrainingTask]]] = {game: [] for game in settings.games}
     for job in reversed(state.jobs.finished.values()):
         if isinstance(job.task, TrainingTask) and job.status is JobStatus.SUCCEEDED and job.game in runs:
             runs[job.game].append((job, job.task))
@@ -193,7 +198,7 @@ def _speeds(state: ClusterState, games: tuple[str, ...]) -> Iterator[tuple[str, 
         speed = Speed(
             samples_per_s=_samples_per_s(job, run),
             batch=run.batch,
-            reserve=_reserve(state, job, run),
+            reserve=_reserve(state, settings, job, run),
             rows_per_s=rows / between_s if between_s > 0 else 0.0,
             has_grown=player is not None and _cost_of_file(game, player.size_bytes) < _cost_of_net(job),
             since=earlier.queued_at,

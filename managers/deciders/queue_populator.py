@@ -59,7 +59,7 @@ class QueuePopulator:
         gone = {body.job for body in ended}
         draining = {member.node for member in state.members.values() if member.draining}
         kept = [job for job in _selfplay(state) if job.id not in gone and job.node not in draining]
-        if (size := team_size(state)) == 1:
+        if (size := team_size(state, len(self._settings.games))) == 1:
             missing = self.target_jobs(state) - sum(job.cores for job in kept)
             wanted, surplus = [1] * min(missing, PASS_MAX), _surplus(kept, -missing)
         else:

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from managers.deciders.gpu_slots import uses_gpu
+from managers.deciders.gpu_slots import devices_of, uses_gpu
 from managers.deciders.job_memory import GB, job_bytes
 from managers.deciders.selfplay_teams import processes_of
 from managers.state.commands import Assign, Body, Cancel
@@ -132,6 +132,11 @@ class Room:
             return self.free_cores - self.cores(job) >= self.slots - sum(map(processes_of, self.on_gpu.values()))
         counted = [it for it in self.on_gpu.values() if job.kind == "selfplay" or it.kind != "selfplay"]
         return sum(map(processes_of, counted)) < self.slots
+
+    @property
+    def has_gpu_without_training(self) -> bool:
+        """Whether another training run would not have to share a device with one that is here."""
+        return sum(devices_of(job.task) for job in self.on_gpu.values() if job.kind == "training") < self.member.gpus
 
     def assign(self, job: Job) -> list[Body]:
         """Give a job its room; the commands for it: selfplay jobs to cancel, then the assignment."""

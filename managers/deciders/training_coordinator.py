@@ -11,7 +11,7 @@ from managers.deciders.gauntlet_pace import ALWAYS
 from managers.deciders.gpu_slots import devices_of
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
 from managers.deciders.net_growth import FIRST_SIZE, larger_size, next_size, rival_beside, run_cost
-from managers.deciders.training_machines import machines_max
+from managers.deciders.training_machines import concurrent_runs, machines_max
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
@@ -178,7 +178,7 @@ class TrainingCoordinator:
         if own is not None:
             return f"{own.id} is queued" if own.status is JobStatus.QUEUED else "a training run is in progress"
         count = len(running) + others
-        full = count >= self._settings.training.max_concurrent_jobs
+        full = count > 0 and count >= concurrent_runs(state, self._settings)
         return f"{count} training runs of other games are in progress" if full else None
 
     def _not_due(self, state: ClusterState, game: str, now: float) -> str | None:

@@ -1,4 +1,4 @@
-"""How many machines share a training run, and which may help; pure.
+"""How many training runs there are at a time, how many machines share each, and which may help; pure.
 
 The state allows one training job for each configuration, so helpers have no job in it: the node that has the run asks
 the leader for their names, and then calls them (p2p/exchange/shared_runs.py).
@@ -16,17 +16,30 @@ from managers.state.jobs import Job
 from managers.state.members import Member, is_guest, nodes_in
 
 GPUS_PER_SHARE = 5  # one in this many may train: enough to draw each row twice at 32 simulations
+GPUS_PER_RUN = 2  # for each concurrent run, so that at least half of the GPUs only play
 GUEST_GPUS_MAX = 8  # that count, whatever a guest claims
 SHARE_S = 90.0  # of work for each machine; with much less, a helper would spend most of the run starting
 
 
+def training_gpus(state: ClusterState, settings: Settings) -> list[int]:
+    """The number of GPUs of each machine that may train."""
+    return [min(it.gpus, GUEST_GPUS_MAX) if is_guest(it.node) else it.gpus for it in _able(state, settings)]
+
+
+def concurrent_runs(state: ClusterState, settings: Settings) -> int:
+    """How many configurations may train at the same time."""
+    if (limit := settings.training.concurrency_limit) is not None:
+        return limit
+    games = len(settings.games)
+    return 1 if games == 1 else max(1, min(games, sum(training_gpus(state, settings)) // GPUS_PER_RUN))
+
+
 def machines_max(state: ClusterState, settings: Settings, devices: int = 1) -> int:
     """How many machines may share a run that can use this many GPUs on each."""
-    members = _able(state, settings)
+    gpus = training_gpus(state, settings)
     if settings.training.machines != "auto":
-        return max(1, min(settings.training.machines, len(members)))
-    gpus = [min(it.gpus, GUEST_GPUS_MAX) if is_guest(it.node) else it.gpus for it in members]
-    runs = min(settings.training.max_concurrent_jobs, len(settings.games))
+        return max(1, min(settings.training.machines, len(gpus)))
+    runs = min(concurrent_runs(state, settings), len(settings.games))
     each = min(devices, max(gpus, default=1))
     return max(1, min(MACHINES_MAX, len(gpus), sum(gpus) // (GPUS_PER_SHARE * each * runs)))
 

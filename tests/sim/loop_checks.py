@@ -84,7 +84,9 @@ class Checks:
             new = learner.total.games - learner.trained_games
             assert new >= self.settings.training.trigger_threshold_games, f"a training after {new} new games"
         running = [job for job in before.jobs.active.values() if job.kind == "training"]
-        assert len(running) < self.settings.training.max_concurrent_jobs, "too many trainings at once"
+        assert len(running) < (self.settings.training.concurrency_limit or len(self.settings.games)), (
+            "too many trainings at once"
+        )
 
     def _promoted(self, before: ClusterState, after: ClusterState, body: Promote) -> None:
         then = before.learner(body.game).champion

@@ -4,6 +4,7 @@ import pytest
 
 from managers.deciders.learning_pace import BEGIN_S, CONTEST_S, NET_S, RUN_S, LearningPace, RunSize
 from managers.state.commands import Complete
+from managers.state.members import INVITED, SESSION_LEAST
 from managers.state.tasks import SelfplayTask, TrainingOutcome, TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from tests.commanded import GAME, OTHER_GAME, A, Commanded
@@ -101,11 +102,15 @@ def test_a_slow_net_is_trained_on_several_gpus_where_the_cluster_has_many(cluste
     assert pace().run_size(cluster.state, GAME).batch == batch
 
 
-def test_the_gpus_that_a_guest_claims_do_not_change_the_batch(cluster: Learning):
-    cluster.join("guest.0123abcd", gpus=200)
+@pytest.mark.parametrize(
+    ("prefix", "gpus", "batch"), [("guest.10", [200], 256), (INVITED, [8] * 5, 256), ("guest.10", [8] * 5, 2048)]
+)
+def test_plausible_gpus_of_guests_that_may_train_enlarge_the_batch(cluster: Learning, prefix, gpus, batch):
+    for number, count in enumerate(gpus):
+        cluster.join(f"{prefix}{number:06x}", gpus=count, session=SESSION_LEAST)
     cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=256_000)
     cluster.counted(10**6, 10**9)
-    assert pace().run_size(cluster.state, GAME).batch == 256
+    assert pace().run_size(cluster.state, GAME).batch == batch
 
 
 def test_a_run_takes_no_longer_than_a_new_net_may_and_then_has_larger_batches(cluster: Learning):

@@ -7,6 +7,8 @@ from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.job_memory import GAMES_BYTES
 from managers.deciders.queue_populator import TEAM_WAIT_S, QueuePopulator
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.state.members import SESSION_LEAST
+from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import Commanded, selfplay, training
 from tests.game_settings import settings_of
 
@@ -60,3 +62,19 @@ def test_no_team_is_queued_for_a_silent_machine_and_one_without_room_is_cancelle
 def test_selfplay_leaves_places_in_the_queue_for_other_jobs(cluster: Commanded, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(queue_populator, "ACTIVE_MAX", 3)
     assert [job.cores for job in cluster.follow(POPULATOR.decide(cluster.state, cluster.now))] == [16, 16, 8]
+
+
+def test_each_rented_machine_plays_one_of_many_games_and_trains_at_most_one():
+    settings, cluster = settings_of(*map(str, CONFIG_KEYS)), Commanded("guest.10000000")
+    scheduler = SelfplayScheduler(settings)
+    for number in range(24):
+        cluster.join(f"guest.10{number:06x}", 16, gpus=1, session=SESSION_LEAST)
+    for decider in (QueuePopulator(settings, scheduler), Dispatcher(settings, scheduler)):
+        cluster.follow(decider.decide(cluster.state, cluster.now))
+    played = [job.game for (job,) in cluster.state.jobs.by_node().values()]
+    assert sorted(played) == sorted(2 * settings.games)
+    for game in settings.games:
+        cluster.counted(1000, game=game)  # all on one machine, which therefore ranks first
+    runs = [cluster.queued(training(game), priority=70) for game in settings.games]
+    cluster.follow(Dispatcher(settings, scheduler).decide(cluster.state, cluster.now))
+    assert len({cluster.job(run).node for run in runs}) == len(runs)

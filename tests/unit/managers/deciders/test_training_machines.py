@@ -2,9 +2,11 @@
 
 import pytest
 
-from managers.deciders.training_machines import helpers_for, machines_for
+from config.loading import load
+from managers.deciders.training_machines import concurrent_runs, helpers_for, machines_for
 from managers.state.commands import Drain
 from managers.state.members import INVITED, SESSION_LEAST
+from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import OTHER_GAME, Commanded, training
 from tests.game_settings import settings_of
 
@@ -42,3 +44,28 @@ def test_only_free_nodes_that_are_trusted_with_training_help():
     assert helpers_for(cluster.state, settings_of(), cluster.job(name)) == ["four", "one"]
     trusting = settings_of(jobs={"trained_by": "invited"})
     assert helpers_for(cluster.state, trusting, cluster.job(name)) == ["four", invited, "one"]
+
+
+@pytest.mark.parametrize(
+    ("prefix", "gpus", "training_settings", "runs"),
+    [
+        ("own.10", [0] * 30, {}, 1),
+        ("own.10", [1] * 3, {}, 1),
+        ("own.10", [8], {}, 4),
+        ("guest.10", [1] * 10, {}, 5),
+        ("guest.10", [1] * 99, {}, 12),
+        ("guest.10", [200], {}, 4),
+        (INVITED, [1] * 24, {}, 1),
+        ("guest.10", [1] * 24, {"max_concurrent_jobs": 1}, 1),
+        ("own.10", [0], {"max_concurrent_jobs": 3}, 3),
+    ],
+)
+def test_half_of_the_gpus_may_train_different_games_unless_a_limit_is_set(prefix, gpus, training_settings, runs):
+    cluster = Commanded("a")
+    for number, count in enumerate(gpus):
+        cluster.join(f"{prefix}{number:06x}", gpus=count, session=SESSION_LEAST)
+    assert concurrent_runs(cluster.state, settings_of(*map(str, CONFIG_KEYS), training=training_settings)) == runs
+
+
+def test_loaded_default_settings_set_no_limit():
+    assert load(environment={}).settings.training.concurrency_limit is None
