@@ -58,6 +58,14 @@ def origin_of(node: str) -> Origin:
     return Origin.INVITED if is_invited(node) else Origin.RENTED
 
 
+def is_audited(node: str, least: Origin) -> bool:
+    """Whether a guest's games count at once and are audited afterwards, where that holds down to the origin `least`.
+
+    That origin is the leader's `jobs.trained_by`: a machine that may train a net cannot do more harm with its games.
+    """
+    return is_guest(node) and ORIGINS.index(origin_of(node)) <= ORIGINS.index(least)
+
+
 def maker_of(state: ClusterState, game: str, sha256: str) -> str | None:
     """The node that trained a net; None when that is unknown."""
     net = state.learner(game).nets.get(sha256)

@@ -13,7 +13,7 @@ In a large cluster no node knows what all others hold. There the keeper of each 
 
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from managers.files.ref import Ref
@@ -36,6 +36,18 @@ class LivingNodes:
     draining: frozenset[str] = frozenset()
     guests: frozenset[str] = frozenset()
     on_ring: frozenset[str] = frozenset()  # those that copy by the ring; none in a small cluster
+    audited: frozenset[str] = frozenset()  # guests that keep their shards among themselves (guest_replicator.py)
+
+    @cached_property
+    def without_audited(self) -> "LivingNodes":
+        """The nodes with which this one shares shards by the rules of this file: none, if it is an audited guest."""
+        nodes = frozenset({self.me}) if self.me in self.audited else self.nodes - self.audited
+        return replace(self, nodes=nodes, guests=self.guests & nodes, audited=frozenset())
+
+    @cached_property
+    def guest_ring(self) -> Ring:
+        """The ring on which each audited guest has the second copies of the one before it."""
+        return Ring(self.audited, (self.audited - self.draining,))
 
     @cached_property
     def ring(self) -> Ring | None:

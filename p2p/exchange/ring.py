@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable
 class Ring:
     """The keepers of all living nodes; every node computes the same ones."""
 
-    def __init__(self, nodes: Iterable[str], choices: Iterable[Collection[str]], spot: Collection[str]) -> None:
+    def __init__(self, nodes: Iterable[str], choices: Iterable[Collection[str]], spot: Collection[str] = ()) -> None:
         """`choices` are the nodes that may be keepers, the preferred ones first; a later set is used only if needed.
 
         The keeper of a `spot` node is not one itself, where possible.

@@ -1,16 +1,20 @@
 """Decides from repeated searches (second_search.py) whether a player is the one that it claims to be."""
 
 from dataclasses import dataclass
+from math import log
+from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field
 
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 
 FIRST_ROWS = 750  # positions of a new player that are compared before less of its games is searched again
 FIRST_SHARE, LATER_SHARE = 1 / 8, 1 / 16  # of its games
 NONE = (0, 0)
+ALARM = 2.5  # log likelihood ratio at which a CUSUM chart asks for a larger sample
 
-Counts = tuple[int, int]  # positions at which the shard was the nearer and the farther one; it may be neither
+Count = Annotated[int, Field(ge=0, lt=1 << 53)]
+Counts = tuple[Count, Count]  # positions at which the shard was the nearer and the farther one; it may be neither
 
 
 class Comparison(BaseModel):
@@ -21,7 +25,7 @@ class Comparison(BaseModel):
     targets: Counts = NONE  # the policy targets
     values: Counts = NONE  # the winning chances
     choices: Counts = NONE  # how good the first search finds the decisions that were played
-    rows: int = 0
+    rows: Count = 0
 
     def __add__(self, other: "Comparison") -> "Comparison":
         return Comparison(
@@ -71,6 +75,25 @@ class Suspicion:
     @property
     def _test(self) -> Sprt:
         return Sprt(self.share, self.clear, self.alpha / 3, self.alpha / 3)
+
+
+@dataclass(frozen=True, slots=True)
+class Cusum:
+    """Page's CUSUM chart for the same two hypotheses: it forgets honest games, and gives an early warning, no proof."""
+
+    sums: tuple[float, ...] = (0.0, 0.0, 0.0)  # for targets, values and choices
+
+    def add(self, compared: Comparison) -> "Cusum":
+        """The chart after another sample."""
+        test = Suspicion()
+        up, down = log(test.clear / test.share), log((1 - test.clear) / (1 - test.share))
+        steps = zip(self.sums, (compared.targets, compared.values, compared.choices), strict=True)
+        return Cusum(tuple(max(0.0, total + up * farther + down * nearer) for total, (nearer, farther) in steps))
+
+    @property
+    def is_alarming(self) -> bool:
+        """Whether the player is probably faulty."""
+        return max(self.sums) >= ALARM
 
 
 def _sum(one: Counts, other: Counts) -> Counts:

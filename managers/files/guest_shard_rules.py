@@ -1,0 +1,71 @@
+"""Rules for the shards of guests: which are recent enough to train on, and which match a job. Pure."""
+
+from managers.files.ref import Ref
+from managers.state.cluster_state import ClusterState
+from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
+from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
+from ringrift_core.selfplay.manifest import Manifest
+from ringrift_core.training.window_size import window_rows
+
+BUILT_IN_PLAYERS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # that no file describes
+COUNT_LAG_S = 1200.0  # from a shard to its count, at most: the nodes of a large cluster report rarely
+JOB_LAG_S = 600.0  # for which a job may write shards after it has ended in the state
+AHEAD_S = 120.0  # by which the clock of an audited guest may be ahead: voters refuse its commands at half of that
+SHARD_BYTES_MAX = 64 << 20  # an auditor holds a shard in memory; jobs write at most a quarter of that
+NET = "net"  # stands for every net of a configuration, because running jobs switch to new ones
+
+
+def window_start(state: ClusterState, game: str) -> float:
+    """A time before the oldest shard in the replay window of any running or future training; 0 if unknown."""
+    running = [job.task.rows_made for job in state.jobs.of_game(game, "training") if isinstance(job.task, TrainingTask)]
+    rows = min([state.learner(game).total.rows, *running])
+    first_row = rows - window_rows(rows)
+    for job in reversed(state.jobs.finished.values()):
+        if isinstance(job.task, TrainingTask) and job.game == game and job.task.rows_made <= first_row:
+            return max(0.0, job.queued_at - COUNT_LAG_S)
+    return 0.0
+
+
+def is_auditable(ref: Ref, now: float) -> bool:
+    """Whether an audit could draw a shard. No other shard of an audited guest is copied or trained on."""
+    return ref.kind == "shard" and not ref.parts and ref.size_bytes <= SHARD_BYTES_MAX and ref.at <= now + AHEAD_S
+
+
+def matches_listing(ref: Ref, manifest: Manifest) -> bool:
+    """Whether a shard is what its node has listed."""
+    made_at, parts = int(manifest.head.created_at.timestamp()), tuple(it.stem for it in manifest.parts)
+    actual = (manifest.blob.size_bytes, made_at, manifest.counts.samples, manifest.counts.games, parts)
+    return actual == (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts)
+
+
+class RequestedSelfplay:
+    """The players and simulations that the selfplay jobs in a state have asked for."""
+
+    def __init__(self, state: ClusterState) -> None:
+        self.state = state
+        self._until: dict[tuple[str, str, int], float] = {}  # when the last job of each kind ended
+        self._latest: dict[tuple[str | None, str], tuple[str, str, int]] = {}  # by node and configuration
+        for job in (*state.jobs.finished.values(), *state.jobs.active.values()):
+            if isinstance(task := job.task, SelfplayTask):
+                kind = (job.game, task.model if task.model in NET_FREE_EVALUATORS else NET, task.sims)
+                ended_at = float("inf") if job.ended_at is None else job.ended_at
+                self._until[kind] = max(ended_at, self._until.get(kind, 0.0))
+                self._latest[job.node, job.game] = kind
+
+    def mismatch(self, guest: str, manifest: Manifest) -> str:
+        """Why no job has asked for the games of a shard; "" if one has.
+
+        A guest's latest job always matches, because a node continues it while it is cut off.
+        """
+        head = manifest.head
+        game, sha256, sims = str(head.config_key), head.players[0].sha256, head.search.get("sims")
+        player = BUILT_IN_PLAYERS.get(sha256, NET)
+        if player == NET and sha256 not in self.state.learner(game).nets:
+            return f"its games were played by an unknown {game} net"
+        if type(sims) is not int:
+            return "it does not name its number of simulations"
+        kind = (game, player, sims)
+        is_recent = kind in self._until and head.created_at.timestamp() <= self._until[kind] + JOB_LAG_S
+        if is_recent or self._latest.get((guest, game)) == kind:
+            return ""
+        return f"no job has asked for {game} games by the {player} player with {sims} simulations"

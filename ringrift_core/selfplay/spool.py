@@ -1,0 +1,102 @@
+"""Packs the small shards of all selfplay processes of a machine into a few large ones.
+
+The processes write to a spool folder that no node lists. Whichever finds it due moves the games into ordinary shards.
+The names of a batch are stored first, and packing is deterministic, so a kill at any moment neither loses a game nor
+repeats one.
+"""
+
+import fcntl
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.check import quarantine
+from ringrift_core.selfplay.columns import Columns
+from ringrift_core.selfplay.fault import ShardError
+from ringrift_core.selfplay.manifest import ARRAYS, GAMES_MAX, MANIFEST, Manifest
+from ringrift_core.selfplay.merge import BYTES_MAX
+from ringrift_core.selfplay.merge_limits import ROWS_MAX
+from ringrift_core.selfplay.shard import read_shard, write_columns
+from ringrift_core.selfplay.shard_folder import leftovers, shards_in
+from ringrift_core.storage import make_folder, move_whole, write_whole
+
+PACK_S = 60.0  # between two batches; a machine that vanishes loses the games of about this long
+LOCK, PACKING, PACKED = "lock", "packing.txt", "packed.txt"
+
+
+def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False) -> list[Path]:
+    """Move the games in `spool` to shards in `out` and return these; only every PACK_S, unless `force`.
+
+    StorageError when a folder cannot be read or written.
+    """
+    if not force and not _is_due(spool, now):
+        return []
+    make_folder(spool)
+    try:
+        with (spool / LOCK).open("a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX if force else fcntl.LOCK_EX | fcntl.LOCK_NB)
+            packed = _finish_batch(spool, out, now)  # of a process that was killed
+            if names := [path.stem for path in shards_in(spool)]:
+                write_whole(spool / PACKING, "\n".join(names).encode())
+                packed += _finish_batch(spool, out, now)
+            for path in leftovers(spool, now):
+                path.unlink(missing_ok=True)
+            return packed
+    except BlockingIOError:  # another process is packing
+        return []
+    except OSError as error:
+        raise StorageError(f"{spool}: cannot pack its games: {error.strerror}") from error
+
+
+def _is_due(spool: Path, now: float) -> bool:
+    with suppress(OSError):  # nothing was packed yet
+        return abs(now - (spool / PACKED).stat().st_mtime) >= PACK_S
+    return True
+
+
+def _finish_batch(spool: Path, out: Path, now: float) -> list[Path]:
+    """Pack the batch that is stored, if there is one, and delete what has been packed."""
+    packed = list[Path]()
+    if (spool / PACKING).exists():
+        for group in _group_alike(list(_read_batch(spool))):
+            evaluations = sum(it.head.evaluations for it in group)
+            head = replace(group[0].head, created_at=datetime.fromtimestamp(now, UTC), evaluations=evaluations)
+            columns = Columns.joined([read_shard(spool / it.stem).columns for it in group])
+            packed.append(write_columns(out, columns, head))
+        move_whole(spool / PACKING, spool / PACKED)
+    for name in (spool / PACKED).read_text().split() if (spool / PACKED).exists() else ():
+        for suffix in (MANIFEST, ARRAYS):
+            (spool / f"{name}{suffix}").unlink(missing_ok=True)
+    return packed
+
+
+def _read_batch(spool: Path) -> Iterator[Manifest]:
+    for name in (spool / PACKING).read_text().split():
+        try:
+            yield read_shard(spool / name).manifest
+        except ShardError as error:
+            quarantine(spool / name, str(error))
+
+
+def _group_alike(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
+    """Yield groups with the same players and search, each as large as fits in a shard."""
+    groups: dict[object, list[Manifest]] = {}
+    for manifest in manifests:
+        head = manifest.head
+        kind = (tuple(it.sha256 for it in head.players), json.dumps(dict(head.search), sort_keys=True))
+        if kind in groups and not _fits([*groups[kind], manifest]):
+            yield groups.pop(kind)
+        groups.setdefault(kind, []).append(manifest)
+    yield from groups.values()
+
+
+def _fits(group: Sequence[Manifest]) -> bool:
+    return (
+        sum(it.counts.samples for it in group) <= ROWS_MAX
+        and sum(it.counts.games for it in group) <= GAMES_MAX
+        and sum(it.blob.size_bytes for it in group) <= BYTES_MAX
+    )
