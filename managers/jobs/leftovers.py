@@ -163,7 +163,7 @@ def is_same(record: JobRecord, started: float, command_line: list[str]) -> bool:
 
 
 def _signal(processes: list[psutil.Process], number: int) -> None:
-    """Signal the process groups of these; a job has its own session, so no other process is in its groups."""
+    """Signal the process groups of these; a job leads its own groups, so no other process is in them."""
     for process in processes:
         with suppress(psutil.Error, OSError):
             group = os.getpgid(process.pid)

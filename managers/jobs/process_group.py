@@ -65,7 +65,7 @@ class ProcessGroup:
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
                 bufsize=PIPE_BUFFER_BYTES,
-                start_new_session=True,
+                process_group=0,  # in a session of its own, nice would have no effect (ringrift_core/priority.py)
             )
         except OSError as error:
             why = f"{arguments[0]}: cannot be started ({error.strerror}); run fewer jobs here"
