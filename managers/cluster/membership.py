@@ -14,6 +14,7 @@ from managers.cluster.observation import champions_digest
 from managers.cluster.reliance import Reliance
 from managers.cluster.sightings import NodeReport, Seen, Sightings
 from managers.cluster.silence import GossipReports, Silence
+from managers.cluster.stalled import StalledJobs
 from managers.deciders.decision import Decision
 from managers.deciders.gauntlet_parts import Ahead
 from managers.deciders.job_reaper import expired_leases
@@ -43,6 +44,7 @@ class Membership:
         self.sightings = Sightings()  # the latest heartbeat of every other node, received while this one leads
         self.troubles: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
         self.reliance = Reliance(self._lease_s)
+        self._stalled = StalledJobs(self._lease_s, self._hang_s)
         self._silence = Silence()
         self._summary = LeaderSummary()  # the latest of another leader
         self._made, self._made_at = LeaderSummary(), -math.inf  # the latest that this node made as the leader
@@ -96,13 +98,16 @@ class Membership:
         return member.session > session and member.node in self._summary.silent_s
 
     def expired(self, state: ClusterState, at: float, accused: Mapping[str, str] | None = None) -> Decision:
-        """The leases that end now, because nodes are silent or do not start a job; nothing while another node leads.
+        """The leases that end now, because nodes are silent or jobs are stuck; nothing while another node leads.
 
         Members that this node has `accused`, or that others have, get no more jobs.
         """
         if not self._leadership.leads:
             return Decision()
-        late = self.reliance.take_back(state, self.job_progress(state), at)
+        progress, listened = self.job_progress(state), self._silence.listening_time(at)
+        reporting = {node for node, heartbeat in self.sightings.latest.items() if at - heartbeat.at <= self._lease_s}
+        late = self.reliance.take_back(state, progress, listened)
+        late += self._stalled.decide(state, progress, reporting, listened)
         false = self.reliance.stop(state, {**self.sightings.accused(), **(accused or {})})
         return expired_leases(state, self.silent_s(state, at)) + late + false
 
@@ -174,7 +179,8 @@ class Membership:
 
     def _unfit_here(self, state: ClusterState, at: float) -> dict[str, str]:
         """The nodes that get no jobs, by what this one knows as the leader."""
-        return {**self.reliance.unfit(at), **self.sightings.unfit(state)}
+        listened = self._silence.listening_time(at)
+        return {**self.reliance.unfit(listened), **self._stalled.unfit(listened), **self.sightings.unfit(state)}
 
     def _with_own(self, others: Mapping[str, str]) -> dict[str, str]:
         """The nodes that get no jobs, and why; this node is among them while it is paused."""

@@ -43,6 +43,7 @@ class Silence:
         self._standstill_s = standstill_s
         self._heard_at: dict[tuple[str, int], float] = {}
         self._looked_at: float | None = None
+        self._excused_s = 0.0
 
     def heard(self, node: str, session: int, at: float) -> None:
         """A member was there at this time."""
@@ -58,11 +59,16 @@ class Silence:
         self._looked_at = at
         is_own_fault = passed_s > self._standstill_s or (gossip.is_cut_off and len(nodes_in(state.members)) > PAIR)
         excused_s = passed_s if is_own_fault else 0.0
+        self._excused_s += excused_s
         members = ((it.node, it.session) for it in state.members.values())
         self._heard_at = {who: min(at, self._heard_at.get(who, at) + excused_s) for who in members}
         for node, found in gossip.observations().items():
             if found.is_heard and (node, found.session) in self._heard_at:
                 self._heard_at[node, found.session] = at
+
+    def listening_time(self, at: float) -> float:
+        """A time without the periods in which this node was stalled or cut off; for deadlines of other nodes."""
+        return at - self._excused_s
 
     def ago_s(self, node: str, session: int, at: float) -> float:
         """Seconds since a member was heard; 0 for one that is new."""

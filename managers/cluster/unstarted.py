@@ -27,6 +27,12 @@ class Lapses:
     until: float
 
 
+def add_lapse(known: Lapses | None, at: float) -> Lapses:
+    """A node's record after one more lapse; old ones are forgotten."""
+    count = 1 if known is None or at - known.until > PAUSE_MAX_S else known.count + 1
+    return Lapses(count, at + min(PAUSE_S * 4 ** min(count - 1, 10), PAUSE_MAX_S))
+
+
 class UnstartedJobs:
     """Watches leased jobs while this node leads; `at` is monotonic seconds."""
 
@@ -51,9 +57,7 @@ class UnstartedJobs:
             if at - self._since[key] > (FETCH_S if job.id in named else self._silent_s)
         ]  # fmt: skip
         for node in {job.node for job in late if job.node is not None}:
-            known = self._lapses.get(node)
-            count = 1 if known is None or at - known.until > PAUSE_MAX_S else known.count + 1
-            self._lapses[node] = Lapses(count, at + min(PAUSE_S * 4 ** min(count - 1, 10), PAUSE_MAX_S))
+            self._lapses[node] = add_lapse(self._lapses.get(node), at)
         return Decision(tuple(_taken(job) for job in late))
 
     def unfit(self, at: float) -> Mapping[str, str]:

@@ -109,3 +109,18 @@ def test_people_are_told_of_a_silence_before_the_job_is_ended():
     told = progress_of("selfplay", {"games": 3}, 31.0, 60.0)
     assert told.progress == "3 games; no activity for 31 s; the job will be stopped after 60 s"
     assert progress_of("training", {}, None, 60.0) == JobProgress()
+
+
+def test_the_leader_requeues_unnamed_jobs_but_does_not_count_the_time_in_which_it_was_paused(tmp_path: Path):
+    cluster = led_by("a")
+    membership = pipeline_of(cluster, tmp_path).node.membership
+    membership._leadership = Leading()
+    cluster.running(cluster.queued(selfplay()), "b")
+    cluster.leased(cluster.queued(selfplay()), "b")
+    for at in (*range(61), *range(1000, 1100)):
+        membership.hear_report("b", NodeReport(session=1, versions=PRESENT), at)
+        membership.update(cluster.state, at)
+        if bodies := membership.expired(cluster.state, at).bodies:
+            break
+    assert (at, [body.kind for body in bodies]) == (1061, ["release", "release"])
+    assert "stalled" in membership.unfit(cluster.state, at)["b"]
