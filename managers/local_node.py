@@ -3,6 +3,7 @@
 It is built first, and starts nothing. The exchange of files, the pipeline and the services of p2p are built on it.
 """
 
+import logging
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -30,6 +31,7 @@ from managers.runtime.local_machine import LocalMachine
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.node_pause import NodePause
 from managers.runtime.service import Service, ServiceStatus
+from managers.runtime.steady_clock import SteadyClock
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_role import ClusterRole
 from managers.state.cluster_state import ClusterState, Result
@@ -41,6 +43,8 @@ from managers.state.proposer import Clock, Proposer
 from ringrift_core.errors import StorageError
 
 WRITE_S = 2.5  # for an order; the user gets an answer within 3 s even if there is no majority
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
@@ -134,6 +138,11 @@ class LocalNode:
     def role(self, name: str) -> ClusterRole:
         """An exclusive role of the cluster, for work of this node."""
         return ClusterRole(name, self.name, self.session, self.consensus, self.proposer(name).propose_once, self.clock)
+
+    def observe_time(self, peer_time: float) -> None:
+        """Take the date of another node's command; it may confirm that this node's clock has missed a pause."""
+        if isinstance(self.clock, SteadyClock) and (step_s := self.clock.catch_up(peer_time)):
+            logger.warning("this machine was suspended or its clock was corrected: skipping ahead %.0f s", step_s)
 
     def _client(self, name: str) -> str:
         return f"{self.name}/{self.session}/{name}"

@@ -1,11 +1,20 @@
-"""The node's clock: unix seconds that never decrease and never jump.
+"""The node's clock: unix seconds that never decrease, and that a change of the machine's clock alone does not move.
 
-It is set once, at startup, and then follows the monotonic clock. So changing the machine's clock affects file times
-and log lines, but not the node's decisions. `apart_s` reports the difference, so that a person can correct the machine.
+It is set at startup and then follows the time since boot, which includes sleep. Where the system hides a pause, as for
+a virtual machine on a sleeping host, the machine's clock jumps ahead. That looks the same as a wrong clock, so this one
+follows only once another node has that time too. `machine_ahead_s` reports the difference meanwhile.
 """
 
 import time
 from collections.abc import Callable
+
+AGREEMENT_S = 60.0  # by which the clocks of two nodes may differ
+STEP_MIN_S = 5.0  # a smaller lag is harmless
+
+
+def boot_time() -> float:
+    """Monotonic seconds that keep counting while the machine sleeps; on macOS CLOCK_MONOTONIC does."""
+    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 class SteadyClock:
@@ -16,7 +25,7 @@ class SteadyClock:
         at_least: float = 0.0,
         *,
         wall: Callable[[], float] = time.time,  # noqa: TID251 - the one place where the loop's clock is set
-        monotonic: Callable[[], float] = time.monotonic,
+        monotonic: Callable[[], float] = boot_time,
     ) -> None:
         """`at_least` is the latest time in the replicated state; this clock starts there if the machine's is behind."""
         self._wall = wall
@@ -31,3 +40,12 @@ class SteadyClock:
     def machine_ahead_s(self) -> float:
         """How many seconds the machine's clock is ahead of this one."""
         return self._wall() - self()
+
+    def catch_up(self, peer_time: float) -> float:
+        """Step forward if another node's SteadyClock and this machine agree that it is later; returns the seconds."""
+        wall = self._wall()
+        step_s = min(wall, peer_time) - self()
+        if step_s < STEP_MIN_S or abs(wall - peer_time) > AGREEMENT_S:
+            return 0.0
+        self._offset += step_s
+        return step_s

@@ -1,6 +1,7 @@
 """Proposer: sends commands to the consensus as one client, one at a time, and retries each until it is answered.
 
-A retried command keeps its sequence number, so it takes effect only once even if the first answer was lost.
+A retried command keeps its sequence number, so it takes effect only once even if the first answer was lost. It is
+dated anew, because voters refuse a command that is more than a minute old.
 """
 
 import asyncio
@@ -48,11 +49,11 @@ class Proposer:
     async def propose(self, body: Body) -> Result:
         """Propose a command and return its result; retries for as long as the command cannot be written."""
         async with self._turn:
-            content = self._next(body)
+            command = self._next(body)
             pause_s = PAUSE_FIRST_S
             while True:
                 try:
-                    return await self._send(content)
+                    return await self._send(command)
                 except (StorageError, BusyError, TimeoutError) as error:
                     if pause_s == PAUSE_FIRST_S:
                         logger.warning(
@@ -63,6 +64,7 @@ class Proposer:
                         )
                 await asyncio.sleep(pause_s)
                 pause_s = min(2 * pause_s, PAUSE_MAX_S)
+                command = command.model_copy(update={"at": self._clock()})
 
     async def propose_once(self, body: Body) -> Result:
         """Propose a command without retries; StorageError when it cannot be written, so the caller can decide again."""
@@ -83,20 +85,19 @@ class Proposer:
                 raise answer
         return [answer for answer in answers if isinstance(answer, Result)]
 
-    async def _once(self, kind: str, content: bytes) -> Result:
+    async def _once(self, kind: str, command: Command) -> Result:
         try:
-            return await self._send(content)
+            return await self._send(command)
         except (BusyError, TimeoutError) as error:
             raise StorageError(f"{kind} cannot be written: {error_text(error)}") from error
 
-    async def _send(self, content: bytes) -> Result:
-        result = await self._consensus.propose(content, PROPOSE_S)
+    async def _send(self, command: Command) -> Result:
+        result = await self._consensus.propose(encode(command), PROPOSE_S)
         return result if result.accepted else result.model_copy(update={"reason": reason_text(result.reason)})
 
-    def _next(self, body: Body) -> bytes:
+    def _next(self, body: Body) -> Command:
         self._sequence += 1
-        command = Command(client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch, body=body)
-        return encode(command)
+        return Command(client=self._client, sequence=self._sequence, at=self._clock(), epoch=self.epoch, body=body)
 
 
 def error_text(error: Exception) -> str:

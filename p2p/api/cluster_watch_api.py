@@ -54,6 +54,7 @@ def cluster_watch_handlers(
                 503,
                 code="behind",
             )
+        node.local.observe_time(command.at)
         refusal = refusal_of(command, request[SENDER], consensus.state, clock=node.clock(), wall=wall())
         if refusal is not None:
             raise RequestRefused(refusal)

@@ -207,6 +207,8 @@ class Node:
 
         # what must not wait for the next pass of a service
         link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
+        consensus.on_applied(lambda _before, after, _result: local.observe_time(after.now))
+        consensus.on_snapshot(lambda _version, _before, after: local.observe_time(after.now))
         report.wakes(self._heartbeat.wake)
         local.report_listeners += [exchange.runs.on_report, exchange.shared_runs.on_report]
         if settings.node.spot:  # it may be gone before SHARD_SYNC looks

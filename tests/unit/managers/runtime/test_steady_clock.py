@@ -1,5 +1,7 @@
 """The loop's clock."""
 
+import time
+
 import pytest
 
 from managers.runtime.steady_clock import SteadyClock
@@ -54,3 +56,23 @@ def test_it_never_falls():
         machine.wall += jump
         seen.append(clock())
     assert seen == sorted(seen)
+
+
+@pytest.mark.skipif(not hasattr(time, "CLOCK_BOOTTIME"), reason="Linux only")
+def test_it_counts_the_time_that_the_machine_sleeps(monkeypatch):
+    seconds = {time.CLOCK_BOOTTIME: 50.0, time.CLOCK_MONOTONIC: 50.0}
+    monkeypatch.setattr(time, "clock_gettime", seconds.get)
+    clock = SteadyClock(wall=lambda: 1000.0)
+    seconds[time.CLOCK_BOOTTIME] += 7200
+    assert clock() == 8200.0
+
+
+@pytest.mark.parametrize(
+    ("machine_s", "peer_s", "step_s"),
+    [(300, 299, 299), (7200, 7230, 7200), (300, 0, 0), (0, 300, 0), (0, 50, 0), (1e8, 600, 0), (-300, -300, 0)],
+)
+def test_it_skips_ahead_only_to_a_time_that_its_machine_and_another_node_agree_on(machine_s, peer_s, step_s):
+    machine = Machine(1e9)
+    clock = machine.clock()
+    machine.wall += machine_s
+    assert (clock.catch_up(1e9 + peer_s), clock()) == (step_s, 1e9 + step_s)

@@ -105,6 +105,12 @@ def test_a_command_is_asked_again_with_its_number_until_there_is_an_answer(troub
     assert len({body for _, body in disk.asked}) == 1
 
 
+def test_a_command_that_outlasts_an_outage_is_dated_anew_so_that_voters_accept_it():
+    disk = Disk(*[FULL] * 25)
+    run_virtual(proposer(disk, lambda: asyncio.get_running_loop().time()).propose(HALT))
+    assert [(command.sequence, command.at) for command in disk.commands] == [(1, at) for at, _ in disk.asked]
+
+
 def test_the_pauses_double_up_to_a_limit():
     disk = Disk(*[FULL] * 8)
     run_virtual(proposer(disk).propose(HALT))

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.log.local_consensus import LocalConsensus
+from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, HaltAll, Join, encode
 from managers.state.machine import StateMachine
@@ -22,14 +23,18 @@ TIMING = FollowTiming(wait_s=2.0, least_s=0.0, begin_s=SOON_S)
 
 
 @asynccontextmanager
-async def voter(*, serves: bool = True) -> AsyncIterator[tuple[LocalConsensus[ClusterState, Result], NodeCalls]]:
+async def voter(
+    *, serves: bool = True, slept_s: float = 0.0
+) -> AsyncIterator[tuple[LocalConsensus[ClusterState, Result], NodeCalls]]:
     """A voter v of two members, and the calls of the other one, w."""
     mesh, machine = Mesh(), StateMachine()
     mesh.join("v", "w")
     async with LocalConsensus(machine, None) as consensus:
         consensus._install(mesh.state, 3)
         feed = WatchFeed(consensus, machine.dump)
-        node = SimpleNamespace(local=SimpleNamespace(consensus=consensus), clock=lambda: WALL)
+        walls = iter([WALL - slept_s])
+        clock = SteadyClock(wall=lambda: next(walls, WALL), monotonic=lambda: 0.0)
+        node = SimpleNamespace(local=SimpleNamespace(consensus=consensus, observe_time=clock.catch_up), clock=clock)
         handlers = cluster_watch_handlers(node, SimpleNamespace(is_voter=serves, copies=set()), feed, lambda: WALL)
         async with mesh.serving("v", handlers), mesh.calls("w") as calls:
             yield consensus, calls
@@ -101,3 +106,12 @@ def test_a_voter_that_does_not_know_what_the_node_knew_says_so(monkeypatch: pyte
             assert (refused.value.status, refused.value.code) == (503, "behind")
 
     asyncio.run(run())
+
+
+def test_a_voter_whose_clock_missed_a_sleep_accepts_a_command_with_the_time_of_its_machine():
+    async def body() -> None:
+        async with voter(slept_s=7200) as (consensus, calls):
+            await calls.ask("v", "POST", "/cluster/propose", command(Leave(node="w"), 1), timeout_s=5, bytes_max=9999)
+            assert "w" not in consensus.state.members
+
+    asyncio.run(body())
