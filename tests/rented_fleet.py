@@ -27,7 +27,7 @@ class Fleet:
             self.invite(node)
 
     def invite(self, node: str) -> None:
-        self.cluster.join(node, cores=0, raft_address="")
+        self.cluster.join(node, cores=0, spot=True, raft_address="")
 
     def start(self, node: str, *, job: str | None = "running", busy_percent: float = 85.0, gpus: int = 1) -> None:
         """The node joins; `job`: running, leased or None."""

@@ -5,6 +5,7 @@ import math
 import pytest
 
 from managers.state.commands import Leave
+from p2p.net.view_token import make_view_token
 from tests.rented_fleet import Fleet
 
 
@@ -16,10 +17,11 @@ def assert_waste(fleet: Fleet, minutes: float, cause: str, share: float) -> None
     assert efficiency.share + sum(efficiency.wasted.values()) == pytest.approx(1)
 
 
-def test_own_and_invited_machines_are_not_paid_for():
+def test_own_and_invited_machines_and_view_tokens_are_not_paid_for():
     fleet = Fleet(0)
     fleet.start("guest.00abcdef")
     fleet.start("own")
+    fleet.cluster.do(make_view_token(2e9)[0])
     assert not fleet.run(5)
 
 
