@@ -6,12 +6,12 @@ sample must *confirm* the fault: on one of the cluster's own nodes, or on two gu
 single faulty auditor cannot stop an honest machine.
 """
 
-import random
 from collections import defaultdict
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Annotated
 
+import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
 
 from managers.state.cluster_state import ClusterState
@@ -102,7 +102,7 @@ class _History:
 class AuditSchedule:
     """The leader's audits. Every audit from `start_due` must be passed to `finish`; times are unix seconds."""
 
-    def __init__(self, rng: random.Random) -> None:
+    def __init__(self, rng: np.random.Generator) -> None:
         self._rng = rng
         self._guests: dict[str, _History] = {}
         self._running: dict[str, Audit] = {}  # by guest
