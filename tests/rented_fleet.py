@@ -1,10 +1,13 @@
 """Rented machines that play, count and train through real commands, while an EfficiencyMeter polls them."""
 
+from config.schema import Settings
 from managers.cluster.gpu_efficiency import POLL_S, EfficiencyMeter, GpuEfficiency
 from managers.cluster.machine_records import GpuRow, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
 from managers.jobs.job_progress import JobGauge, JobProgress
+from managers.report.status import Sight, status_of
+from managers.report.status_records import Status
 from managers.state.commands import CountData
 from managers.state.learners import DataCount
 from managers.state.members import SESSION_LEAST
@@ -66,6 +69,10 @@ class Fleet:
             self.meter.record(self.at, self.cluster.state, self.reports, self.silent, self.withdrawn)
             measured += filter(None, [self.meter.efficiency])
         return measured
+
+    def status_after(self, minutes: float) -> Status:
+        efficiency = self.run(minutes)[-1]
+        return status_of(Sight(self.cluster.state, Settings(), self.cluster.now, (GAME,), gpu_efficiency=efficiency))
 
     def _train(self) -> None:
         learner = self.cluster.learner()

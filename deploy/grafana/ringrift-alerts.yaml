@@ -68,6 +68,15 @@ groups:
           summary: "The disk of {{ $labels.host }} has {{ $value | humanizePercentage }} left"
           description: "The node gets no jobs when less than `node.disk_floor_gb` is free."
           action: "Free some space on the disk of its data folder, or give it a larger one."
+      - alert: RingRiftGpuTimeWasted
+        expr: min by (job) (ringrift_gpu_efficiency_ratio) and max by (job) (ringrift_troubles{kind="waste"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Only {{ $value | humanizePercentage }} of the paid GPU time is reaching training"
+          description: "Rented machines are costing money for work that does not improve a net."
+          action: "Run `ringrift-p2p status` on the leader for the bottleneck and its remedy."
   - name: ringrift_rollbacks
     rules:
       - alert: ModelRollbackTriggered

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
+from managers.cluster.gpu_time import Waste
 from managers.deciders.decision import Wait
 from managers.deciders.signal_computer import CANDIDATES_STUCK
 from managers.report.advice_records import Advice, AdviceLine, Remedy
@@ -62,7 +63,7 @@ def troubles_of(status: Status, machines: Sequence[NodeRow] = ()) -> tuple[Advic
     """Everything that is wrong, the most costly first."""
     finders = (
         *(_halt, _majority, _failure, _machines, _stuck, _regressed, _without_games, _waits),
-        *(_gpus, _missing_games, _findings, _held, _services),
+        *(_waste, _gpus, _missing_games, _findings, _held, _services),
     )
     found = [it for finder in finders for it in finder(status)]
     found += slow_machines(machines)
@@ -132,6 +133,14 @@ def _services(status: Status) -> Costly:
         restart = Remedy(label="Restart the service", method="POST", path=path, body={})
         more = {"node": node, "remedy": restart if len(down) == 1 else None}
         yield 0.0, _line(f"services {node}", "service", down, f"of {node} is down", f"of {node} are down", **more)
+
+
+def _waste(status: Status) -> Costly:
+    if (efficiency := status.gpu_efficiency) is not None and efficiency.needs_attention:
+        wasted, why = 1 - efficiency.share, f"{efficiency.why} {efficiency.remedy}"
+        cost = f"{wasted * efficiency.gpu_hours:,.1f} of {efficiency.gpu_hours:,.1f} GPU hours"
+        remedy = JOBS if efficiency.bottleneck in {Waste.TRAINING_BEHIND, Waste.TRAINING_STALLED} else MACHINES
+        yield wasted, AdviceLine(id="waste", level="warn", text=efficiency.text, why=why, cost=cost, remedy=remedy)
 
 
 def _gpus(status: Status) -> Costly:

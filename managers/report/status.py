@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from config.schema import Settings
+from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.machine_records import Versions
 from managers.cluster.net_reports import NO_REPORTS, NetReports
 from managers.cluster.own_report import gpu_rows
@@ -25,6 +26,7 @@ from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.promotion_result import opponent_results
 from managers.report.cluster_rows import champion_rows, distributions, elo_of, node_rows, promotion_status
+from managers.report.efficiency_text import describe_efficiency
 from managers.report.estimate import UNKNOWN
 from managers.report.first_guess import FirstGuess
 from managers.report.gpu_findings import gpu_findings
@@ -129,6 +131,7 @@ class Sight:
     missing: tuple[MissingShards, ...] = ()
     withdrawn: frozenset[str] = frozenset()  # guests whose games are not used, and so not shown in the counts
     before: tuple[GameStatus, ...] = ()  # in the previous status
+    gpu_efficiency: GpuEfficiency | None = None
 
 
 def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
@@ -188,6 +191,7 @@ def status_of(sight: Sight) -> Status:
         jobs=tuple(games.job(job) for job in running_first(state)[:JOBS_MAX]),
         jobs_total=len(state.jobs.active),
         work_queue=_queue(state),
+        gpu_efficiency=None if sight.gpu_efficiency is None else describe_efficiency(sight.gpu_efficiency),
         promotion_status=promotion_status(state, sight.settings, sight.games),
         model_distribution=distributions(state, sight.nets),
         daemons={it.name: daemon_row(it) for it in sight.services[:DAEMONS_MAX]},

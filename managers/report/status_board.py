@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from managers.cluster.game_rate import GameRate
+from managers.cluster.gpu_efficiency import EfficiencyMeter, GpuEfficiency
 from managers.cluster.node_output import OutputMeter
 from managers.cluster.sightings import Seen
 from managers.cluster.size import is_large
@@ -81,6 +82,7 @@ class StatusBoard:
         self._rates = {game: GameRate() for game in self._node.settings.games}
         self._samplers = {game: Sampler() for game in self._node.settings.games}
         self._meter = OutputMeter()
+        self._efficiency = EfficiencyMeter()
         self._recent: deque[OutcomeLine] = deque(maxlen=OUTCOMES_MAX)
         self._concerns: Mapping[str, str] = {}
         self._notes: tuple[str, ...] = ()
@@ -206,7 +208,17 @@ class StatusBoard:
             addresses=self.addresses,
             notes=(*self._network.remarks, *self._notes),
             missing=pipeline.files.counter.shards.missing,
+            gpu_efficiency=self._measure_efficiency(known_nodes, silent),
         )
+
+    def _measure_efficiency(self, known_nodes: Seen, silent: Mapping[str, str]) -> GpuEfficiency | None:
+        """Only the leader has the heartbeats for this; a node that leads again starts afresh."""
+        if self._node.leads:
+            withdrawn = self._pipeline.files.withdrawn_since()
+            self._efficiency.record(self._monotonic(), self.state, known_nodes.reports, silent, withdrawn)
+        else:
+            self._efficiency = EfficiencyMeter()
+        return self._efficiency.efficiency
 
     def _count(self, now: float) -> None:
         """Measure how fast the games of each configuration and of each node increase."""

@@ -7,6 +7,7 @@ from typing import Literal
 
 from pydantic import Field
 
+from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.machine_records import GpuRow, NodeResources, Versions
 from managers.cluster.net_reports import AwaitedNet
 from managers.deciders.decision import Wait
@@ -262,6 +263,14 @@ class SelfStatus(StateRecord):
     gpu_trouble: Line = ""  # why nothing, or nothing new, is known about them
 
 
+class GpuEfficiencyStatus(GpuEfficiency):
+    """The share of paid GPU time that reached training, with sentences for people."""
+
+    text: Line
+    why: Line  # the bottleneck; "" without one
+    remedy: Line  # "" unless it needs attention
+
+
 class Status(StateRecord):
     """The whole status of a node."""
 
@@ -297,6 +306,7 @@ class Status(StateRecord):
     jobs: tuple[JobStatusRow, ...]
     jobs_total: int
     work_queue: WorkQueue
+    gpu_efficiency: GpuEfficiencyStatus | None = None  # only on the leader, and if machines were rented recently
     promotion_status: PromotionStatus
     model_distribution: dict[str, Distribution]  # by digest of a champion
     daemons: dict[str, DaemonRow]

@@ -13,6 +13,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
 from config.schema import BOARD_TYPES
+from managers.cluster.gpu_time import Waste
 from managers.report.advice import idle_machines, troubles_of
 from managers.report.headline import has_majority
 from managers.report.status_records import GameStatus, Status
@@ -31,7 +32,7 @@ JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary")
 JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
 TROUBLES = (  # how the ids of managers/report/advice.py begin
     *("halted", "majority", "failing", "machines", "services", "danger", "gpus"),
-    *("stuck", "regression", "no games", "waits", "missing", "canonical", "held", "doubted", "lost"),
+    *("stuck", "regression", "no games", "waits", "missing", "canonical", "held", "doubted", "lost", "waste"),
 )
 
 
@@ -53,6 +54,7 @@ class NodeCollector:
         yield from self._of_models()
         yield from self._of_jobs()
         yield from self._of_machines()
+        yield from self._gpu_efficiency()
         yield from self._of_the_node()
         yield from self._of_http()
 
@@ -150,6 +152,14 @@ class NodeCollector:
         yield gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
         if not status.voters or status.node_id in status.voters:
             yield plain("majority", "Whether this voter can reach a majority of the voters.", has_majority(status))
+
+    def _gpu_efficiency(self) -> Iterator[Metric]:
+        if (efficiency := self._status.gpu_efficiency) is not None:
+            yield plain(
+                "gpu_efficiency_ratio", "Share of recent paid GPU time that reached training.", efficiency.share
+            )
+            wasted = ((cause.value, efficiency.wasted.get(cause, 0.0)) for cause in Waste)
+            yield gauge("gpu_waste_ratio", "Share of recent paid GPU time that was lost, by cause.", "cause", wasted)
 
     def _of_the_node(self) -> Iterator[Metric]:
         status, host = self._status, self._status.node_id

@@ -43,6 +43,8 @@ def view_of(status: Status) -> RenderableType:
 def details(status: Status) -> RenderableType:
     """Render the champions, what is expected and what waits, the jobs and the latest outcomes."""
     parts: list[RenderableType] = [games_table(status)]
+    if (efficiency := status.gpu_efficiency) is not None:
+        parts.append(section("rented", [f"{efficiency.text} {efficiency.why}".strip()]))
     learning = [f"{game.game}: {game.pace}" for game in status.games if game.pace]
     parts += [section("learning", learning), section("expected", expected_lines(status))]
     parts.append(section("waiting", wait_lines(status)))

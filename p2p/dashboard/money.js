@@ -2,7 +2,7 @@
 import { Act } from './dialog.js';
 import { useAnswer } from './node.js';
 import { Bar, html } from './parts.js';
-import { capital, count, isKnown, num, span } from './words.js';
+import { capital, count, isKnown, num, percent, span } from './words.js';
 
 const DOLLARS = new Intl.NumberFormat('en', { style: 'currency', currency: 'USD' });
 
@@ -80,12 +80,45 @@ function Rented({ machines }) {
   </section>`;
 }
 
-export function Money() {
+const WASTE = {
+  starting: 'Machines starting',
+  silent: 'Machines not responding',
+  draining: 'Machines draining',
+  idle: 'Machines without jobs',
+  downloading: 'Waiting for downloads',
+  gpu_unused: 'GPUs unused by their jobs',
+  uncounted: 'Games not counted',
+  retracted: 'Games retracted',
+  training_behind: 'Training not keeping up',
+  training_stalled: 'Training stalled',
+};
+const TARGET_SHARE = 0.8;
+
+/** Where the paid GPU time went; only the leader measures it. The remedy is among the advice. */
+function Efficiency({ efficiency }) {
+  const wasted = Object.entries(efficiency.wasted).filter(([, share]) => share >= 0.005);
+  return html`<section class="panel pad efficiency">
+    <h3>${percent(efficiency.share)} of the paid GPU time reached training</h3>
+    <div class="spent"><${Bar} share=${efficiency.share} mark=${TARGET_SHARE} /></div>
+    <p class="s">Measured over the last ${span(efficiency.period_s)}.</p>
+    ${wasted.length > 0 && html`<table>
+      <thead><tr><th>Lost to</th><th class="r">Share</th></tr></thead>
+      <tbody>
+        ${wasted.map(([cause, share]) => html`<tr key=${cause}><td>${WASTE[cause] ?? cause}${cause
+          === efficiency.bottleneck && html` <b>(bottleneck)</b>`}</td>
+          <td class="r">${percent(share)}</td></tr>`)}
+      </tbody>
+    </table>`}
+  </section>`;
+}
+
+export function Money({ efficiency }) {
   const costs = useAnswer('costs', 15).data;
   if (!costs || (costs.plan.budget_dollars === 0 && costs.dollars === 0)) return null;
   return html`<div class="head"><h2>Money</h2></div>
-    <div class="three money">
+    <div class="${efficiency ? 'two' : 'three'} money">
       <${Spending} costs=${costs} />
+      ${efficiency && html`<${Efficiency} efficiency=${efficiency} />`}
       ${costs.kinds.length > 0 && html`<${Bought} kinds=${costs.kinds} />`}
       ${costs.machines.length > 0 && html`<${Rented} machines=${costs.machines} />`}
     </div>`;

@@ -230,7 +230,7 @@ export function Overview({ status, advice }) {
     <div class="resume"><${Resume} status=${data} /></div>
     ${advice.data && html`<${Troubles} advice=${advice.data} />`}
     ${isFirst
-      ? html`<${FirstMinutes} games=${data.games} /><${Curves} games=${names} /><${Money} />`
+      ? html`<${FirstMinutes} games=${data.games} /><${Curves} games=${names} /><${Money} efficiency=${data.gpu_efficiency} />`
       : html`<div class="head">
             <h2>Strength</h2>
             <span class="t f legend"><span><b
@@ -246,7 +246,7 @@ export function Overview({ status, advice }) {
               sinceS=${sinceS} heightElo=${heightElo} isSmall=${isSmall} />`)}
           </div>
           <${Curves} games=${names} />
-          <${Money} />
+          <${Money} efficiency=${data.gpu_efficiency} />
           <div class="two lower"><${Lately} status=${data} /><${LiveBoard} otherwise=${html`<${LatestGame} />`} /></div>`}
   `;
 }

@@ -8,6 +8,7 @@ from typing import Literal, get_args
 from pydantic import BaseModel
 
 from config.rental import RentalPlan
+from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.net_reports import AwaitedNet
 from managers.deciders.decision import Wait
 from managers.events.event_journal import EventRow
@@ -18,6 +19,7 @@ from managers.report.advice_records import Advice, AdviceLine, Headline
 from managers.report.advice_records import Remedy as Button
 from managers.report.cause import Cause, Remedy
 from managers.report.curves import Curves, Sample, TestedNet, TrainedNet
+from managers.report.efficiency_text import describe_efficiency
 from managers.report.model_history import Ancestor, GateRow
 from managers.report.model_rows import ModelRow, ReignRow
 from managers.report.status_records import (
@@ -101,6 +103,10 @@ FILTERS = ("kind", "game", "node")
 SEED = 866_630_545_622_727_277  # more digits than a number of JavaScript has
 State = Literal["fine", "empty", "failing", "split"]  # failing: all but the session; split: without a majority
 Query = Mapping[str, str]
+EFFICIENCY = GpuEfficiency(
+    period_s=1800, gpu_hours=4.5, share=0.61, wasted={"uncounted": 0.28, "starting": 0.08, "idle": 0.03},
+    bottleneck="uncounted", needs_attention=True,
+)  # fmt: skip
 
 
 def digest(game: str, number: int) -> str:
@@ -193,6 +199,7 @@ class Cluster:
             "model_distribution": {} if self.is_empty else spread,
             "waits": (Wait(game="hex8_2p", what="training", why="3,120 of 8,000 new games"),),
             "recent": tuple(recent),
+            "gpu_efficiency": None if self.is_empty else describe_efficiency(EFFICIENCY),
         }
         return Status.model_validate({**dict(status), **found})
 

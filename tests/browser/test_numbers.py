@@ -114,6 +114,8 @@ def test_a_small_cluster_claims_nothing_that_it_does_not_know():
         prepared.cluster, prepared.changed = Cluster(machines=3), after_the_demo
         await page.open(prepared.url)
         await shows(page, "hex8_2p: v6 became champion")
+        for text in ("of the paid GPU time reached training", "Games not counted (bottleneck)\t28%"):
+            await shows(page, text)
         assert "Resolved" not in await page.js(MAIN)
         await follow(page, "Play", "games/new/against/hex8_2p/champion")
         await go(page, "machines/+")

@@ -122,3 +122,18 @@ tests:
               summary: The disk of a has 9% left
               description: The node gets no jobs when less than `node.disk_floor_gb` is free.
               action: Free some space on the disk of its data folder, or give it a larger one.
+  - name: wasted GPU time, but not during a normal start
+    interval: 1m
+    input_series:
+      - {series: 'ringrift_gpu_efficiency_ratio{job="ringrift",instance="a"}', values: 0.05x30}
+      - {series: 'ringrift_troubles{job="ringrift",instance="a",kind="waste"}', values: 0x15 1x15}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: RingRiftGpuTimeWasted, exp_alerts: []}
+      - eval_time: 26m
+        alertname: RingRiftGpuTimeWasted
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringrift}
+            exp_annotations:
+              summary: Only 5% of the paid GPU time is reaching training
+              description: Rented machines are costing money for work that does not improve a net.
+              action: Run `ringrift-p2p status` on the leader for the bottleneck and its remedy.

@@ -1,11 +1,13 @@
 """Every query of the dashboard and of the alert rules gives data in a real Prometheus.
 
 It scrapes `recorded/`: `/metrics` of the three nodes of a `ringrift-p2p up --profile demo` with a champion. After a
-change of a metric that a query uses, record them again with curl.
+change of a metric that a query uses, record them again with curl. That cluster rents nothing, so the metrics of
+rented GPUs come from a simulated fleet.
 """
 
 import json
 import re
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,7 +16,9 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
+from p2p.api.metrics import metrics_text
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
+from tests.rented_fleet import Fleet
 from tests.tidy import ROOT
 from tests.unit.p2p.api.test_metrics import DOCUMENTED
 
@@ -28,8 +32,12 @@ CONDITION = re.compile(r" (?:[<>]=?|==) [\d.]+")
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
     folder = tmp_path_factory.mktemp("prometheus")
+    scraped, fleet = shutil.copytree(RECORDED, folder / "scraped"), Fleet().start_all()
+    lines = metrics_text(fleet.status_after(6), fleet.cluster.state).decode().splitlines(keepends=True)
+    with (scraped / "node-1.txt").open("a") as file:
+        file.writelines(line for line in lines if re.search('ringrift_gpu_|"waste"', line))
     with (
-        recorded_targets(RECORDED) as targets,
+        recorded_targets(scraped) as targets,
         prometheus(folder, targets, GRAFANA / "ringrift-alerts.yaml") as found,
     ):
         yield found

@@ -14,6 +14,7 @@ from p2p.api.metrics import ENDS, GAMES, TRIGGERS, TROUBLES, metrics_text
 from p2p.api.request_metrics import RequestCounts
 from tests.commanded import GAME, NODE, Commanded, alone, digest, rollback
 from tests.prepared_status import board, machine, status
+from tests.rented_fleet import Fleet
 from tests.unit.managers.report.test_advice import daemon, everything
 
 COUNTS = RequestCounts({("/health", "GET", "200"): 3}, {"wrong_token": 1}, 0.25)
@@ -44,6 +45,8 @@ DOCUMENTED = {
     "ringrift_node_idle": ("gauge", {"host"}),
     "ringrift_troubles": ("gauge", {"kind"}),
     "ringrift_majority": ("gauge", set()),
+    "ringrift_gpu_efficiency_ratio": ("gauge", set()),
+    "ringrift_gpu_waste_ratio": ("gauge", {"cause"}),
     "ringrift_node_info": ("gauge", {"host", "version"}),
     "ringrift_service_up": ("gauge", {"host", "service"}),
     "ringrift_canonical_wrong": ("gauge", {"host", "config"}),
@@ -81,8 +84,9 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
     loop.counted(100, 1000)
     loop.crowned(digest(1), elo=1400)
     sight = Sight(
-        loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0}
-    )
+        loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0},
+        gpu_efficiency=Fleet().run(1)[-1],
+    )  # fmt: skip
     families = list(text_string_to_metric_families(metrics_text(status_of(sight), loop.state, COUNTS).decode()))
     assert {it.name: (it.type, set(it.samples[0].labels)) for it in families} == DOCUMENTED
     assert all(family.documentation for family in families)
