@@ -2,16 +2,21 @@
 
 from collections.abc import Mapping
 from itertools import islice
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from pydantic import Field
 
+from managers.cluster.size import SMALL_MAX
 from managers.jobs.job_progress import JobProgress
 from managers.state.line import LINE_MAX, one_line
+from managers.state.members import is_guest
 from managers.state.record import Name, StateRecord
 
 NODES_MAX = 256
 JOBS_MAX = 100  # no status shows more
+# Entries about other nodes that all guests get together with one heartbeat each; either is at most 0.7 Mbit/s
+GUESTS_SILENT_MAX, GUESTS_UNFIT_MAX = 16_000, 2_000
+Value = TypeVar("Value")
 SILENT_S_MAX = 1e9
 Silence = Annotated[float, Field(ge=0, le=SILENT_S_MAX)]
 
@@ -35,3 +40,21 @@ def summary_of(
         unfit={node: one_line(why) for node, why in islice(unfit.items(), NODES_MAX)},
         jobs=dict(islice(jobs.items(), JOBS_MAX)),
     )
+
+
+def trim_summary(summary: LeaderSummary, node: str, members: int) -> LeaderSummary:
+    """The part of a summary that a node is sent in a cluster with so many members.
+
+    The leader may have a household's uplink. So guests of a large cluster get no progress of jobs, which only people
+    read, and fewer entries about others as the cluster grows: they know by gossip who is silent.
+    """
+    if members <= SMALL_MAX or not is_guest(node):
+        return summary
+    return LeaderSummary(
+        silent_s=_first_and_own(summary.silent_s, GUESTS_SILENT_MAX // members, node),
+        unfit=_first_and_own(summary.unfit, GUESTS_UNFIT_MAX // members, node),
+    )
+
+
+def _first_and_own(entries: Mapping[str, Value], count: int, node: str) -> dict[str, Value]:
+    return {name: entries[name] for name in (*islice(entries, count), node) if name in entries}

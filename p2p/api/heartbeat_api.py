@@ -2,6 +2,7 @@
 
 from aiohttp import web
 
+from managers.cluster.leader_summary import trim_summary
 from managers.cluster.membership import is_session
 from managers.cluster.sightings import NodeReport
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
@@ -29,7 +30,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
             raise RequestError(f"another process is running as {node}, with a copy of its data folder", 409, code=TWIN)
         if known:
             membership.hear_report(node, report, at)
-        word, is_asked = membership.summary(state, at), GAUGES in request.query
+        word, is_asked = trim_summary(membership.summary(state, at), node, len(state.members)), GAUGES in request.query
         answer = HeartbeatAnswer(epoch=state.epoch, wall=clocks.wall(), known=known, word=word, reads_gauges=is_asked)
         left_out = None if is_asked else {"word": {"jobs": {"__all__": {"gauge"}}}}
         return serialized_answer(answer.model_dump_json(exclude=left_out))

@@ -3,7 +3,7 @@
 from pathlib import Path
 from types import SimpleNamespace
 
-from managers.cluster.leader_summary import LeaderSummary
+from managers.cluster.leader_summary import LeaderSummary, summary_of, trim_summary
 from managers.cluster.observation import Observation, champions_digest
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
@@ -124,3 +124,14 @@ def test_the_leader_requeues_unnamed_jobs_but_does_not_count_the_time_in_which_i
             break
     assert (at, [body.kind for body in bodies]) == (1061, ["release", "release"])
     assert "stalled" in membership.unfit(cluster.state, at)["b"]
+
+
+def test_summaries_for_guests_take_little_of_the_leaders_uplink_at_any_size():
+    guests = [f"guest.aa{number:06x}" for number in range(256)]
+    jobs = {f"job{number}": JobProgress(progress="x" * 200) for number in range(100)}
+    whole = summary_of(dict.fromkeys(guests, 100 / 3), dict.fromkeys(guests, "x" * 999), jobs)
+    assert trim_summary(whole, "own", 1000) == trim_summary(whole, guests[0], 12) == whole
+    for members in (13, 100, 1000):
+        trimmed = trim_summary(whole, guests[-1], members)
+        assert guests[-1] in trimmed.silent_s.keys() & trimmed.unfit.keys()
+        assert 8 * len(trimmed.model_dump_json()) * members / 7.5 < 2e6
