@@ -110,6 +110,10 @@ class SharedFiles(Protocol):
     def lost(self) -> Set[str]:
         """Nets that no node can send."""
 
+    @property
+    def findings(self) -> Iterator[Finding]:
+        """What is wrong with the verification of games."""
+
     def withdrawn_since(self) -> Mapping[str, float]:
         """Guests whose results are no longer used, and since when."""
 
@@ -196,6 +200,7 @@ class Pipeline:
         found = self.node.status.findings
         yield from (it for it in found if it.what not in FINE)
         yield from self.node.membership.reliance.findings
+        yield from self.files.findings
         yield from lost_findings(self.node.state, self.lost)
 
     def _note_write_problem(self, why: str) -> None:

@@ -73,6 +73,7 @@ class ShardTable:
         self.announced = frozenset[str]()  # names of own shards
         self.guests = GuestGames(folder.guest_games)
         self.false_merges: set[str] = set()  # merged shards that lack games of shards that they name
+        self.rejected: dict[str, None] = {}  # digests of guests' shards that cannot be verified, the oldest first
         self.deleted_until: dict[str, int] = {}  # `at` of the newest shard that retention has deleted, by configuration
         self.missing: tuple[MissingShards, ...] = ()
 

@@ -4,11 +4,11 @@ The counts come from the table of shards, which remembers deleted shards; the st
 got. When the table has fewer (its index was lost, or shards were quarantined), nothing is reported until it has more
 than the state. In a cluster a shard counts once it is announced, that is, stored on two nodes, so its games outlive the
 node that produced them. Shards that were fetched from other nodes never count here, except those of guests: a node that
-has read them counts them on behalf of the guest (p2p/exchange/shard_source.py).
+has read them counts them on behalf of the guest (p2p/exchange/shard_source.py). Audited guests count for themselves.
 """
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from config.schema import Settings
@@ -21,9 +21,10 @@ from managers.state.commands import CountData
 from managers.state.learners import DataCount, Learner
 from managers.state.members import is_guest
 from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.selfplay.shard_folder import leftovers
 
-# Between two reports of a guest. Voters refuse them, because others count for it, but those of earlier releases do not.
+# Between two reports of a guest that others count for. Voters refuse them, but those of earlier releases do not.
 GUEST_S = 60.0
 # Every node applies every report, so the nodes of a larger cluster report less often.
 COUNTS_PER_S = 0.5  # of all nodes together, until each node waits PAUSE_S on average
@@ -42,7 +43,15 @@ def count_pause_s(state: ClusterState, node: str) -> float:
 class DataCounter:
     """Reports what the table of shards has counted; its methods block on the disk, so call them in a thread."""
 
-    def __init__(self, settings: Settings, folder: NodeFolder, shards: ShardTable) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        folder: NodeFolder,
+        shards: ShardTable,
+        may_count: Callable[[str], bool] = lambda _: False,
+    ) -> None:
+        """`may_count` tells whether a guest counts its own games."""
+        self._may_count = may_count
         self._settings = settings
         self._folder = folder
         self.shards = shards
@@ -53,13 +62,19 @@ class DataCounter:
         """Whether the pause after the latest report is over; does not read the disk."""
         return time.monotonic() >= self._next_at
 
+    def end_pause(self) -> None:
+        """Let the next count be reported at once, because this node is about to leave."""
+        self._next_at = 0.0
+
     def decide(self, state: ClusterState) -> Decision:
         """The counts that have grown beyond the state's, and waits for games that cannot be counted yet; if due."""
         if not self.is_due:
             return Decision()
-        learners = [state.learner(game) for game in self._settings.games]
+        is_audited = self._may_count(self._settings.node.node_id)
+        games = map(str, CONFIG_KEYS) if is_audited else self._settings.games  # a guest plays the leader's games
+        learners = [state.learner(game) for game in games]
         own = sum((self._decide(it, is_alone=len(state.members) <= 1) for it in learners), Decision())
-        least_s = GUEST_S
+        least_s = 0.0 if is_audited else GUEST_S
         if not is_guest(self._settings.node.node_id):
             own += Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))
             least_s = 0.0
@@ -108,7 +123,7 @@ class DataCounter:
         Unfinished downloads from other nodes are deleted after a day without progress.
         """
         count = 0
-        for folder in (self._folder.incoming, self._folder.incoming_nets):
+        for folder in (self._folder.incoming, self._folder.incoming_nets, self._folder.audited_shards):
             with suppress(OSError):
                 for path in folder.iterdir() if folder.exists() else ():
                     if now - path.stat().st_mtime >= INCOMING_AGE_S:

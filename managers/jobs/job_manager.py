@@ -25,7 +25,7 @@ from managers.jobs.gpu_grants import GpuGrants, device_in, device_trouble, name_
 from managers.jobs.job_meter import JobMeter
 from managers.jobs.job_outcome import outcome_of
 from managers.jobs.job_progress import JobGauge
-from managers.jobs.job_spec import spec_of
+from managers.jobs.job_spec import shard_options, spec_of
 from managers.jobs.memory_share import memory_share
 from managers.jobs.next_nets import GivenNet, NextNets, given_net, lead_to
 from managers.jobs.play_process import recorded_bytes_max
@@ -60,7 +60,6 @@ BACKOFF_MAX_S = 86_400.0
 END_S = 5.0  # for giving jobs back while the state cannot be written; else the lease's end or the next start does it
 PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine waits, and selfplay is quick to store games
 PAUSE_LEAST_S = 1.0  # before a canary that the machine made fail is given back
-SPOT_SHARD_S = 1.0  # between two shards of a job on a machine that may be gone at any time
 FEEDING = 4  # processes of a training run for each of its GPUs; selfplay that waits for the same GPU leaves them cores
 OWN = "own-"  # prefix of the jobs of OwnSelfplay and OwnTraining, which are not in the state; they remove the folders
 FOLDERS_KEPT = 50  # of ended jobs, for people who want to look into them
@@ -133,9 +132,7 @@ class JobHost:
         memory = await asyncio.to_thread(memory_share, job.kind, cores, settings, max(1, devices))
         if isinstance(spec, SelfplaySpec):
             own = {"memory_bytes_max": memory.planned_bytes, "find_wins": settings.selfplay.find_wins}
-            spec = spec.model_copy(update=own)
-            if settings.node.spot:
-                spec = spec.model_copy(update={"shard_seconds": SPOT_SHARD_S})
+            spec = spec.model_copy(update=own | shard_options(settings.node, kept, job.game))
         folders = (kept.shards(job.game), kept.fetched_shards(job.game), kept.results(job.game), kept.job(job.id))
         for path in folders:
             await asyncio.to_thread(make_folder, path)

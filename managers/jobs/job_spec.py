@@ -2,9 +2,11 @@
 
 from typing import Literal
 
+from config.node_section import NodeSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import seed_of
 from managers.state.jobs import Job
+from managers.state.members import is_guest
 from managers.state.tasks import (
     EITHER,
     NET_FREE_EVALUATORS,
@@ -24,6 +26,9 @@ from ringrift_core.jobs.spec import (
     SelfplaySpec,
     TrainingSpec,
 )
+
+SPOT_SHARD_S = 1.0  # between two shards of a job on an own machine that may be gone at any time
+SPOOL_S = 15.0  # between two writes of a job to its machine's spool
 
 Precision = Literal["auto", "fp32", "bf16"]
 Spec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | CanarySpec
@@ -60,6 +65,14 @@ def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: P
                 number=task.number,
                 seed=task.seed,
             )
+
+
+def shard_options(node: NodeSettings, folder: NodeFolder, game: str) -> dict[str, object]:
+    """The fields of a selfplay spec that say how a node writes shards; rented machines are spot guests."""
+    if not is_guest(node.node_id):
+        return {"shard_seconds": SPOT_SHARD_S} if node.spot else {}
+    pooled = {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
+    return {"mark_carried_over": True, **pooled}
 
 
 def precision_here(task: TrainingTask, own: Precision) -> Precision:

@@ -131,6 +131,15 @@ class NodeFolder:
         """The shards of a configuration."""
         return self.root / "data" / "shards" / game
 
+    def spool(self, game: str) -> Path:
+        """Games of a configuration that are not packed into shards yet."""
+        return self.root / "data" / "spool" / game
+
+    @property
+    def audited_shards(self) -> Path:
+        """Shards of other nodes, while this one audits them."""
+        return self.root / "data" / "audit"
+
     def fetched_shards(self, game: str) -> Path:
         """The shards of a configuration that other nodes have made."""
         return self.fetched / game

@@ -28,9 +28,16 @@ OCTETS = "application/octet-stream"
 
 
 def cluster_watch_handlers(
-    node: NodeFacade, voters: VoterView, feed: WatchFeed[ClusterState], wall: Callable[[], float]
+    node: NodeFacade,
+    voters: VoterView,
+    feed: WatchFeed[ClusterState],
+    wall: Callable[[], float],
+    may_count: Callable[[str], bool] = lambda _: False,
 ) -> Handlers:
-    """The handlers, by route; `wall` gives unix seconds by the clock of the machine."""
+    """The handlers, by route; `wall` gives unix seconds by the clock of the machine.
+
+    `may_count` tells whether a guest may count its own games.
+    """
 
     async def watch(request: web.Request) -> web.Response:
         _must_vote(voters)
@@ -55,7 +62,10 @@ def cluster_watch_handlers(
                 code="behind",
             )
         node.local.observe_time(command.at)
-        refusal = refusal_of(command, request[SENDER], consensus.state, clock=node.clock(), wall=wall())
+        sender = request[SENDER]
+        refusal = refusal_of(
+            command, sender, consensus.state, clock=node.clock(), wall=wall(), may_count=may_count(sender)
+        )
         if refusal is not None:
             raise RequestRefused(refusal)
         result = await consensus.propose(encode(command), PROPOSE_S)

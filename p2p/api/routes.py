@@ -12,6 +12,7 @@ from functools import cache, lru_cache
 from pydantic import BaseModel
 
 from managers.cluster.sightings import NodeReport
+from managers.deciders.audit_schedule import AuditRequest, AuditResult
 from managers.files.ref import Ref
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_ticket import Ticket
@@ -26,6 +27,8 @@ from p2p.api import answers, forms
 from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.consensus.following import Proposed
+from p2p.exchange.audits.guest_shards import ShardListing
+from p2p.exchange.audits.policy import AuditPolicy
 from p2p.exchange.refs import ChunkList, ManifestPage, RunRef
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from p2p.exchange.spread_plans import ParentAnswer, ParentForm
@@ -344,6 +347,13 @@ ROUTES = (
     "a calling node that is about to lose its machine", None),
     Route("POST", "/cluster/shards", NODES, "copy a shard that the calling spot machine has just written", None,
           Ref),
+    get("/cluster/shards", "the recent shards of an audited guest, for trainers and auditors", ShardListing, NODES,
+        (Query("game", "only of this game"), Query("after", "only those made since this unix time", number=True))),
+    Route("POST", "/cluster/handover", NODES, "have an audited guest's shards copied and counted before it leaves; "
+          "lists those that still wait. Not for guests", ShardListing),
+    get("/cluster/audit-policy", "which guests are audited, and whose games are withdrawn", AuditPolicy, NODES),
+    Route("POST", "/cluster/audits", NODES, "check a sample of a guest's games. Not for guests", AuditResult,
+          AuditRequest),
     Route("POST", "/cluster/runs/{job}", NODES, "copy the saved state of the caller's current or latest training run",
           None, RunRef),
     get("/cluster/runs/{job}", "this node's newest copy of a training run, for another node to resume from",

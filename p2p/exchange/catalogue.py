@@ -46,7 +46,15 @@ class Contents:
 class Catalogue:
     """The files that this node offers. It reads the disk: for any number of threads, but not the event loop's."""
 
-    def __init__(self, folder: NodeFolder, shards: ShardTable, monotonic: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        folder: NodeFolder,
+        shards: ShardTable,
+        monotonic: Callable[[], float],
+        lists_copies: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """Copied shards are always served, but listed only while `lists_copies`."""
+        self._lists_copies = lists_copies
         self.folder = folder
         self.shards = shards
         self._listed_shards: tuple[Ref, ...] = ()
@@ -72,7 +80,8 @@ class Catalogue:
         with self._lock:
             shards = self.shards.read_refs()
             if self._scan_folders() or shards is not self._listed_shards:
-                before, self._contents, self._listed_shards = self._contents, _contents(self._folders, shards), shards
+                listed = shards if self._lists_copies() else [ref for ref in shards if ref.own]
+                before, self._contents, self._listed_shards = self._contents, _contents(self._folders, listed), shards
                 self.changes.add(before.root, before.refs, self._contents.refs)
             return self._contents
 

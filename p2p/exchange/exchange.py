@@ -1,11 +1,17 @@
 """Exchange: the files of a node, and the services that move them between nodes."""
 
 import time
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 
 from managers.cluster.net_reports import AwaitedNet
 from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode
+from managers.runtime.finding import Finding
+from p2p.exchange.audits.auditor import Auditor
+from p2p.exchange.audits.coordinator import AuditCoordinator
+from p2p.exchange.audits.guest_handover import GuestHandover
+from p2p.exchange.audits.guest_replicator import GuestReplicator
+from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.blob_api import blob_handlers
 from p2p.exchange.download_installer import Admit
 from p2p.exchange.handover import Handover
@@ -36,21 +42,24 @@ class Exchange(NodeFiles):
         self, node: LocalNode, calls: NodeCalls, admit: Admit, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         super().__init__(node, calls, admit, monotonic)
-        self.counter = DataCounter(node.settings, node.folder, self.table)
+        self.counter = DataCounter(node.settings, node.folder, self.table, self.policy.may_count)
         self.reader = ShardReader()
-        source = ShardSource(self, self.reader)
-        self.shards = ShardKeeper(self, source)
+        self._source = source = ShardSource(self, self.reader)
+        self.guest_shards, self.replicator = GuestShards(self), GuestReplicator(self, self.counter)
+        self.auditor = Auditor(self, self.guest_shards)
+        self.audits = AuditCoordinator(self, self.auditor)
+        self.shards = ShardKeeper(self, source, self.guest_shards)
         self.new_shards = NewShards(self)
         self.merger = ShardMerger(self, source, self.reader)
         self.models = ModelKeeper(self)
         self.parts = PartKeeper(self)
-        self.handover = Handover(self)
+        self.handover = Handover(self, GuestHandover(self, self.guest_shards, self.replicator))
         self.runs = RunCopies(self)
-        self.inputs = ExchangeInputs(self, RunMover(self, self.runs.store))
+        self.inputs = ExchangeInputs(self, RunMover(self, self.runs.store), self.guest_shards)
         self.shared_runs, self.helper = SharedRuns(self), RunHelper(self, self.inputs)
         self.unfinished = UnfinishedGames(self)
         self.keepers = self.shards, self.models  # whose passes people can request
-        shards = self.shards, self.new_shards, self.merger, Retention(self)
+        shards = self.shards, self.new_shards, self.merger, Retention(self), self.policy, self.replicator, self.audits
         others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
         self.services = tuple(part.service for part in (*shards, *others, self.shared_runs, self.helper))
 
@@ -94,6 +103,12 @@ class Exchange(NodeFiles):
     def all_awaited(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
         """Champions that are not installed yet, by node and digest."""
         return {**self.peers.awaited, self.node.name: self.awaited()}
+
+    @property
+    def findings(self) -> Iterator[Finding]:
+        """What is wrong with the verification of games."""
+        for part in (self.policy, self.audits, self._source):
+            yield from part.findings
 
     @property
     def lost(self) -> Set[str]:

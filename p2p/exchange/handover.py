@@ -3,6 +3,8 @@
 Shards are copied by SHARD_SYNC. This service does the same for nets, matches and gauntlets, of which other nodes fetch
 only what they need. It also finds out what a node has that no other node has, so that its machine can be switched off.
 Of a guest's files only those are copied that its jobs can have made, so it cannot add invented matches to the ratings.
+
+Of audited guests only results are copied, by the leader. MODEL_SYNC fetches the nets that it needs.
 """
 
 import asyncio
@@ -14,6 +16,7 @@ from managers.files.ref import KINDS, Ref
 from managers.files.scanned_folder import SCAN_S
 from managers.runtime.every import periodic
 from managers.state.members import is_guest
+from p2p.exchange.audits.guest_handover import GuestHandover
 from p2p.exchange.download import FetchError
 from p2p.exchange.net_retention import unneeded_nets
 from p2p.exchange.node_files import NodeFiles
@@ -31,7 +34,8 @@ logger = logging.getLogger(__name__)
 class Handover:
     """Fetches files that only such nodes hold, and finds what only one node has."""
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: NodeFiles, guests: GuestHandover) -> None:
+        self._guests = guests
         self._files, self._node = files, files.node
         self._failed: dict[str, None] = {}  # files that could not be fetched; they are tried again after all others
         self.service = periodic("HANDOVER", LOOK_S, self.copy_endangered, timeout_s=STEP_S)
@@ -39,9 +43,16 @@ class Handover:
     async def copy_endangered(self) -> int:
         """Fetch what this node should copy, by the manifests that SHARD_SYNC has read; return how many files came."""
         alive = self._files.alive()
+        wanted = await self._find_endangered(alive.without_audited)
+        if alive.audited:
+            wanted += await self._guests.find_results(alive)
+        wanted.sort(key=lambda it: it[0].sha256 in self._failed)
+        return sum([await self._bring(ref, holders) for ref, holders in wanted[:FETCHED_PER_LOOK]])
+
+    async def _find_endangered(self, alive: LivingNodes) -> list[tuple[Ref, list[str]]]:
         leaving = (alive.draining | alive.spot) - {alive.me}
         if not leaving or alive.me not in alive.keeping:
-            return 0
+            return []
         mine = {ref.sha256 for ref in (await self._files.catalogue.contents()).refs} | unneeded_nets(self._node.state)
         wanted = list[tuple[Ref, list[str]]]()
         for kind in (it for it in KINDS if it != "shard"):
@@ -52,16 +63,17 @@ class Handover:
                 if leaving.issuperset(nodes_of(found)) and any(self._expected(*it) for it in found)
             }
             wanted += ((ref, nodes_of(places[ref.sha256])) for ref in wanted_here(at_risk, mine, alive))
-        wanted.sort(key=lambda it: it[0].sha256 in self._failed)
-        return sum([await self._bring(ref, holders) for ref, holders in wanted[:FETCHED_PER_LOOK]])
+        return wanted
 
     async def only_at(self, node: str) -> tuple[Ref, ...] | None:
         """The files of a node of which no other node has a lasting copy; None if their list is not known."""
+        if self._files.policy.is_audited(node):
+            return await self._guests.only_at(node)
         found: tuple[Ref, ...] = ()
         for pause_s in (0.0, SCAN_S):  # a manifest may be that old: then the next one has a file that is new
             await asyncio.sleep(pause_s)
-            await self._files.peers.refresh()
-            alive = self._files.alive()
+            alive = self._files.alive().without_audited
+            await self._files.peers.refresh(alive.nodes)
             if node != alive.me and node not in self._files.peers.champions:
                 return None
             mine = (await self._files.catalogue.contents()).refs
@@ -70,7 +82,7 @@ class Handover:
         return found
 
     def _only_at(self, node: str, mine: Collection[Ref], alive: LivingNodes) -> Iterator[Ref]:
-        unneeded = unneeded_nets(self._node.state)
+        unneeded = unneeded_nets(self._node.state).union(self._files.table.rejected)
         held = {
             sha256: dict(found) for kind in KINDS for sha256, found in self._files.peers.holders_by_digest(kind).items()
         }

@@ -8,20 +8,23 @@ log, and the training takes another.
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections import defaultdict
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
 from managers.cluster.size import is_large
+from managers.jobs.distillation import NAME as DISTILLATION
 from managers.jobs.job_manager import OWN
 from managers.state.jobs import Job
 from managers.state.members import is_guest
 from managers.state.ports import LaunchError
 from managers.state.tasks import TrainingTask, nets_of
+from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.replicas import nodes_of
+from p2p.exchange.replicas import Holders, nodes_of
 from p2p.exchange.run_mover import RunMover
 from ringrift_core.errors import StorageError
 from ringrift_core.training.run_folder import WINDOW, window_shards
@@ -30,7 +33,8 @@ from ringrift_core.training.shard_choice import ShardChoice
 READY_S = 1800.0  # for all inputs of a job
 REFRESH_S = 5.0  # for the manifests of the other nodes
 REFRESH_EACH_S = 0.05  # more for each of them
-AT_ONCE = 4
+AT_ONCE = 32  # shards: a large fleet has thousands in a window, each two round trips away
+AT_ONCE_EACH = 4  # from one node; more would time out while they wait for a connection
 
 logger = logging.getLogger(__name__)
 
@@ -38,9 +42,9 @@ logger = logging.getLogger(__name__)
 class ExchangeInputs:
     """Implements JobInputs with the exchange."""
 
-    def __init__(self, files: NodeFiles, runs: RunMover) -> None:
+    def __init__(self, files: NodeFiles, runs: RunMover, guest_shards: GuestShards) -> None:
         self._files, self._node = files, files.node
-        self._runs = runs
+        self._runs, self._guest_shards = runs, guest_shards
 
     async def fetch(self, job: Job) -> None:
         """Fetch the inputs that are not here; LaunchError says what cannot be fetched, and from whom."""
@@ -53,7 +57,7 @@ class ExchangeInputs:
                     if not job.id.startswith(OWN):  # no other node has a copy of such a run
                         await self._runs.bring(job)
                     if not (await self._continues(job) or is_alone):
-                        await self._choose_shards(job.task)
+                        await self._choose_shards(job.task, await self._find_holders(job))
         except TimeoutError:
             raise LaunchError(f"{job.id}: its input files did not arrive within {READY_S:g} s") from None
         except (FetchError, StorageError) as error:
@@ -70,7 +74,7 @@ class ExchangeInputs:
         except FetchError:
             if job.kind == "selfplay" or not is_large(self._node.state):  # all nodes play, and must not all ask
                 raise
-            await self._refresh()
+            await self._refresh(self._files.others())
             await self.net(job.game, sha256)
 
     async def _continues(self, job: Job) -> bool:
@@ -84,8 +88,7 @@ class ExchangeInputs:
         except StorageError as error:
             missing, lost = [], [str(error)]
         if missing:
-            await self._refresh()
-            lost = await self._fetch_shards(job.game, missing)
+            lost = await self._fetch_shards(job.game, missing, await self._find_holders(job))
         if lost:
             logger.warning(
                 "%s is starting over, because the games in its training window can no longer be read: %s",
@@ -100,37 +103,49 @@ class ExchangeInputs:
         named = dict.fromkeys(it for path in run.rglob(WINDOW) for it in window_shards(path.parent))
         return [it for it in named if local_path(self._node.folder, it, "shard", game) is None] if named else None
 
-    async def _choose_shards(self, task: TrainingTask) -> None:
+    async def _find_holders(self, job: Job) -> Holders:
+        """Return the shards of other nodes that a training may read, by digest."""
+        await self._files.policy.poll_leader()
+        alive = self._files.alive()
+        await self._refresh(others := alive.nodes - alive.audited - {alive.me})
+        listed = self._files.peers.holders_by_digest("shard", job.game, among=others)
+        # Those that only unaudited guests hold have not been read yet.
+        read = {sha256: found for sha256, found in listed.items() if not is_guest(found[0][0])}
+        read = {sha256: found for sha256, found in read.items() if found[0][1].guest not in self._files.withdrawn}
+        if job.id.startswith(DISTILLATION):  # it runs on an own node, and would download the whole window
+            return read
+        return read | await self._guest_shards.list_window(job.game)  # from the players rather than from the archive
+
+    async def _choose_shards(self, task: TrainingTask, places: Holders) -> None:
         """Fetch the shards that a new training will choose and that are not here."""
-        await self._refresh()
-        listed = self._files.peers.holders_by_digest("shard", task.game)
-        # Those that only guests hold have not been read yet.
-        places = {sha256: found for sha256, found in listed.items() if not is_guest(found[0][0])}
-        mine = {ref.sha256: ref for ref in await self._files.table.refs() if ref.game == task.game}
+        mine = {ref.sha256: ref for ref in await self._files.delete_withdrawn() if ref.game == task.game}
         known = {**{sha256: found[0][1] for sha256, found in places.items()}, **mine}
         choice = ShardChoice.of(task)
         chosen = await asyncio.to_thread(lambda: choice.choose(choice.in_order(known.values())))  # of 100,000 or more
-        for lack in await self._fetch_shards(task.game, [it.sha256 for it in chosen if it.sha256 not in mine]):
+        wanted = [it.sha256 for it in chosen if it.sha256 not in mine]
+        for lack in await self._fetch_shards(task.game, wanted, places):
             logger.warning("skipping a shard and continuing training: %s", lack)
 
-    async def _refresh(self) -> None:
-        """Ask the other nodes what they hold; a slow one does not delay a training: its last manifest is used."""
+    async def _refresh(self, nodes: Collection[str]) -> None:
+        """Ask other nodes what they hold; a slow one does not delay a training: its last manifest is used."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(REFRESH_S + REFRESH_EACH_S * len(self._files.others())):
-                await self._files.peers.refresh()
+            async with asyncio.timeout(REFRESH_S + REFRESH_EACH_S * len(nodes)):
+                await self._files.peers.refresh(nodes)
 
-    async def _fetch_shards(self, game: str, wanted: Iterable[str]) -> list[str]:
+    async def _fetch_shards(self, game: str, wanted: Iterable[str], places: Holders) -> list[str]:
         """Fetch shards by their digests; return what was wrong with those that do not come."""
-        places = self._files.peers.holders_by_digest("shard", game)
         gate, lacks = asyncio.Semaphore(AT_ONCE), list[str]()
+        by_holder = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(AT_ONCE_EACH))
 
         async def fetch(sha256: str) -> None:
             found = places.get(sha256, [])
-            async with gate:
+            holders, ref = nodes_of(found), found[0][1] if found else None
+            async with by_holder[holders[0] if holders else ""], gate:
                 try:
-                    await self._files.fetcher.fetch(
-                        sha256, "shard", game, nodes_of(found), found[0][1] if found else None
-                    )
+                    if ref is not None and self._files.policy.is_audited(holders[0]):
+                        await self._guest_shards.fetch(ref, holders)
+                    else:
+                        await self._files.fetcher.fetch(sha256, "shard", game, holders, ref)
                 except FetchError as error:
                     lacks.append(str(error))
 

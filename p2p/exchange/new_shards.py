@@ -1,6 +1,7 @@
 """NEW_SHARDS: has another node copy the shards of a spot machine as soon as they are written.
 
-SHARD_SYNC would copy them within seconds, but the machine may be gone by then.
+SHARD_SYNC would copy them within seconds, but the machine may be gone by then. Audited guests have
+GUEST_REPLICATION instead.
 """
 
 import asyncio
@@ -29,7 +30,7 @@ class NewShards:
 
     def on_report(self, _job: Job, report: Report) -> None:
         """Offer the shard that a job reports, if it does."""
-        if report.get("event") == "shard":
+        if report.get("event") == "shard" and not self._files.policy.is_audited(self._files.node.name):
             self._waiting = [*self._waiting, str(report.get("name")).removesuffix(ARRAYS)][-WAITING_MAX:]
             self._wake.set()
 
@@ -37,7 +38,7 @@ class NewShards:
         """Have the nodes that should keep the waiting shards copy them now."""
         waiting, self._waiting = set(self._waiting), []
         refs = await self._files.table.refs(at_once=True) if waiting else ()
-        alive = self._files.alive()
+        alive = self._files.alive().without_audited
         async with asyncio.TaskGroup() as group:
             for ref in (it for it in refs if it.stem in waiting):
                 for node in {*takers(ref, [(alive.me, ref)], alive)} - {alive.me}:

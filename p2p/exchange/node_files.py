@@ -6,10 +6,13 @@ from collections.abc import Callable, Iterable
 
 from managers.cluster.size import is_large
 from managers.deciders.trust import maker_of
+from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
+from managers.files.ref import Ref
 from managers.files.shard_table import ShardTable
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, is_guest, is_invitation
+from p2p.exchange.audits.policy import AuditPolicySync
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download_installer import Admit, local_path
 from p2p.exchange.fetcher import Fetcher
@@ -20,6 +23,7 @@ from p2p.exchange.send_speed import SendSpeed
 from p2p.exchange.spread_plans import SpreadPlans
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_calls import CallError, NodeCalls
+from ringrift_core.selfplay.manifest import Manifest
 
 ANSWER_BYTES_MAX = 1000
 
@@ -34,8 +38,10 @@ class NodeFiles:
         self.node = node
         self.calls = calls
         self.table = ShardTable(node.folder, monotonic)
-        self.catalogue = Catalogue(node.folder, self.table, monotonic)
         self.withdrawn = WithdrawnGuests(node)
+        self.policy = AuditPolicySync(node, calls, self.withdrawn)
+        self.catalogue = Catalogue(node.folder, self.table, monotonic, lambda: not self.policy.is_audited(node.name))
+        self._requested: RequestedSelfplay | None = None
         self.peers = PeerManifests(
             calls, self.others, node.membership.files_of, lambda: champions_of(node.state), self.withdrawn.take
         )
@@ -60,6 +66,7 @@ class NodeFiles:
             draining=frozenset(it.node for it in known if it.draining),
             guests=frozenset(filter(is_guest, nodes)),
             on_ring=frozenset(on_ring),
+            audited=frozenset(filter(self.policy.is_audited, nodes)),
         )
 
     def others(self) -> frozenset[str]:
@@ -78,6 +85,29 @@ class NodeFiles:
         likely = [holder or maker_of(state, game, sha256), leader_of(state), *self.peers.holders(sha256)]
         asked = dict.fromkeys([*likely, *(() if is_large(state) else sorted(others))])
         await self.fetcher.fetch(sha256, "net", game, [node for node in asked if node is not None and node in others])
+
+    async def delete_withdrawn(self) -> list[Ref]:
+        """Delete the copies of shards that withdrawn guests have made; return all other shards that are here."""
+        here = await self.table.refs()
+        unused = [ref for ref in here if ref.guest in self.withdrawn]
+        freed_bytes = await asyncio.to_thread(self.table.delete, unused) if unused else 0
+        if freed_bytes:
+            logger.warning("deleting %d shards from guest nodes whose games were withdrawn", len(unused))
+        return [ref for ref in here if ref.guest not in self.withdrawn]
+
+    def requested_selfplay(self) -> RequestedSelfplay:
+        """Return what the selfplay jobs in the state have asked for."""
+        if self._requested is None or self._requested.state is not self.node.state:
+            self._requested = RequestedSelfplay(self.node.state)
+        return self._requested
+
+    async def fetch_player(self, manifest: Manifest) -> str:
+        """Return the name or the net file of a shard's player, for the reader; FetchError if no node has the net."""
+        sha256 = manifest.head.players[0].sha256
+        if sha256 in BUILT_IN_PLAYERS:
+            return BUILT_IN_PLAYERS[sha256]
+        await self.fetch_net(str(manifest.head.config_key), sha256)
+        return str(self.node.folder.net(sha256))
 
     async def offer(self, what: str, nodes: Iterable[str], path: str, body: bytes, timeout_s: float) -> bool:
         """Ask one node after the other to download a file from this one; return whether one has done so."""

@@ -110,24 +110,19 @@ class PeerManifests:
         self._resting: dict[str, int] = {}  # passes in which a slow node is not asked
         self._alike: dict[ListBounds, set[str]] = {}  # the other nodes by their bounds, as of the last refresh
         self._neighbours: Collection[str] = ()  # as of the last pass
-        self._unused = 0  # passes since further lists were read
+        self._unused: dict[str, int] = {}  # passes since each list was last needed
         self._slots = asyncio.Semaphore(ASKED_MAX)
         self.version = 0  # grows whenever the files or the set of nodes change
 
     async def follow(self, neighbours: Collection[str]) -> None:
         """Ask the neighbours for changes; call it in every pass."""
-        self._unused += 1
-        await self._refresh(neighbours)
+        self._unused = {node: passes + 1 for node, passes in self._unused.items() if passes < UNUSED_PASSES}
+        await self.refresh(neighbours)
         self._neighbours = neighbours
-        if self._unused > UNUSED_PASSES:
-            self._manifests = {node: it for node, it in self._manifests.items() if node in neighbours}
+        self._manifests = {node: it for node, it in self._manifests.items() if node in self._unused}
 
     async def refresh(self, nodes: Collection[str] | None = None) -> None:
         """Ask some nodes for changes, by default all others; the manifest of one that is silent is kept."""
-        self._unused = 0
-        await self._refresh(nodes)
-
-    async def _refresh(self, nodes: Collection[str] | None) -> None:
         others, before = frozenset(self._others()), self._manifests.copy()
         for silent in self._manifests.keys() - others:
             last = self._manifests.pop(silent)
@@ -140,6 +135,7 @@ class PeerManifests:
         self._misfits = {node: it for node, it in self._misfits.items() if node in others}
         self._alike = {bounds: {it for it in others if _bounds(it) is bounds} for bounds in (OWN, OF_GUESTS)}
         asked = others if nodes is None else others.intersection(nodes)
+        self._unused |= dict.fromkeys(asked, 0)
         async with asyncio.TaskGroup() as group:
             for node in sorted(asked, key=self._manifests.__contains__):  # unknown lists first, in case of a timeout
                 group.create_task(self._ask(node))
@@ -161,6 +157,10 @@ class PeerManifests:
     def files_of_silent(self, members: Collection[str]) -> dict[str, Collection[Ref]]:
         """Return the last known files of the silent nodes among `members`."""
         return {node: it.refs.values() for node, it in self._silent.items() if node in members}
+
+    def listed_by(self, node: str) -> Mapping[str, Ref]:
+        """Return the files that a node reports holding, by digest."""
+        return self._manifests.get(node, PeerManifest()).refs
 
     def holders(self, sha256: str) -> tuple[str, ...]:
         """Return the nodes that report holding a file."""

@@ -1,7 +1,8 @@
 """SHARD_RETENTION: deletes old games when the disk gets full, so that a node can learn for months.
 
 Only games that training can no longer need are deleted, oldest first, and first those that other nodes hold too. The
-counts in the state remember them.
+counts in the state remember them. An audited guest is not an archive: it deletes what has left the replay window at
+once, and newer copies too if its disk is small.
 """
 
 import asyncio
@@ -9,6 +10,7 @@ import logging
 import shutil
 from collections.abc import Collection, Iterable, Mapping
 
+from managers.files.guest_shard_rules import window_start
 from managers.files.ref import Ref
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic
@@ -36,6 +38,9 @@ class Retention:
     async def delete_old(self) -> None:
         """Delete old games if the disk has too little space."""
         lacking = await asyncio.to_thread(lacking_bytes, self._node)
+        if self._files.policy.is_audited(self._node.name):
+            await self._evict(lacking)
+            return
         if lacking <= 0:
             return
         mine = await self._files.table.refs()
@@ -53,6 +58,32 @@ class Retention:
         if chosen:
             freed = await asyncio.to_thread(self._files.table.delete, chosen)
             logger.info("SHARD_RETENTION: the disk is nearly full; deleted %.1f GB of old games", freed / GB)
+
+    async def _evict(self, lacking: int) -> None:
+        table, state = self._files.table, self._node.state
+        # A training may have fetched shards that its window does not name yet.
+        training = {job.game for job in self._node.jobs.trainings}
+        mine = [ref for ref in await table.refs() if not ref.own or ref.stem in table.announced]
+        starts = {game: window_start(state, game) for game in {ref.game for ref in mine}}
+        chosen = choose_evicted(
+            [it for it in mine if it.game not in training or it.at < starts[it.game]], starts, lacking
+        )
+        await asyncio.to_thread(table.delete, chosen)
+        if recent := sum(ref.at >= starts[ref.game] for ref in chosen):
+            logger.warning("SHARD_RETENTION: the disk is nearly full; deleting %d copies of recent shards", recent)
+
+
+def choose_evicted(mine: Iterable[Ref], starts: Mapping[str, float], lacking: int) -> list[Ref]:
+    """The shards that an audited guest deletes to free `lacking` bytes; `starts`: of the windows, by configuration.
+
+    These are all from before the window, then the oldest copies. Its own shards in the window always stay.
+    """
+    chosen = list[Ref]()
+    for ref in sorted(mine, key=lambda it: (it.at >= starts[it.game], it.at)):
+        if ref.at < starts[ref.game] or (lacking > 0 and not ref.own):
+            chosen.append(ref)
+            lacking -= ref.size_bytes
+    return chosen
 
 
 def lacking_bytes(node: LocalNode) -> int:

@@ -3,14 +3,17 @@
 Strategy EPHEMERAL: every few seconds a node asks its neighbours what they hold and fetches the shards that it should
 keep (replicas.py), newest first. The same answers show which of its own shards are announced: stored on enough nodes. A
 shard that was announced once stays so. Shards that only guests hold are read first (shard_source.py).
+Audited guests take no part in this (audits/), so they announce their shards at once.
 """
 
 import asyncio
 import logging
 from collections.abc import Collection, Iterable, Iterator
 
+from managers.cluster.size import is_large
 from managers.files.ref import Ref
 from managers.runtime.every import periodic
+from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.download import FetchError
 from p2p.exchange.missing import missing_of
 from p2p.exchange.node_files import NodeFiles
@@ -37,10 +40,10 @@ class ShardKeeper:
 
     what = "games"
 
-    def __init__(self, files: NodeFiles, source: ShardSource) -> None:
+    def __init__(self, files: NodeFiles, source: ShardSource, guest_shards: GuestShards) -> None:
         self._files, self._node = files, files.node
         self._table = files.table
-        self._source = source
+        self._source, self._guest_shards = source, guest_shards
         self._replaced = frozenset[str]()  # shards whose games are in merged ones, as of the last pass
         self._paused: dict[str, int] = {}  # passes before a shard is tried again, by digest
         self._settled: tuple[object, ...] | None = None  # what a pass saw that found nothing to do
@@ -56,25 +59,29 @@ class ShardKeeper:
         return self.passes.end(await self._fetch_missing())
 
     async def _fetch_missing(self) -> int:
-        alive = self._files.alive()
-        if alive.neighbours:
+        alive = self._files.alive().without_audited
+        followed = alive.neighbours if is_large(self._node.state) else self._files.others()
+        if followed:
             await self._files.catalogue.contents()  # others ask for this list when gossip reports that it has changed
-        await self._files.peers.follow(alive.neighbours)
+        await self._files.peers.follow(followed)
         await asyncio.to_thread(self._files.withdrawn.restore)
         here, withdrawn = await self._table.refs(), self._files.withdrawn
         seen = here, self._files.peers.version, alive, frozenset(self._node.state.members), withdrawn.known
         if seen == self._settled:
             return 0
-        if unused := [ref for ref in here if ref.guest in withdrawn]:
-            logger.warning("SHARD_SYNC: deleting %d shards from guest nodes whose games were withdrawn", len(unused))
-            await asyncio.to_thread(self._table.delete, unused)
-        mine = [ref for ref in here if ref.guest not in withdrawn]
+        mine = await self._files.delete_withdrawn()
+        unused = len(mine) != len(here)
         holders = await asyncio.to_thread(self._holders, alive)
         await asyncio.to_thread(self._announce, mine, holders, alive)
         there = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in mine)}
         self._replaced = self._merged(mine, holders, alive)
         silent = self._files.peers.files_of_silent(self._node.state.members)
-        silent = {node: files for node, files in silent.items() if node not in withdrawn}
+        is_audited = self._files.policy.is_audited  # their copies are not listed, so nothing is known of them
+        silent = {
+            node: it
+            for node, it in silent.items()
+            if not (node in withdrawn or is_audited(node) or is_audited(alive.me))
+        }
         self._table.missing = await asyncio.to_thread(missing_of, silent, there, self._replaced)
         wanted = [ref for ref in self._wanted(mine, holders, alive) if not self._is_paused(ref.sha256)]
         fetch, drop = self._affordable(mine, wanted, holders, alive)
@@ -87,7 +94,9 @@ class ShardKeeper:
 
     async def copy(self, ref: Ref, holder: str) -> bool:
         """Fetch a shard that another node has just written; return whether it is here."""
-        places, alive = [(holder, ref)], self._files.alive()
+        if self._files.policy.is_audited(holder):
+            return await self._guest_shards.accept_offer(ref, holder)
+        places, alive = [(holder, ref)], self._files.alive().without_audited
         if holder in self._files.withdrawn:
             return False
         if holder in alive.guests:
@@ -98,7 +107,7 @@ class ShardKeeper:
 
     def planned(self) -> Iterator[PlannedFile]:
         """Yield the shards that the next passes will fetch, as of the last look at other nodes."""
-        alive = self._files.alive()
+        alive = self._files.alive().without_audited
         mine, holders = self._table.read_refs(), self._holders(alive)
         fetch, _ = self._affordable(mine, self._wanted(mine, holders, alive), holders, alive)
         for ref in fetch:
@@ -107,9 +116,10 @@ class ShardKeeper:
 
     def _holders(self, alive: LivingNodes) -> Holders:
         holders = self._source.in_use(self._files.peers.holders_by_digest("shard", among=alive.neighbours))
-        if alive.ring is None:
-            return holders
-        return self._source.without_counted(holders, alive.guests & alive.ring.kept_by({alive.me}))
+        counted_elsewhere = set(filter(self._files.policy.is_suspended, alive.guests))
+        if alive.ring is not None:
+            counted_elsewhere |= alive.guests & alive.ring.kept_by({alive.me})
+        return self._source.without_counted(holders, counted_elsewhere)
 
     def _believed(self, holders: Holders) -> Holders:
         """The same without what guests say that are left alone."""
@@ -126,6 +136,7 @@ class ShardKeeper:
         merged = self._merged(mine, holders, alive)
         wanted, believed = wanted_here(holders, {ref.sha256 for ref in mine}, alive), self._believed(holders)
         wanted = [ref for ref in wanted if ref.stem not in merged and ref.sha256 in believed]
+        wanted = [ref for ref in wanted if ref.sha256 not in self._table.rejected]
         return [ref for ref in wanted if ref.at > self._table.deleted_until.get(ref.game, -1)]
 
     def _affordable(

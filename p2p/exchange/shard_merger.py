@@ -52,9 +52,11 @@ class ShardMerger:
 
     async def merge_old(self) -> None:
         """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""
+        if self._files.policy.is_audited(self._node.name):  # its shards are packed when written, and soon deleted
+            return
         mine = await self._files.table.refs()
         before = self._node.clock() - AGE_S
-        alive = self._files.alive()
+        alive = self._files.alive().without_audited
         holders = self._files.peers.holders_by_digest("shard", among=alive.neighbours)
         merged = merged_shards(mine, holders, alive, self._files.table.false_merges)
         there = {stem for ref, _ in merged for stem in ref.parts}

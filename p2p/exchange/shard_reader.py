@@ -12,7 +12,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from config.environment import SECRETS, process_environment
-from managers.jobs.job_environment import DEVICES, THREADS
+from managers.jobs.job_environment import DEVICES, ORDER, THREADS
 from managers.jobs.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
 from ringrift_core.errors import StorageError
@@ -29,7 +29,9 @@ logger = logging.getLogger(__name__)
 class ShardReader:
     """Asks one question at a time; `close` or the end of its service ends the process."""
 
-    def __init__(self) -> None:
+    def __init__(self, gpu: str = "") -> None:
+        """`gpu` is the one that it searches on, as CUDA_VISIBLE_DEVICES names it; by default it uses the CPU."""
+        self._gpu = gpu
         self._turn = asyncio.Lock()
         self._process: asyncio.subprocess.Process | None = None
         self._asked = asyncio.Event()
@@ -79,7 +81,7 @@ class ShardReader:
         inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}
         process = await asyncio.create_subprocess_exec(
             *COMMAND,
-            env={**inherited, **dict.fromkeys(THREADS, "1"), DEVICES: ""},
+            env={**inherited, **dict.fromkeys(THREADS, "1"), DEVICES: self._gpu, ORDER: "PCI_BUS_ID"},
             limit=LINE_BYTES_MAX,
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,

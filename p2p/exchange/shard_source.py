@@ -1,9 +1,9 @@
 """ShardSource: fetches shards for this node, and has those that only guests hold read before they are kept.
 
-A guest's shard is kept, listed, trained on and counted only after a node that is not a guest has replayed its games.
-That is the node that takes the first copy (replicas.py); the others copy it from there. A merged shard must have all
-games of the shards that it names, as far as anybody still has these. A guest whose shard fails the check is skipped for
-a while, and the log names it.
+This is for guests that are not audited (audits/). Such a guest's shard is kept, listed, trained on and counted only
+after a node that is not a guest has replayed its games. That is the node that takes the first copy (replicas.py); the
+others copy it from there. A shard must match a job, and a merged one must consist of parts that were checked. A guest
+whose shard fails the check is skipped for a while, and the log names it.
 
 Some games are also searched again by the net that their player names. A guest that does something else, or whose games
 do not replay, is accused: its games are no longer used (withdrawn_guests.py), and the leader gives it no jobs
@@ -12,12 +12,16 @@ do not replay, is accused: its games are no longer used (withdrawn_guests.py), a
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
+from managers.deciders.audit_schedule import OWN_DUTY, SCREENED_GAMES
+from managers.files.guest_shard_rules import matches_listing
 from managers.files.ref import Ref
+from managers.files.token_bucket import TokenBucket
+from managers.runtime.finding import Finding
 from managers.state.learners import DataCount
 from managers.state.members import is_guest
 from p2p.exchange.download import FetchError, Throttle, unpaced
@@ -26,7 +30,6 @@ from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_reader import ShardReader
 from ringrift_core.errors import StorageError
-from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay.manifest import Manifest
 from ringrift_core.selfplay.reading import Answer, Question
 from ringrift_core.selfplay.suspicion import Comparison, Suspicion
@@ -34,7 +37,9 @@ from ringrift_core.selfplay.suspicion import Comparison, Suspicion
 FALSE_S = 3600.0  # for which a guest is left alone after a shard that is not what it should be
 SILENT_S = 60.0  # the same after one that could not be fetched
 AHEAD_S = 3600.0  # by which the clock of a guest may be ahead
-WITHOUT_NETS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # players that no file describes
+SEARCH_S = 5.0  # after which no further game of a shard is searched again
+SEARCH_BURST_S = 60.0  # of searches for a new guest, before its share of games shrinks to fit OWN_DUTY
+REJECTED_MAX = 100_000  # shards that are remembered
 
 
 class ShardSource:
@@ -44,6 +49,8 @@ class ShardSource:
         self._files, self._node = files, files.node
         self._reader = reader
         self._compared: dict[str, Comparison] = defaultdict(Comparison)  # the games of each guest with second searches
+        self._budgets: dict[str, TokenBucket] = {}  # seconds of searches, by guest
+        self._rejections: dict[str, str] = {}  # why the latest shard of a guest was rejected, if it was
         self._until: dict[str, float] = {}  # when each guest that is left alone is asked again
         self._counted_until: dict[str, dict[str, float]] = {}  # by guest and configuration; see `without_counted`
 
@@ -55,6 +62,14 @@ class ShardSource:
             frozenset(guest for guest, until in self._until.items() if until > now)
             | self._files.withdrawn.accused.keys()
         )
+
+    @property
+    def findings(self) -> Iterator[Finding]:
+        """The guests whose games are being rejected."""
+        for guest, why in tuple(self._rejections.items()):
+            if guest in self._node.state.members:
+                advice = f"its latest shard cannot be verified: {why}"
+                yield Finding("audit", f"games of {guest} are not being used", advice=advice, node=guest)
 
     def in_use(self, holders: Holders) -> Holders:
         """The same without the shards of withdrawn guests, as far as this node knows them; reads the disk."""
@@ -75,6 +90,9 @@ class ShardSource:
             else {it.game: it.data[guest].newest_at for it in learners if guest in it.data}
             for guest in guests
         }
+
+        if not counted:
+            return holders
 
         def has_counted(node: str, ref: Ref) -> bool:
             return node in counted and ref.at <= counted[node].get(ref.game, -1)
@@ -99,7 +117,8 @@ class ShardSource:
             read = partial(self._read, guest, ref)
             return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle, read)
         except (FetchError, StorageError):
-            self._leave_alone(guest, SILENT_S)
+            if ref.sha256 not in self._files.table.rejected:
+                self._leave_alone(guest, SILENT_S)
             raise
 
     async def _fetch_parts(self, merged: Ref, holders: Holders, guests: Collection[str]) -> None:
@@ -122,12 +141,7 @@ class ShardSource:
         said = Manifest.parse(manifest)
         answer = Answer(problem=self._difference(ref, said))
         if not answer.problem:
-            parts = await asyncio.to_thread(self._parts_here, ref)
-            player = "" if ref.parts else await self._player_of(ref.game, said)
-            share = self._compared[guest].next_share
-            answer = await self._reader.ask(Question(shard=path, replay=True, player=player, share=share, parts=parts))
-            if not answer.problem and len(answer.found) < len(parts):
-                answer = Answer(problem="it is missing games from the shards that it was merged from")
+            answer = await (self._check_merged(guest, ref, path) if ref.parts else self._check(guest, said, path))
         if answer.is_false:
             await self._accuse(guest, ref, answer.problem)
         if answer.problem:
@@ -144,6 +158,7 @@ class ShardSource:
             self._compared[guest] = Suspicion().remembered(found)
             newest_at = min(ref.at, self._node.clock())
             made = DataCount(games=answer.games, rows=answer.rows, evaluations=answer.evaluations, newest_at=newest_at)
+        self._rejections.pop(guest, None)
         known = self._node.state.learner(ref.game).data.get(guest, DataCount())
         await asyncio.to_thread(self._files.table.guests.add, ref, guest, made, known)
 
@@ -152,24 +167,43 @@ class ShardSource:
         await asyncio.to_thread(self._files.withdrawn.add, guest, wrong)
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {wrong}")
 
-    async def _player_of(self, game: str, manifest: Manifest) -> str:
-        """Who has searched the games of a shard, as the reader names players; FetchError for a net that nobody has."""
-        sha256 = manifest.head.players[0].sha256
-        if sha256 in WITHOUT_NETS:
-            return WITHOUT_NETS[sha256]
-        if sha256 not in self._node.state.learner(game).nets:
-            raise FetchError(f"shard {manifest.stem} contains games played by an unknown {game} net")
-        await self._files.fetch_net(game, sha256)
-        return str(self._node.folder.net(sha256))
+    async def _check(self, guest: str, manifest: Manifest, path: Path) -> Answer:
+        """Replay a shard, and search some of its games again: fewer as the guest's part of the budget runs out."""
+        if problem := self._files.requested_selfplay().mismatch(guest, manifest):
+            self._reject(guest, manifest.blob.sha256, problem)
+        player = await self._files.fetch_player(manifest)
+        self._budgets = {name: it for name, it in self._budgets.items() if name in self._node.state.members}
+        budget = self._budgets.setdefault(guest, TokenBucket(OWN_DUTY, SEARCH_BURST_S))
+        budget.per_s = OWN_DUTY / len(self._budgets)
+        share = self._compared[guest].next_share * budget.level(self._node.clock())
+        question = Question(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
+                            limit_s=SEARCH_S)  # fmt: skip
+        answer = await self._reader.ask(question)
+        budget.spend(answer.searched_s, self._node.clock())
+        return answer
+
+    async def _check_merged(self, guest: str, ref: Ref, path: Path) -> Answer:
+        parts = await asyncio.to_thread(self._parts_here, ref)
+        if len(set(parts)) < len(ref.parts):
+            self._reject(guest, ref.sha256, "it was merged from shards that no node has checked")
+        answer = await self._reader.ask(Question(shard=path, replay=True, parts=parts))
+        if not answer.problem and len(answer.found) < len(parts):
+            return Answer(problem="it is missing games from the shards that it was merged from")
+        return answer
+
+    def _reject(self, guest: str, sha256: str, why: str) -> NoReturn:
+        """Never fetch a shard again. An honest guest may have such shards after a long absence."""
+        rejected = self._files.table.rejected
+        rejected[sha256], self._rejections[guest] = None, why
+        if len(rejected) > REJECTED_MAX:
+            del rejected[next(iter(rejected))]
+        raise FetchError(f"shard {sha256[:16]} of {guest} was discarded: {why}")
 
     def _difference(self, ref: Ref, manifest: Manifest) -> str:
         """What is wrong with the manifest of a guest's shard; "" if nothing."""
-        counts, made_at = manifest.counts, int(manifest.head.created_at.timestamp())
-        parts = tuple(it.stem for it in manifest.parts)
-        there = (manifest.blob.size_bytes, made_at, counts.samples, counts.games, parts)
-        if there != (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts):
+        if not matches_listing(ref, manifest):
             return "it does not match its node's file list"
-        return "its date is in the future" if made_at > self._node.clock() + AHEAD_S else ""
+        return "its date is in the future" if ref.at > self._node.clock() + AHEAD_S else ""
 
     def _leave_alone(self, guest: str, for_s: float) -> None:
         """Fetch no shard of a guest for a while."""

@@ -1,7 +1,7 @@
 """Decides which commands a voter accepts from another node for the replicated log. Pure.
 
 A node may send commands about itself and about jobs that it was given, under client names that begin with its own name.
-The games of guests are counted by the nodes that have read them, never by guests.
+Audited guests count their own games, up to a plausible rate; those of others are counted by the nodes that read them.
 The node that rents machines may also invite, drain and remove guests. Commands with an epoch are decisions of the
 leader and are refused, as are implausible values (managers/state/bounds.py). These limits also hold
 for a voter that proposes through another voter.
@@ -14,11 +14,14 @@ from managers.state import commands as asked
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command
+from managers.state.learners import DataCount
 from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, SESSION_LEAST, is_guest
 from p2p.net.refusal import Refusal
 
 ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
 APART_MAX_S = 60.0  # between a command's time and the voter's clock; the state's time never goes backward
+ROWS_PER_S_MAX = 500_000  # of an audited guest: several times what eight GPUs make with the smallest net
+COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
 
 Right = Callable[[Any, str, ClusterState], bool]
 
@@ -28,7 +31,20 @@ def _about_itself(body: asked.YieldRole, node: str, _: ClusterState) -> bool:
 
 
 def _made_there(body: asked.CountData, node: str, _: ClusterState) -> bool:
-    return not is_guest(node) and (body.node == node or is_guest(body.node))
+    return body.node == node or (not is_guest(node) and is_guest(body.node))
+
+
+def _refuse_guest_count(body: asked.CountData, state: ClusterState, now: float, *, may_count: bool) -> Refusal | None:
+    """Counts never shrink and size the replay window, so one absurd count would last for good."""
+    member = state.members.get(body.node)
+    if not may_count or member is None:
+        return _not_allowed(f"{body.node} is not allowed to count its own games")
+    known, count = state.learner(body.game).data.get(body.node, DataCount()), body.count
+    elapsed_s = max(0.0, count.newest_at - (known.newest_at or member.joined_at)) + COUNT_SLACK_S
+    growth = max(count.rows - known.rows, count.games - known.games)
+    if count.newest_at > now + 2 * APART_MAX_S or growth > ROWS_PER_S_MAX * elapsed_s:
+        return Refusal(OUT_OF_BOUNDS, 403, f"{body.node} reports more games than a machine can have played by now")
+    return None
 
 
 def _to_work(body: asked.TakeRole, node: str, _: ClusterState) -> bool:
@@ -77,10 +93,13 @@ RIGHTS: Mapping[type, Right] = {
 }
 
 
-def refusal_of(command: Command, node: str, state: ClusterState, *, clock: float, wall: float) -> Refusal | None:
+def refusal_of(
+    command: Command, node: str, state: ClusterState, *, clock: float, wall: float, may_count: bool = False
+) -> Refusal | None:
     """Why a node may not add a command to the log; None if it may.
 
     `clock` is the time that the voter would give its own commands, `wall` the time of its machine; unix seconds.
+    `may_count`: the node is an audited guest.
     """
     kind = command.body.kind
     if not command.client.startswith(f"{node}/"):
@@ -97,6 +116,12 @@ def refusal_of(command: Command, node: str, state: ClusterState, *, clock: float
         return _not_allowed(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
     if excess := excess_of(command):
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
+    if (
+        isinstance(command.body, asked.CountData)
+        and is_guest(node)
+        and (refusal := _refuse_guest_count(command.body, state, clock, may_count=may_count))
+    ):
+        return refusal
     apart_s = command.at - clock
     if abs(apart_s) > APART_MAX_S:
         text = f"the clock on {node} is off by {apart_s:+.0f} s; correct that clock or the voters' clocks"

@@ -17,6 +17,7 @@ from managers.state.machine import StateMachine
 from p2p.api.access import Access
 from p2p.api.admin_api import admin_handlers
 from p2p.api.advice_api import advice_handlers
+from p2p.api.audits_api import audits_handlers
 from p2p.api.cluster_api import cluster_handlers
 from p2p.api.cluster_join_api import cluster_join_handlers
 from p2p.api.cluster_reach_api import cluster_reach_handlers
@@ -183,13 +184,14 @@ class NodeServer:
             **cluster_join_handlers(node.admission),
             **cluster_reach_handlers(link.basics.key, trials),
             **cluster_voters_handlers(node.voters, node.state_check),
-            **cluster_watch_handlers(self._facade, node.voters, self._feed, wall),
+            **cluster_watch_handlers(self._facade, node.voters, self._feed, wall, exchange.policy.may_count),
             **heartbeat_handlers(self._facade, Clocks(wall, time.monotonic)),
             **gossip_handlers(node.gossip, node.event_spread),
             **relay_handlers(link.relays.relay),
             **exchange.handlers,
             **spread_handlers(exchange.plans),
             **unfinished_games_handlers(exchange.unfinished),
+            **audits_handlers(exchange),
             **new_shards_handlers(exchange.shards),
             **run_copies_handlers(exchange.runs),
             **run_helper_handlers(exchange.helper, exchange.shared_runs),

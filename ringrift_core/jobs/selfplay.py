@@ -4,15 +4,17 @@ In an empty folder the first shard comes after a second. A stopped job leaves it
 killed job loses them and those of the last 30 seconds, never part of a shard. With `deterministic` only the number of
 games decides when a shard is written, so the same spec gives the same shards on the same kind of CPU.
 
-A job of a node continues its games with the next net of the configuration (next_net.py).
+A job of a node continues its games with the next net of the configuration (next_net.py). With a `spool`
+the shards of all jobs of a machine are packed into larger ones (selfplay/spool.py).
 """
 
 import itertools
 import platform
 from collections.abc import Callable, Iterator
-from contextlib import suppress
-from dataclasses import asdict
+from contextlib import nullcontext, suppress
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
+from pathlib import Path
 from time import monotonic
 
 from ringrift_core.errors import InvariantError, RulesError, StorageError
@@ -28,10 +30,12 @@ from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.search.winning_turn import can_find_wins
 from ringrift_core.selfplay.games_in_play import GamesInPlay, positions_per_game
-from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
+from ringrift_core.selfplay.manifest import CARRIED_OVER, ShardHead, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
+from ringrift_core.selfplay.second_search import LAST_ROWS
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_manifest, write_shard
+from ringrift_core.selfplay.spool import lock_spool, pack_spool
 from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
 
 GAMES_PER_SHARD = 256
@@ -69,14 +73,17 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
             players = [judge.sha256 for judge in judges]
             with suppress(RulesError):  # then they are lost
                 selfplay.resume(take_unfinished(left, key, players, datetime.now(UTC).timestamp()))
+            writer.carry_over()
         reported = monotonic()
         for games in selfplay.play(numbers_of(spec)):
             writer.add(games)
             if monotonic() - reported >= REPORT_EVERY_S:
                 reported = monotonic()
                 emit(report("progress", selfplay, writer))
+                writer.pack()
                 if (judge := next_net.take(judges[0])) is not None:
                     writer.flush()  # under the names of those who have played
+                    writer.carry_over()
                     if judge.evaluator is not judges[0].evaluator:
                         ends = DeviceReport(stopped, emit, [judge, *judges[1:]])
                     judges[0], seats[0] = judge, seat_of(judge, spec)
@@ -87,6 +94,7 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
             if ends():
                 break
     writer.flush()
+    writer.pack(force=True)
     if left is not None:
         with suppress(StorageError, InvariantError):  # no space, or too many: then they are lost
             write_unfinished(left, selfplay.unfinished(), writer.head())
@@ -164,6 +172,7 @@ class ShardWriter:
         self._evaluations = 0  # already counted in written shards
         self._emit = emit
         self._pending: list[PlayedGame] = []
+        self._earlier_rows: dict[int, int] = {}  # that an earlier net or job has searched, by the seed of a game
         self._written_at = monotonic()  # the last shard
         self._age_s = spec.shard_seconds if any(spec.out.glob("*")) else min(FIRST_SHARD_AGE_S, spec.shard_seconds)
         self.shards = self.games = self.samples = self.size_bytes = 0
@@ -183,6 +192,17 @@ class ShardWriter:
             self._write(self._pending)
             self._pending = []
 
+    def carry_over(self) -> None:
+        """Note that the games in play were searched by other players so far; an audit must not compare those rows."""
+        if self._spec.mark_carried_over:
+            self._earlier_rows = {game.seed: len(game.targets) for game in self._selfplay.unfinished()}
+
+    def pack(self, *, force: bool = False) -> None:
+        """Pack the spool, if there is one and it is due."""
+        if self._spec.spool is not None:
+            for path in pack_spool(self._spec.spool, self._spec.out, datetime.now(UTC).timestamp(), force=force):
+                self._report_shard(path)
+
     def head(self) -> ShardHead:
         """What the next shard says of its origin."""
         return ShardHead(
@@ -197,14 +217,28 @@ class ShardWriter:
         )
 
     def _write(self, games: list[PlayedGame]) -> None:
-        head = self.head()
-        path = write_shard(self._spec.out, games, head)
+        def is_carried_over(game: PlayedGame) -> bool:
+            return game.seed in self._earlier_rows and len(game.targets) - self._earlier_rows[game.seed] < LAST_ROWS
+
+        if fresh := [game for game in games if not is_carried_over(game)]:
+            self._write_shard(fresh, self.head())
+        if carried := list(filter(is_carried_over, games)):
+            self._write_shard(carried, replace(self.head(), search={**self._search, CARRIED_OVER: True}))
+
+    def _write_shard(self, games: list[PlayedGame], head: ShardHead) -> None:
+        spool = self._spec.spool
+        with nullcontext() if spool is None else lock_spool(spool):
+            path = write_shard(spool or self._spec.out, games, head)
+            manifest = read_manifest(path)
         self._age_s = self._spec.shard_seconds
         self._evaluations += head.evaluations
-        manifest = read_manifest(path)
         self.shards += 1
         self.games += manifest.counts.games
         self.samples += manifest.counts.samples
         self.size_bytes += manifest.blob.size_bytes
         self._written_at = monotonic()
-        self._emit({"event": "shard", "name": path.name, **asdict(manifest.counts)})
+        if spool is None:
+            self._report_shard(path)
+
+    def _report_shard(self, path: Path) -> None:
+        self._emit({"event": "shard", "name": path.name, **asdict(read_manifest(path).counts)})

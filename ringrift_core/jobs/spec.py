@@ -87,6 +87,8 @@ class SelfplaySpec(Spec):
     slots: Annotated[int, Field(ge=1, le=65_536)] | None = None  # games at once; None: the model's best batch
     memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # to choose `slots` by; None: no limit
     shard_seconds: Annotated[float, Field(ge=0, le=3600)] = 30.0  # longest wait of a finished game for its shard
+    spool: Path | None = None  # folder in which the jobs of a machine pool their games; None: straight to `out`
+    mark_carried_over: bool = False  # write games that end just after a change of net to shards that say so
     unfinished: Path | None = None  # folder in which a stopped job leaves its games to the next one; None: lost
     record: RecordSpec | None = None  # None: no game is kept with search data
     device: Device = "auto"

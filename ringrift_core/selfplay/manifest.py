@@ -31,6 +31,7 @@ STEM_DIGITS = 16  # hex digits of the digests that name shards and games
 STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")  # file name of a shard, without its ending
 ARRAYS = ".npz"
 MANIFEST = ".json"
+CARRIED_OVER = "carried_over"  # key in `search`
 QUARANTINE = "quarantine"  # folder for shards that were found to be faulty
 DIGEST = re.compile("[0-9a-f]{64}")
 TIME_FORM = "%Y-%m-%dT%H:%M:%SZ"
@@ -103,6 +104,11 @@ class Manifest:
     def searched_by_net(self) -> bool:
         """Whether a net evaluated the positions, not rules of thumb."""
         return self.head.players[0].sha256 not in NET_FREE_DIGESTS
+
+    @property
+    def is_carried_over(self) -> bool:
+        """Whether an earlier net or job has searched some of the last positions of its games."""
+        return self.head.search.get(CARRIED_OVER) is True
 
     def dump(self) -> bytes:
         """The JSON form; InvariantError when `parse` would refuse it."""

@@ -24,15 +24,16 @@ def found_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
     whole = read_shard(merged)
     named = whole.manifest.parts
     firsts = dict(zip((part.stem for part in named), accumulate((it.games for it in named), initial=0), strict=False))
-    return [path.stem for path in parts if path.stem in firsts and _is_in(whole, firsts[path.stem], path)]
+    ranges = {it.stem: (firsts[it.stem], firsts[it.stem] + it.games) for it in named}
+    return [path.stem for path in parts if path.stem in ranges and _is_in(whole, *ranges[path.stem], path)]
 
 
-def _is_in(whole: Shard, first: int, path: Path) -> bool:
+def _is_in(whole: Shard, first: int, last: int, path: Path) -> bool:
     try:
         part = read_shard(path)
     except ShardError:
         return False
-    table, head, last = whole.manifest.head.players, part.manifest.head, first + len(part)
+    table, head = whole.manifest.head.players, part.manifest.head
     alike = (head.config_key, head.swap) == (whole.manifest.head.config_key, whole.manifest.head.swap)
     if not alike or part.manifest.stem != path.stem or last > len(whole) or not {*head.players} <= {*table}:
         return False

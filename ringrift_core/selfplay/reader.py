@@ -8,6 +8,7 @@ import os
 import secrets
 import sys
 from functools import lru_cache
+from time import monotonic
 
 import numba
 import numpy as np
@@ -15,14 +16,13 @@ import numpy as np
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
-from ringrift_core.players.roster import judge_of
-from ringrift_core.search.evaluator import Evaluator
+from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.selfplay.check import check_shard
 from ringrift_core.selfplay.merged_parts import found_parts
 from ringrift_core.selfplay.reading import Answer, Question
 from ringrift_core.selfplay.second_search import compare
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.suspicion import Comparison
+from ringrift_core.selfplay.suspicion import Comparison, Suspicion
 
 NICE = 10  # as jobs: what is read later counts later
 EVALUATIONS_MAX = 10_000  # for one decision: more than any search takes
@@ -39,11 +39,12 @@ def answer_to(question: Question) -> Answer:
         judged = head.evaluations if verdict.manifest.searched_by_net else 0
         evaluations = min(judged, EVALUATIONS_MAX * counts.decisions)
         answer = Answer(games=counts.games, rows=counts.samples, evaluations=evaluations)
+        began = monotonic()
         try:
             compared = searched_again(question) if question.player else Comparison()
         except StorageError as error:
             return Answer(problem=str(error), is_false=True)
-        answer = answer.model_copy(update={"compared": compared})
+        answer = answer.model_copy(update={"compared": compared, "searched_s": monotonic() - began})
     try:
         found = found_parts(question.shard, question.parts) if question.parts else []
     except StorageError as error:
@@ -54,19 +55,28 @@ def answer_to(question: Question) -> Answer:
 def searched_again(question: Question) -> Comparison:
     """Search some of a shard's games again; the sender cannot know which."""
     shard, rng = read_shard(question.shard), np.random.default_rng(secrets.randbits(64))
-    number = int(question.share * len(shard) + rng.random())
+    number = min(question.games_max, int(question.share * len(shard) + rng.random()))
     judge = judge_called(question.player, shard.manifest.head.config_key) if number else None
     if judge is None:
         return Comparison()
     first = int(rng.integers(len(shard) - number + 1))
-    return compare(shard, first, first + number, judge, rng)
+    last, compared, deadline = first + number, Comparison(), monotonic() + question.limit_s
+    batch = number if judge.on_card else 1  # a GPU takes about as long for all games as for one
+    while first < last:
+        began = monotonic()
+        compared += compare(shard, first, min(last, first + batch), judge.evaluator, rng)
+        first, game_s = first + batch, (monotonic() - began) / batch
+        batch = min(2 * batch, int((deadline - monotonic()) / game_s))
+        if batch < 1 or Suspicion().accuses(compared):
+            break
+    return compared
 
 
 @lru_cache(maxsize=4)
-def judge_called(player: str, key: ConfigKey) -> Evaluator | None:
+def judge_called(player: str, key: ConfigKey) -> NamedEvaluator | None:
     """The evaluator of a player; None if its net cannot be read here, which says nothing about the games."""
     try:
-        return judge_of(player, key, device="cpu", deterministic=True).evaluator
+        return judge_of(player, key, deterministic=True)
     except (RingriftError, ModuleNotFoundError) as error:  # a node that only coordinates may have no torch
         print(error, file=sys.stderr)  # noqa: T201 - for a person
         return None

@@ -4,13 +4,15 @@ from pathlib import Path
 
 from pydantic import BaseModel, ConfigDict
 
+from ringrift_core.selfplay.manifest import GAMES_MAX
 from ringrift_core.selfplay.suspicion import Comparison
 
 
 class Question(BaseModel):
     """What to do with a shard: replay its games, and look for those of `parts`, other shards, in it.
 
-    With a `player` (heuristic, random or the file of a net) a `share` of the games is searched again.
+    With a `player` (heuristic, random or the file of a net) a `share` of the games is searched again, `games_max` at
+    most. On a CPU no further search starts after `limit_s`.
     """
 
     model_config = ConfigDict(frozen=True)
@@ -19,6 +21,8 @@ class Question(BaseModel):
     replay: bool = False
     player: str = ""
     share: float = 0.0
+    games_max: int = GAMES_MAX
+    limit_s: float = 3600.0
     parts: tuple[Path, ...] = ()
 
 
@@ -33,4 +37,5 @@ class Answer(BaseModel):
     rows: int = 0
     evaluations: int = 0  # as the manifest says, within reason
     compared: Comparison = Comparison()  # with the games that were searched again
+    searched_s: float = 0.0  # how long that took
     found: tuple[str, ...] = ()  # names of the parts whose games are all in it

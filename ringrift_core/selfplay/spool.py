@@ -8,7 +8,7 @@ repeats one.
 import fcntl
 import json
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -35,26 +35,34 @@ def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False) -> li
     """
     if not force and not _is_due(spool, now):
         return []
+    with lock_spool(spool):
+        if not force and not _is_due(spool, now):  # another process was faster
+            return []
+        packed = _finish_batch(spool, out, now)  # of a process that was killed
+        if names := [path.stem for path in shards_in(spool)]:
+            write_whole(spool / PACKING, "\n".join(names).encode())
+            packed += _finish_batch(spool, out, now)
+        for path in leftovers(spool, now):
+            path.unlink(missing_ok=True)
+        return packed
+
+
+@contextmanager
+def lock_spool(spool: Path) -> Iterator[None]:
+    """Keep other processes from packing; raises the OSErrors of the block as StorageError."""
     make_folder(spool)
     try:
         with (spool / LOCK).open("a") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX if force else fcntl.LOCK_EX | fcntl.LOCK_NB)
-            packed = _finish_batch(spool, out, now)  # of a process that was killed
-            if names := [path.stem for path in shards_in(spool)]:
-                write_whole(spool / PACKING, "\n".join(names).encode())
-                packed += _finish_batch(spool, out, now)
-            for path in leftovers(spool, now):
-                path.unlink(missing_ok=True)
-            return packed
-    except BlockingIOError:  # another process is packing
-        return []
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
     except OSError as error:
-        raise StorageError(f"{spool}: cannot pack its games: {error.strerror}") from error
+        raise StorageError(f"{spool}: cannot be read or written: {error.strerror}") from error
 
 
 def _is_due(spool: Path, now: float) -> bool:
-    with suppress(OSError):  # nothing was packed yet
-        return abs(now - (spool / PACKED).stat().st_mtime) >= PACK_S
+    for name in (PACKING, PACKED):  # so that no process waits for the lock while another one is packing
+        with suppress(OSError):
+            return abs(now - (spool / name).stat().st_mtime) >= PACK_S
     return True
 
 

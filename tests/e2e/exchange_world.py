@@ -12,11 +12,14 @@ from typing import Any
 from config.node_section import NodeSettings
 from config.schema import Settings
 from config.sections import ExchangeSettings
+from managers.files.guest_shard_rules import RequestedSelfplay
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import CountData
+from p2p.api.audits_api import audits_handlers
 from p2p.api.new_shards_api import new_shards_handlers
 from p2p.api.run_copies_api import run_copies_handlers
 from p2p.exchange.exchange import Exchange
+from p2p.exchange.node_files import leader_of
 from p2p.net.json_answer import Handlers
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import make_folder
@@ -45,7 +48,8 @@ class Node:
     def handlers(self) -> Handlers:
         exchange = self.exchange
         return {
-            **exchange.handlers, **new_shards_handlers(exchange.shards), **run_copies_handlers(exchange.runs),
+            **exchange.handlers, **audits_handlers(exchange),
+            **new_shards_handlers(exchange.shards), **run_copies_handlers(exchange.runs),
         }  # fmt: skip
 
     def make(self, number: int, *, rows: int = 10, chunks: float = 0.1) -> str:
@@ -77,6 +81,7 @@ class World:
         self.silent: set[str] = set()
         self.nodes: dict[str, Node] = {}
         self.reading = False
+        self.elapsed_s = 0.0
 
     def __getitem__(self, name: str) -> Node:
         return self.nodes[name]
@@ -115,14 +120,18 @@ class Local:
     def __init__(self, world: World, node: Node) -> None:
         self.world, self.node = world, node
         self.name, self.settings, self.folder = node.settings.node.node_id, node.settings, node.folder
-        self.clock = NOON.timestamp
+        self.clock = lambda: NOON.timestamp() + world.elapsed_s
         self.membership = SimpleNamespace(files_of=lambda _node: "")
-        self.machine = SimpleNamespace(unfit="")
+        self.machine = SimpleNamespace(unfit="", gpus=tuple)
         self.events = SimpleNamespace(publish_copied=lambda _game, _games: None)
 
     @property
     def state(self) -> Any:
         return self.world.mesh.state
+
+    @property
+    def leads(self) -> bool:
+        return leader_of(self.state) == self.name
 
     @property
     def silent(self) -> set[str]:
@@ -136,6 +145,16 @@ class Local:
     def jobs(self) -> Any:
         training = SimpleNamespace(game=GAME, queued_at=0.0)
         return SimpleNamespace(trainings=[training] if self.world.reading else [])
+
+
+def only_replay(monkeypatch) -> None:
+    """For tests with random games, which match neither a job nor a search."""
+
+    async def nobody(*_arguments: object) -> str:
+        return ""
+
+    monkeypatch.setattr(Exchange, "fetch_player", nobody)
+    monkeypatch.setattr(RequestedSelfplay, "mismatch", lambda *_: "")
 
 
 def run(tmp_path: Path, test: Test, names: tuple[str, ...] = NAMES, **exchange: float) -> None:

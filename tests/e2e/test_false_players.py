@@ -4,11 +4,12 @@ from dataclasses import replace
 
 from managers.cluster.reliance import Reliance
 from managers.state.commands import Drain
-from p2p.exchange import shard_source, withdrawn_guests
+from managers.state.tasks import SelfplayTask
+from p2p.exchange import withdrawn_guests
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_shard, write_columns
-from tests.e2e.exchange_world import World, run
+from tests.e2e.exchange_world import World, only_replay, run
 from tests.exchange_files import GAME
 from tests.training_shards import shard
 from tests.unit.selfplay.test_second_search import RandomMoves, played
@@ -21,6 +22,7 @@ FAST = SelfplaySettings(sims=0)
 def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path, caplog):
     async def test(world: World) -> None:
         await world.look()
+        world.mesh.cluster.queued(SelfplayTask(game=GAME, model="heuristic", sims=0))
         for seed in range(SHARDS):
             for guest, kind in ((HONEST, Selfplay), (LIAR, RandomMoves)):
                 folder = world[guest].folder.shards(GAME)
@@ -64,7 +66,7 @@ def test_a_guest_whose_games_do_not_replay_is_accused_until_a_person_lets_it_go_
         await world.look()
         assert not accused_by(world, "n1", "n2"), "it is not draining"
 
-    monkeypatch.setattr(shard_source.ShardSource, "_player_of", nobody)
+    only_replay(monkeypatch)
     run(tmp_path, test, ("n1", "n2", LIAR))
 
 
@@ -94,13 +96,9 @@ def test_the_games_of_a_withdrawn_guest_are_deleted_on_all_nodes_and_come_back_i
         assert world["n1"].shards() == world["n2"].shards() == honest | doubted
         assert not accused_by(world, "n1", "n2")
 
-    monkeypatch.setattr(shard_source.ShardSource, "_player_of", nobody)
+    only_replay(monkeypatch)
     run(tmp_path, test, ("n1", "n2", HONEST, LIAR))
 
 
 def accused_by(world: World, *names: str) -> dict[str, str]:
     return {guest: why for name in names for guest, why in world[name].exchange.accused.items()}
-
-
-async def nobody(*_arguments: object) -> str:
-    return ""

@@ -13,26 +13,20 @@ from managers.state.members import is_guest
 from p2p.exchange import replicas
 from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_keeper import REFUSED_PASSES
-from p2p.exchange.shard_source import ShardSource
 from ringrift_core.selfplay.manifest import PARTS_MAX, ShardPart
 from ringrift_core.selfplay.shard import read_shard, write_columns
 from tests.commanded import training
-from tests.e2e.exchange_world import Node, World, run
+from tests.e2e.exchange_world import Node, World, only_replay, run
 from tests.exchange_files import GAME, put_shard
 from tests.training_shards import games, shard
 
-GUEST = "guest.0123abcd"
-OTHER = "guest.89abcdef"
+GUEST = "guest.0023abcd"
+OTHER = "guest.00abcdef"
 
 
 @pytest.fixture(autouse=True)
 def unsearched(monkeypatch):
-    """The games of these tests are random, so nobody searches them again."""
-
-    async def nobody(*_arguments: object) -> str:
-        return ""
-
-    monkeypatch.setattr(ShardSource, "_player_of", nobody)
+    only_replay(monkeypatch)
 
 
 def replacing(node: Node, stems: Sequence[str], first: int = 20) -> str:
@@ -77,6 +71,18 @@ def test_shards_that_a_merged_one_names_without_having_their_games_stay(tmp_path
         assert any("is missing games" in it for it in told)
 
     run(tmp_path, test, ("n1", "n2", liar))
+
+
+def test_a_merged_shard_cannot_hide_further_games_behind_its_checked_parts(tmp_path: Path):
+    async def test(world: World) -> None:
+        first, second = real(world[GUEST], 0), real(world[GUEST], 1)
+        whole = read_shard(shard(tmp_path / "aside", games(count=40)))
+        parts = ShardPart(first, 2, 0, 0), ShardPart(second, 38, whole.manifest.counts.samples, 0)
+        write_columns(world[GUEST].folder.shards(GAME), whole.columns, whole.manifest.head, parts)
+        await world.look()
+        assert world["n1"].shards() == {first, second}
+
+    run(tmp_path, test, ("n1", GUEST))
 
 
 def test_a_text_that_calls_itself_a_merged_shard_of_others_is_not_even_kept(tmp_path: Path):

@@ -33,13 +33,14 @@ class Files:
         self.cluster = Commanded("a")
         node = StandIn(self.cluster, "b", settings=Settings())
         parts = SimpleNamespace(node=node, catalogue=self, peers=self, fetcher=self, alive=lambda: self.alive)
-        self.handover = Handover(parts)  # type: ignore[arg-type]
+        parts.policy, parts.table = SimpleNamespace(is_audited=lambda _: False), SimpleNamespace(rejected={})
+        self.handover = Handover(parts, None)  # type: ignore[arg-type]
 
     async def contents(self) -> object:
         """Of the catalogue."""
         return SimpleNamespace(refs=tuple(self.files.get("b", ())))
 
-    async def refresh(self) -> None:
+    async def refresh(self, _nodes) -> None:
         """At the manifests."""
 
     @property

@@ -60,7 +60,15 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
     cluster = alone()
     cluster.do(CountData(game=GAME, node=next(iter(cluster.state.members)), count=DataCount(games=1, rows=250_000)))
     node = StandIn(cluster, settings=settings, folder=folder)
-    kept = Retention(SimpleNamespace(node=node, table=table, peers=Peers()))
+    kept = Retention(
+        SimpleNamespace(node=node, table=table, peers=Peers(), policy=SimpleNamespace(is_audited=lambda _: False))
+    )
     asyncio.run(kept.delete_old())
     assert len(refs_in(folder)) == left
     assert bool(table.deleted_until) == (left < 8)
+
+
+@pytest.mark.parametrize(("lacking", "deleted"), [(-50, [0, 1]), (20, [0, 1]), (21, [0, 1, 3]), (999, [0, 1, 3, 5])])
+def test_an_audited_guest_deletes_what_has_left_the_window_and_then_copies(lacking, deleted):
+    mine = [SimpleNamespace(game=GAME, at=at, own=at % 2 == 0, size_bytes=10) for at in reversed(range(6))]
+    assert [it.at for it in retention.choose_evicted(mine, {GAME: 2}, lacking)] == deleted

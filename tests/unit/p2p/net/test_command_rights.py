@@ -169,6 +169,26 @@ def test_the_games_of_a_guest_are_counted_by_others():
     assert refused(body) == ""
 
 
+@pytest.mark.parametrize(
+    ("whose", "rows", "ahead_s", "code"),
+    [
+        ("a", 10**6, 0, None),
+        ("b", 10**6, 0, "not_allowed"),
+        ("a", 10**10, 0, "out_of_bounds"),
+        ("a", 10**10, 10**6, "out_of_bounds"),
+    ],
+)
+def test_an_audited_guest_counts_its_own_games_at_a_plausible_rate(whose, rows, ahead_s, code):
+    guest, cluster = "guest.1000000a", Commanded()
+    cluster.join(guest)
+    now = cluster.later(60)
+    body = CountData(game=GAME, node=guest[:-1] + whose, count=DataCount(games=1, rows=rows, newest_at=now + ahead_s))
+    refusal = refusal_of(
+        cluster.command(body, f"{guest}/1/X", 1), guest, cluster.state, clock=now, wall=now, may_count=True
+    )
+    assert (refusal and refusal.code) == code
+
+
 def test_what_no_real_node_writes_is_refused_as_for_good():
     """Another status would make the node ask again for ever."""
     body = Join(node="w", session=1, cores=1 << 60)

@@ -1,0 +1,126 @@
+"""Auditor: checks a sample of a guest's games for the leader, on a GPU if this node has one.
+
+It only reports what it finds. Whatever may be this node's or the network's fault is an error, never a verdict.
+"""
+
+import asyncio
+import hashlib
+import secrets
+from collections.abc import Sequence
+from math import ceil
+from pathlib import Path
+from time import monotonic
+
+from managers.deciders.audit_schedule import AuditRequest, AuditResult
+from managers.files.guest_shard_rules import JOB_LAG_S, SHARD_BYTES_MAX
+from managers.files.ref import Ref
+from managers.files.shard_table import remove_shard
+from managers.jobs.gpu_grants import names_of
+from p2p.exchange.audits.guest_shards import GuestShards
+from p2p.exchange.download import FetchError
+from p2p.exchange.download_installer import check_manifest
+from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.shard_reader import ANSWER_S, ShardReader
+from p2p.net.node_calls import CallError
+from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
+from ringrift_core.selfplay.reading import Question
+from ringrift_core.selfplay.suspicion import Comparison, Suspicion
+from ringrift_core.storage import make_folder, write_whole
+
+DOWNLOAD_S = 120.0
+AUDIT_S = ANSWER_S  # for everything, however slow a search turns out to be
+SHARDS_MAX = 64  # of one audit
+
+
+class Auditor:
+    """Carries out one audit at a time."""
+
+    def __init__(self, files: NodeFiles, shards: GuestShards) -> None:
+        self._files, self._node = files, files.node
+        self._shards = shards
+        self._lock = asyncio.Lock()
+
+    async def audit(self, request: AuditRequest) -> AuditResult:
+        """Check the games that a request names."""
+        if self._lock.locked():
+            return AuditResult(error=f"{self._node.name} is busy with another audit")
+        gpus = sorted(
+            (it for it in self._node.machine.gpus() if not it.trouble), key=lambda it: it.memory_free_bytes or 0
+        )
+        reader = ShardReader(names_of(gpus[-1:]))  # it ends with the audit, and so frees the GPU's memory
+        async with self._lock:
+            try:
+                async with asyncio.timeout(AUDIT_S):
+                    return await self._check_sample(request, reader)
+            except TimeoutError:
+                return AuditResult(error=f"{self._node.name} did not finish the audit within {AUDIT_S:g} s")
+            except (CallError, StorageError) as error:
+                return AuditResult(error=str(error))
+            finally:
+                await reader.close()
+
+    async def _check_sample(self, request: AuditRequest, reader: ShardReader) -> AuditResult:
+        listed = await self._shards.list_remote(request.guest, f"/cluster/shards?after={int(request.after)}")
+        refs = [ref for ref in listed if ref.own and ref.rows]
+        games = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
+        compared, error, deadline = Comparison(), "", monotonic() + request.limit_s
+        for ref in _order_shards(refs, request)[:SHARDS_MAX]:
+            if games <= 0 or monotonic() >= deadline or Suspicion().accuses(compared):
+                break
+            try:
+                result = await self._check_shard(request.guest, ref, games, deadline, reader)
+            except (CallError, FetchError) as failure:
+                result = AuditResult(error=str(failure))
+            if result.invalid:
+                return result
+            compared, error = compared + result.compared, result.error or error
+            games -= ref.games if result.compared.rows else 0
+        return AuditResult(compared=compared, error=error)
+
+    async def _check_shard(self, guest: str, ref: Ref, games: int, deadline: float, reader: ShardReader) -> AuditResult:
+        content = await self._download(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
+        check_manifest(content, ref.sha256, ref.game)
+        manifest = Manifest.parse(content)
+        if problem := self._shards.find_mismatch(ref, manifest):
+            # Right after a new net or job, this node's state may be behind, or the guest may have been cut off.
+            jobs = self._node.state.jobs.on(guest)
+            is_settled = any(job.started_at is not None and job.started_at + JOB_LAG_S < ref.at for job in jobs)
+            is_settled &= ref.at < self._node.state.now
+            return AuditResult(invalid=problem, shard=ref.sha256) if is_settled else AuditResult(error=problem)
+        if manifest.is_carried_over:
+            return AuditResult(error="its games ended too soon after a change of net to be checked")
+        player = await self._files.fetch_player(manifest)
+        path = self._node.folder.audited_shards / f"{ref.stem}{ARRAYS}"
+        arrays = await self._download(guest, ref.sha256, SHARD_BYTES_MAX)
+        try:
+            await asyncio.to_thread(_store_shard, path, arrays, content)
+            question = Question(shard=path, replay=True, player=player, share=1.0, games_max=games,
+                                limit_s=deadline - monotonic())  # fmt: skip
+            answer = await reader.ask(question)
+        finally:
+            await asyncio.to_thread(remove_shard, path)
+        if answer.is_false:
+            return AuditResult(invalid=answer.problem, shard=ref.sha256)
+        error = "" if answer.compared.rows else f"{self._node.name} cannot load the net of its games"
+        return AuditResult(compared=answer.compared, error=error)
+
+    async def _download(self, guest: str, sha256: str, bytes_max: int) -> bytes:
+        path = f"/blobs/{sha256}"
+        content = await self._files.calls.ask(guest, "GET", path, timeout_s=DOWNLOAD_S, bytes_max=bytes_max)
+        if (await asyncio.to_thread(hashlib.sha256, content)).hexdigest() != sha256:
+            raise FetchError(f"{guest} sent a file that does not match its digest")
+        return content
+
+
+def _order_shards(refs: Sequence[Ref], request: AuditRequest) -> list[Ref]:
+    """Newest first for a confirmation, because a fault may be recent; else at random, weighted by samples."""
+    if request.is_confirmation:
+        return sorted(refs, key=lambda ref: (ref.sha256 != request.shard, ref.order))
+    return sorted(refs, key=lambda ref: secrets.SystemRandom().expovariate(ref.rows))
+
+
+def _store_shard(path: Path, arrays: bytes, manifest: bytes) -> None:
+    make_folder(path.parent)
+    write_whole(path, arrays)
+    write_whole(path.with_suffix(MANIFEST), manifest)

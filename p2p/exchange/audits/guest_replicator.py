@@ -1,0 +1,117 @@
+"""GUEST_REPLICATION: on an audited guest, has its shards copied to the next such guest, and a sample to the leader.
+
+Only shards in the replay window matter. One is offered again when the guest that has its copy drains or is gone. The
+last guests to leave offer their newest shards to the leader, until its archive takes no more.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from math import inf
+
+from managers.files.guest_shard_rules import is_auditable, window_start
+from managers.files.ref import Ref
+from managers.jobs.data_counter import DataCounter
+from managers.runtime.every import periodic
+from managers.state.learners import DataCount
+from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
+from p2p.exchange.node_files import NodeFiles, leader_of
+from p2p.exchange.replicas import LivingNodes
+
+OFFER_S = 60.0
+OFFERS_MAX = 16  # in one pass; then the newest come first again
+ATTEMPTS_MAX = 3  # for one shard at one guest
+RETRY_S = 10.0
+ARCHIVE_S = 10.0  # between two shards for the archive, of all guests together
+ARCHIVE_LOAD = 0.8  # of the archive's rate, so that its burst is left for the end
+
+logger = logging.getLogger(__name__)
+
+
+class GuestReplicator:
+    """Knows where the second copies of this node's shards are."""
+
+    def __init__(self, files: NodeFiles, counter: DataCounter) -> None:
+        self._counter = counter
+        self._files, self._node = files, files.node
+        self._copied_to: dict[str, str] = {}  # a guest, by digest
+        self._failures: dict[tuple[str, str], int] = {}  # by digest and guest
+        self._archived: set[str] = set()
+        self._archive_at = self._retry_at = -inf
+        self._is_handing_over = False  # somebody waits for the copies
+        self._is_archive_full = False
+        self._wake = asyncio.Event()
+        interval_s, timeout_s = self._node.settings.exchange.interval_seconds, (2 * OFFERS_MAX + 1) * OFFER_S
+        self.service = periodic("GUEST_REPLICATION", interval_s, self.replicate, timeout_s=timeout_s, wake=self._wake)
+
+    async def hand_over(self) -> list[Ref]:
+        """Have all shards copied and counted, because this node is about to leave; return those that still wait."""
+        alive, refs = self._files.alive(), await self._list_own()
+        self._is_handing_over = True
+        self._wake.set()
+        self._files.table.announce(ref.stem for ref in refs)
+        self._counter.end_pause()
+        if (peer := _find_peer(alive)) is not None:
+            waiting = self._find_uncopied(refs, peer, alive)
+        else:
+            waiting = [] if self._is_archive_full else [ref for ref in refs if ref.sha256 not in self._archived]
+        learner = self._node.state.learner
+        return waiting or [ref for ref in refs if ref.at > learner(ref.game).data.get(alive.me, DataCount()).newest_at]
+
+    async def replicate(self) -> None:
+        """Make the offers that are due."""
+        is_leaving, self._is_handing_over = self._is_handing_over, False
+        if not self._files.policy.may_count(self._node.name):
+            return
+        alive, refs = self._files.alive(), await self._list_own()
+        digests = {ref.sha256 for ref in refs}
+        self._archived &= digests
+        self._copied_to = {sha256: node for sha256, node in self._copied_to.items() if sha256 in digests}
+        self._failures = {key: count for key, count in self._failures.items() if key[0] in digests}
+        peer, unarchived = _find_peer(alive), [ref for ref in refs if ref.sha256 not in self._archived]
+        if peer is not None and self._node.clock() >= self._retry_at:
+            await self._copy(self._find_uncopied(refs, peer, alive)[:OFFERS_MAX], peer)
+        if peer is None and (is_leaving or alive.me in alive.draining) and not self._is_archive_full:
+            await self._archive(unarchived[:OFFERS_MAX], len(alive.audited))
+        elif self._node.clock() >= self._archive_at:
+            await self._archive(unarchived[:1], len(alive.audited))
+
+    async def _list_own(self) -> list[Ref]:
+        if not self._files.policy.may_count(self._node.name):
+            return []
+        own = [ref for ref in await self._files.table.refs(at_once=True) if ref.own]
+        starts = {game: window_start(self._node.state, game) for game in {ref.game for ref in own}}
+        return [ref for ref in own if ref.at >= starts[ref.game] and is_auditable(ref, self._node.clock())]
+
+    def _find_uncopied(self, refs: Sequence[Ref], peer: str, alive: LivingNodes) -> list[Ref]:
+        staying = alive.audited - alive.draining
+        uncopied = (ref for ref in refs if self._copied_to.get(ref.sha256) not in staying)
+        return [ref for ref in uncopied if self._failures.get((ref.sha256, peer), 0) < ATTEMPTS_MAX]
+
+    async def _copy(self, refs: Sequence[Ref], peer: str) -> None:
+        for ref in refs:
+            if not await self._offer(ref, peer):
+                failures = self._failures[ref.sha256, peer] = self._failures.get((ref.sha256, peer), 0) + 1
+                if failures == ATTEMPTS_MAX:
+                    logger.warning("shard %s has no second copy: %s has not copied it", ref.stem, peer)
+                self._retry_at = self._node.clock() + RETRY_S
+                return
+            self._copied_to[ref.sha256] = peer
+
+    async def _archive(self, refs: Sequence[Ref], guests: int) -> None:
+        leader = leader_of(self._node.state)
+        for ref in refs:
+            self._is_archive_full = leader is None or not await self._offer(ref, leader)
+            pause_s = max(ARCHIVE_S, ref.size_bytes / (ARCHIVE_LOAD * ARCHIVE_BYTES_S))
+            self._archive_at = self._node.clock() + guests * pause_s
+            if self._is_archive_full:
+                return
+            self._archived.add(ref.sha256)
+
+    async def _offer(self, ref: Ref, node: str) -> bool:
+        body = ref.model_dump_json().encode()
+        return await self._files.offer(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S)
+
+
+def _find_peer(alive: LivingNodes) -> str | None:
+    return min(alive.guest_ring.keepers_of([alive.me]), default=None)

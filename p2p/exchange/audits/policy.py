@@ -1,0 +1,131 @@
+"""AUDIT_POLICY: tells every node which guests are audited, and whose games are withdrawn.
+
+Players, trainers and voters must agree on this, so all follow the leader. A node of an earlier release would neither
+train on the games of audited guests nor accept their counts. While such a node may train, no guest is audited.
+"""
+
+import asyncio
+import logging
+from collections.abc import Iterator
+from math import inf
+
+from pydantic import Field, ValidationError
+
+from managers.deciders.trust import Origin, Trust, is_audited
+from managers.files.ref import PeerMessage
+from managers.local_node import LocalNode
+from managers.runtime.every import periodic
+from managers.runtime.finding import Finding
+from managers.state.members import LEADER, is_guest, nodes_in
+from p2p.exchange.refs import Withdrawals
+from p2p.exchange.withdrawn_guests import BYTES_MAX, WithdrawnGuests
+from p2p.net.node_calls import CallError, NodeCalls
+
+PASS_S = 5.0
+CALL_S = 10.0
+POLLS_PER_S = 10.0  # at the leader, of all nodes together
+PROBES_MAX = 32  # of new members in one pass
+RETRY_S = 60.0  # after a probe without a response
+
+logger = logging.getLogger(__name__)
+
+
+class AuditPolicy(PeerMessage):
+    """Whose games are used."""
+
+    audited_from: Origin  # the least trusted guests whose games count before they are checked; `own`: none
+    withdrawn: Withdrawals = Field(default_factory=dict)
+
+
+class AuditPolicySync:
+    """The policy as one node knows it; until it has heard from a leader, that of its own settings."""
+
+    def __init__(self, node: LocalNode, calls: NodeCalls, withdrawn: WithdrawnGuests) -> None:
+        self._node, self._calls, self._withdrawn = node, calls, withdrawn
+        self._trust = Trust.of(node.settings)
+        self.audited_from = self._trust.trained_by
+        self._polled_at = -inf
+        self._probe_at: dict[tuple[str, int], float] = {}  # by member and session; never again once it has responded
+        self._outdated: set[tuple[str, int]] = set()
+        self.service = periodic("AUDIT_POLICY", PASS_S, self.update, timeout_s=12 * CALL_S)
+
+    @property
+    def current(self) -> AuditPolicy:
+        """The policy, for other nodes."""
+        return AuditPolicy(audited_from=self.audited_from, withdrawn=dict(self._withdrawn.known))
+
+    @property
+    def findings(self) -> Iterator[Finding]:
+        """The nodes that keep guests from being audited; only the leader knows them."""
+        if self._outdated:
+            node, _ = min(self._outdated)
+            advice = f"upgrade or remove {node}, and any other node of an earlier release"
+            yield Finding("audit", "all games of rented machines wait for verification on your own nodes, which cannot "
+                          "keep up with many GPUs", advice=advice, node=node)  # fmt: skip
+
+    def is_audited(self, node: str) -> bool:
+        """Whether a node is an audited guest."""
+        return is_audited(node, self.audited_from)
+
+    def is_suspended(self, node: str) -> bool:
+        """Whether a guest would be audited by this node's settings, but is not: it may have counted games itself."""
+        return is_audited(node, self._trust.trained_by) and not self.is_audited(node)
+
+    def may_count(self, node: str) -> bool:
+        """Whether a guest may report its own count of games."""
+        return self.is_audited(node) and node not in self._withdrawn
+
+    async def update(self) -> None:
+        """Decide the policy as the leader, or else poll the leader when that is due."""
+        members = self._node.state.members
+        if self._node.leads:
+            await self._probe_members()
+            self.audited_from = Origin.OWN if self._outdated else self._trust.trained_by
+            return
+        self._probe_at, self._outdated = {}, set()
+        if self._node.clock() - self._polled_at >= len(members) / POLLS_PER_S:
+            await self.poll_leader()
+
+    async def poll_leader(self) -> None:
+        """Adopt the leader's policy now; the last one stays if the leader does not respond."""
+        state = self._node.state
+        leader = state.roles.get(LEADER)
+        if leader is None or leader.node == self._node.name or not any(map(is_guest, nodes_in(state.members))):
+            return
+        self._polled_at = self._node.clock()
+        try:
+            policy = await self._request_policy(leader.node) or AuditPolicy(audited_from=Origin.OWN)
+        except (CallError, ValidationError) as error:
+            logger.info("cannot fetch the audit policy from %s: %s", leader.node, error)
+            return
+        self.audited_from = policy.audited_from
+        await asyncio.to_thread(self._withdrawn.take, policy.withdrawn)
+
+    async def _probe_members(self) -> None:
+        """Find out which of the nodes that may train run an earlier release, if a guest is among them."""
+        absent, now = {self._node.name, *self._node.silent}, self._node.clock()
+        trainers = [it for it in nodes_in(self._node.state.members).values()
+                    if it.node not in absent and not self._trust.refusal(it.node, "training")]  # fmt: skip
+        sessions = [(it.node, it.session) for it in trainers] if any(is_guest(it.node) for it in trainers) else []
+        self._probe_at = {key: self._probe_at.get(key, now) for key in sessions}
+        self._outdated.intersection_update(sessions)
+        due = [key for key, at in self._probe_at.items() if at <= now]
+        await asyncio.gather(*(self._probe(*key) for key in due[:PROBES_MAX]))
+
+    async def _probe(self, node: str, session: int) -> None:
+        try:
+            if await self._request_policy(node) is None:
+                self._outdated.add((node, session))
+            self._probe_at[node, session] = inf
+        except (CallError, ValidationError):
+            self._probe_at[node, session] = self._node.clock() + RETRY_S
+
+    async def _request_policy(self, node: str) -> AuditPolicy | None:
+        """The policy of another node; None if its release has none."""
+        try:
+            content = await self._calls.ask(node, "GET", "/cluster/audit-policy", timeout_s=CALL_S, bytes_max=BYTES_MAX)
+        except CallError as error:
+            if "not_found" in error.codes:
+                return None
+            raise
+        return AuditPolicy.model_validate_json(content)

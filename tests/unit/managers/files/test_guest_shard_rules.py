@@ -1,0 +1,38 @@
+"""Which shards of guests are recent, and which were asked for."""
+
+from datetime import UTC, datetime
+from types import SimpleNamespace
+
+from managers.files.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSelfplay, window_start
+from managers.state.commands import Cancel
+from ringrift_core.players.names import HEURISTIC_V1_DIGEST
+from ringrift_core.selfplay.manifest import ShardPlayer
+from ringrift_core.training.window_size import window_rows
+from tests.commanded import GAME, Commanded, digest
+
+
+def test_the_window_starts_before_its_oldest_row_and_waits_for_a_running_training():
+    cluster, rows_per_s, every_s = Commanded(), 10_000, 300
+    assert window_start(cluster.state, GAME) == 0
+    for run in range(1, 50):
+        cluster.later(every_s)
+        cluster.counted(run, rows := run * every_s * rows_per_s)
+        cluster.trained(digest(run))
+    start, oldest = window_start(cluster.state, GAME), cluster.now - window_rows(rows) / rows_per_s
+    assert oldest - COUNT_LAG_S - every_s <= start <= oldest - COUNT_LAG_S
+    cluster.queued_training()
+    cluster.counted(100, 2 * rows)
+    assert window_start(cluster.state, GAME) == start
+
+
+def test_an_ended_job_covers_later_games_only_for_the_node_that_may_be_continuing_it():
+    cluster = Commanded("cut-off")
+    cluster.do(Cancel(job=cluster.running_selfplay(), reason="there is a net"))
+
+    def mismatch(node, after_s):
+        head = SimpleNamespace(config_key=GAME, players=[ShardPlayer("", HEURISTIC_V1_DIGEST)], search={"sims": 16},
+                               created_at=datetime.fromtimestamp(cluster.now + after_s, UTC))  # fmt: skip
+        return RequestedSelfplay(cluster.state).mismatch(node, SimpleNamespace(head=head))
+
+    assert mismatch("other", JOB_LAG_S) == mismatch("cut-off", 10 * JOB_LAG_S) == ""
+    assert "no job has asked" in mismatch("other", JOB_LAG_S + 1)
