@@ -23,6 +23,7 @@ class NoSharedFiles:
     def __init__(self, node: LocalNode) -> None:
         self.inputs, self.counter = NO_INPUTS, DataCounter(node.settings, node.folder, ShardTable(node.folder))
         self.accused, self.champions, self.all_awaited, self.lost = {}, {}, {}, frozenset[str]()
+        self.findings = ()
 
     def withdrawn_since(self) -> dict[str, float]:
         return {}

@@ -3,7 +3,8 @@
 `python -m tests.soak.false_guests FOLDER --lie random` starts five nodes: three of one's own that compute nothing, an
 honest guest and one that lies (false_player.py). Both are asked to play with the expert's net. It ends when the liar is
 named and stopped, and prints how many games it had made, and the CPU time of the checks beside that of the guests'
-jobs. With `--lie none` both are honest.
+jobs. With `--lie none` both are honest. With `--audited` the guests have the rights of rented machines, and
+a second honest one joins, so that they audit each other.
 """
 
 import argparse
@@ -78,15 +79,17 @@ def ringrift(*words: str | Path) -> None:
     subprocess.run([Path(sys.executable).with_name("ringrift"), *words], check=True, stdout=sys.stderr)
 
 
-def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float) -> dict[str, object]:
+def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float, *, audited: bool) -> dict[str, object]:
     """What it took to find a liar."""
     learning = (f"games=[{GAME}]", "training.trigger_threshold_games=1000000", "selfplay.bootstrap_games=1000000")
-    cluster = Cluster(folder, [*OWN, "honest", "liar"], (*SETTINGS, *learning))
+    cluster = Cluster(folder, [*OWN, "honest", "liar", "third"], (*SETTINGS, *learning))
+    rights = ("jobs.trained_by=invited",) if audited else ()
+    plays = (*PLAYS, f"node.spot={audited}")
     try:
-        cluster.start("a")
+        cluster.start("a", (), *rights)
         cluster.until(lambda found: found[0]["role"] == "leader")
         for name in OWN[1:]:
-            cluster.start(name, "a")
+            cluster.start(name, "a", *rights)
         cluster.until(lambda found: agreed(found) and len(found[0]["voters"]) == len(OWN))  # type: ignore[arg-type]
         other_net = other_net or folder / "other.pth"
         if not other_net.exists():
@@ -94,9 +97,12 @@ def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float) ->
         ringrift("promote", "--force", "--model", "expert", "--game", GAME, "--data-dir", folder / "a")
         honest, liar = invited(cluster), invited(cluster)
         cluster.ports |= {honest: cluster.ports["honest"], liar: cluster.ports["liar"]}
-        cluster.start(honest, (), *PLAYS)
+        cluster.start(honest, (), *plays)
+        if audited:
+            cluster.ports[third := invited(cluster)] = cluster.ports["third"]
+            cluster.start(third, (), *plays)
         lies = {LIE: lie, OTHER_NET: str(other_net)}
-        cluster.start(liar, (), *PLAYS, module=("-m", "tests.soak.false_player"), environment=lies)
+        cluster.start(liar, (), *plays, module=("-m", "tests.soak.false_player"), environment=lies)
         costs, began, named = Costs(), monotonic(), list[str]()
         while not named and monotonic() < began + 60 * minutes:
             sleep(LOOK_S)
@@ -125,9 +131,12 @@ def main() -> None:
     parser.add_argument("--lie", choices=("random", "winners", "targets", "none"), required=True)
     parser.add_argument("--other-net", type=Path, help="for the lie `targets`; default: the adapted expert of hex8_3p")
     parser.add_argument("--minutes", type=float, default=15.0)
+    parser.add_argument("--audited", action="store_true")
     options = parser.parse_args()
     options.folder.mkdir(parents=True)
-    found = found_out(options.folder.absolute(), options.lie, options.other_net, options.minutes)
+    found = found_out(
+        options.folder.absolute(), options.lie, options.other_net, options.minutes, audited=options.audited
+    )
     print(json.dumps(found, indent=1))
     sys.exit(found["stopped"] != ([] if options.lie == "none" else ["the liar"]))
 

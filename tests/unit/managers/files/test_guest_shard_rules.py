@@ -13,6 +13,7 @@ from tests.commanded import GAME, Commanded, digest
 
 def test_the_window_starts_before_its_oldest_row_and_waits_for_a_running_training():
     cluster, rows_per_s, every_s = Commanded(), 10_000, 300
+    cluster.join()
     assert window_start(cluster.state, GAME) == 0
     for run in range(1, 50):
         cluster.later(every_s)
