@@ -5,8 +5,10 @@
 Only the SHA-256 is trusted. Holders report the digests of a file's chunks; those that report the same list are asked
 together, the largest such group first. If the complete file has another digest, the list was wrong and the next group
 is asked. A net goes through the intake, like one that a person adds; a shard must be named by its manifest; a match or
-gauntlet must be readable. Fetches of the same digest run one at a time, and at most FETCHES_MAX in all; one that was
-interrupted continues after a restart.
+gauntlet must be readable. Fetches of the same digest run one at a time; an interrupted one continues after a restart.
+
+A slot is held only while holders send. Checking a file and waiting in a chain may depend on other transfers, so
+they take none.
 
 Many nodes need a new net at the same time, so a net comes from others that fetch it too, as planned (spread.py). What
 is missing after that, and any other file, comes from the holders.
@@ -38,6 +40,7 @@ from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.selfplay.manifest import MANIFEST_BYTES_MAX
 
 FETCHES_MAX = 4
+SHARD_FETCHES_MAX = 32  # besides those: shards are small, so round trips limit their rate
 HOLDERS_MAX = 8  # asked for the chunk list of a file
 LIST_BYTES_MAX = 70 * CHUNKS_MAX + 1000
 LIST_S = 30.0  # for a list of chunks: the holder may have to read the file first
@@ -83,6 +86,7 @@ class Fetcher:
         self._plans = plans
         self.arriving = ArrivingFiles()
         self._slots = TransferSlots(FETCHES_MAX)
+        self._shard_slots = TransferSlots(SHARD_FETCHES_MAX)
         self._locks = WeakValueDictionary[str, asyncio.Lock]()  # by digest, as long as it has callers
 
     async def fetch(
@@ -104,14 +108,17 @@ class Fetcher:
             known = await asyncio.to_thread(local_path, self._folder, sha256, kind, game)
             if known is not None:
                 return known
-            async with self._slots.take(kind):
-                return await self._fetch(_Wanted(sha256, kind, game, ref, read), holders, throttle)
+            return await self._fetch(_Wanted(sha256, kind, game, ref, read), holders, throttle)
 
     async def _fetch(self, wanted: _Wanted, holders: Sequence[str], throttle: Throttle) -> Path:
         sha256, kind, game = wanted.sha256, wanted.kind, wanted.game
         if not holders:
             raise FetchError(f"{wanted}: no reachable node has it")
-        beside = await self._manifest(wanted, holders) if kind == "shard" else None
+        slots, beside = self._slots, None
+        if kind == "shard":
+            slots = self._shard_slots
+            async with slots.take(kind):
+                beside = await self._manifest(wanted, holders)
         problems: dict[str, str] = {}  # what was wrong, by holder
         async for content, group in self._groups(wanted, holders, problems):
             room = self._folder.incoming_nets if kind == "net" else self._folder.incoming
@@ -119,9 +126,11 @@ class Fetcher:
             async with self.arriving.receive(file, lingers=kind == "net") as arriving:
                 if kind == "net" and self._plans is not None:
                     ask = partial(self._plans.ask, sha256, group, len(content.chunks))
-                    await SpreadDownload(self._calls, arriving, self._limits, ask).run()
+                    await SpreadDownload(self._calls, arriving, self._limits, ask, slots).run()
                 download = Download(self._calls, arriving, self._limits, self._pace(kind, throttle))
-                complete = await download.run(group)
+                if not (complete := arriving.share == 1):
+                    async with slots.take(kind):
+                        complete = await download.run(group)
                 problems |= download.failed
                 if complete and await asyncio.to_thread(file.whole):
                     if kind == "net":

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from p2p.exchange.arriving import ArrivingFile
 from p2p.exchange.blob_api import NOT_HERE_YET
 from p2p.exchange.download import HolderLimits, WrongChunk, stored_chunks, unpaced
+from p2p.exchange.transfer_slots import TransferSlots
 from p2p.net.node_calls import CallError, CallRefused, NodeCalls
 
 WAIT_S = 5  # for a node that does not have the next chunk yet, before the plan is asked again
@@ -23,7 +24,11 @@ AskPlan = Callable[[Sequence[str]], Awaitable[str | None]]  # from the nodes tha
 class SpreadDownload:
     """Fetches the missing chunks of a file."""
 
-    def __init__(self, calls: NodeCalls, arriving: ArrivingFile, limits: HolderLimits, ask_plan: AskPlan) -> None:
+    def __init__(
+        self, calls: NodeCalls, arriving: ArrivingFile, limits: HolderLimits, ask_plan: AskPlan, slots: TransferSlots
+    ) -> None:
+        """It takes none of the `slots`, but their transfers give way while the parent sends."""
+        self._slots = slots
         self._calls = calls
         self._sha256 = arriving.file.sha256
         self._arriving = arriving
@@ -67,8 +72,9 @@ class SpreadDownload:
             silence_s=WAIT_S + self._limits.silence_s,
             wait_s=WAIT_S,
         ) as parts:
-            async for _ in stored_chunks(parts, run.start, self._arriving, unpaced):
-                self._came_at = self._time()
+            with self._slots.prioritize("net"):
+                async for _ in stored_chunks(parts, run.start, self._arriving, unpaced):
+                    self._came_at = self._time()
 
     def _time(self) -> float:
         return asyncio.get_running_loop().time()

@@ -7,8 +7,8 @@ wait for them, and so do the weights of a shared run. Shards and copies of train
 import asyncio
 import heapq
 from collections import Counter
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 
 from managers.files.ref import Kind
 
@@ -35,6 +35,16 @@ class TransferSlots:
             self._free -= 1
         else:
             await self._wait(urgency)
+        try:
+            with self.prioritize(kind):
+                yield
+        finally:
+            self._pass_on()
+
+    @contextmanager
+    def prioritize(self, kind: Kind) -> Iterator[None]:
+        """Make less urgent transfers give way within the block, without taking a place."""
+        urgency = URGENCY[kind]
         self._active[urgency] += 1
         try:
             yield
@@ -42,7 +52,6 @@ class TransferSlots:
             self._active[urgency] -= 1
             self._changed.set()
             self._changed = asyncio.Event()
-            self._pass_on()
 
     async def give_way(self, kind: Kind) -> None:
         """Pause briefly while a more urgent file is fetched."""

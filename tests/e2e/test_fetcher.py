@@ -1,6 +1,7 @@
 """Files come over loopback from holders that lie, break off, hang or differ; what is kept is what its name says."""
 
 import asyncio
+import hashlib
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -234,3 +235,24 @@ def test_nobody_who_has_it_is_an_error_with_its_name(tmp_path: Path):
             await fetcher.fetch("0" * 64, "net", GAME, ["a"])
 
     exchange(tmp_path, holding(tmp_path, "a"), test)
+
+
+def test_shards_hold_no_slot_while_their_check_fetches_another_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(module, "FETCHES_MAX", 1)
+    monkeypatch.setattr(module, "SHARD_FETCHES_MAX", 1)
+    holder, net = Holder(tmp_path / "a"), tmp_path / "net.pth"
+    shards = [put_shard(holder.folder.shards(GAME), bytes([number])).blob.sha256 for number in range(6)]
+    net.write_bytes(b"net")
+    holder.catalogue.serve_unlisted(sha256 := hashlib.sha256(b"net").hexdigest(), net)
+
+    async def test(fetcher: Fetcher, _holders: dict[str, Holder]) -> None:
+        all_downloaded = asyncio.Barrier(len(shards))
+
+        async def read(_path: Path, _manifest: bytes) -> None:
+            await all_downloaded.wait()
+            await fetcher.fetch(sha256, "net", GAME, ["a"])
+
+        fetches = (fetcher.fetch(shard, "shard", GAME, ["a"], holder.ref(shard), read=read) for shard in shards)
+        assert all(path.exists() for path in await asyncio.wait_for(asyncio.gather(*fetches), 20))
+
+    exchange(tmp_path, {"a": holder}, test)

@@ -130,3 +130,24 @@ def test_a_node_that_comes_late_gets_the_net_from_one_that_has_it(tmp_path: Path
         assert swarm.sent("maker") == before
 
     spreading(tmp_path, 4, test)
+
+
+def test_a_net_that_waits_in_the_chain_holds_no_slot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("p2p.exchange.fetcher.FETCHES_MAX", 1)
+    waiting, released = asyncio.Event(), asyncio.Event()
+
+    async def wait_for_parent(_download: object) -> None:
+        waiting.set()
+        await released.wait()
+
+    async def test(swarm: Swarm) -> None:
+        (path := tmp_path / "weights").write_bytes(b"weights")
+        swarm.holders["maker"].catalogue.serve_unlisted(sha256 := hashlib.sha256(b"weights").hexdigest(), path)
+        net = asyncio.ensure_future(swarm.fetch("node-0"))
+        await waiting.wait()
+        await asyncio.wait_for(swarm.fetchers["node-0"].fetch(sha256, "weights", GAME, ["maker"]), 20)
+        released.set()
+        assert await net == NET
+
+    monkeypatch.setattr("p2p.exchange.spread_download.SpreadDownload.run", wait_for_parent)
+    spreading(tmp_path, 1, test)
