@@ -18,6 +18,7 @@ from typing import Protocol, Self
 
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.own_record import join_of
+from managers.cluster.size import SMALL_MAX
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decision import Decision, Wait
 from managers.deciders.dispatcher import Dispatcher
@@ -59,6 +60,7 @@ from ringrift_core.errors import RingriftError, StorageError
 
 PASS_S = 1.0  # between two passes of a controller while the state does not change
 PASS_LEAST_S = 0.05  # between two passes while it changes often
+WAKE_S_PER_MEMBER = 0.005  # between two early passes in a large cluster, where each pass visits all members and jobs
 TOGETHER_MAX = 128  # commands of a decision that the leader proposes at the same time
 REST_S = 5.0  # between checks of the disk while the node is idle; also how long it must be idle
 MEASURE_S = 4.0  # between two measurements of the machine: one for each heartbeat
@@ -453,7 +455,9 @@ class Pipeline:
         self.journal.advance(after.seq)
         self.node.events.publish_transitions(before, after, result)
         only_counts = [it.what for it in result.transitions] == [TransitionKind.DATA_COUNTED]
-        if result.accepted and not only_counts:  # counts come all the time, and can wait for the next pass
+        if not result.accepted or only_counts:  # counts come all the time, and can wait for the next pass
+            return
+        if len(after.members) <= SMALL_MAX or self._is_due("wake", WAKE_S_PER_MEMBER * len(after.members)):
             self.wake_controllers()
 
     def _on_snapshot(self, _version: int, before: ClusterState, after: ClusterState) -> None:

@@ -34,8 +34,8 @@ BOTTLENECKS = {  # what the time was lost to, and the remedy
     ),
     Waste.UNCOUNTED: (
         "games that were played but not counted",
-        "Games count once another machine has a copy: check `ringrift-p2p nodes` for unreachable machines and full "
-        "disks, and that jobs.trained_by includes rented machines.",
+        "Run `ringrift-p2p nodes` to check for full disks and outdated nodes. If jobs.trained_by excludes rented "
+        "machines, your own must verify every game: change it, or rent fewer.",
     ),
     Waste.RETRACTED: (
         "machines whose games were retracted",

@@ -2,10 +2,13 @@
 
 GET  /cluster/watch?since=VERSION&wait=SECONDS&copied=N   log records after a version, or a snapshot (watch_form.py)
 GET  /cluster/watch?since=...&dump=VERSION&offset=N   the next part of a snapshot
+GET  /cluster/watch?...&zlib=1                        either of them, compressed
 POST /cluster/propose?version=N                       takes a command as JSON; gives its result, once applied here
 """
 
+import asyncio
 from collections.abc import Callable
+from functools import lru_cache
 
 from aiohttp import web
 
@@ -14,7 +17,8 @@ from managers.state.commands import Command, encode
 from p2p.api.guard import SENDER, RequestRefused
 from p2p.api.node_facade import NodeFacade
 from p2p.consensus.following import Proposed
-from p2p.consensus.watch import WatchFeed, WatchRequest
+from p2p.consensus.watch import FRAMES_MAX, WatchFeed, WatchRequest
+from p2p.consensus.watch_form import compress
 from p2p.membership.voter_view import VoterView
 from p2p.net.command_rights import refusal_of
 from p2p.net.errors import RequestError, body_of
@@ -24,6 +28,7 @@ WAIT_MAX_S = 30.0  # of a long poll
 BEHIND_S = 5.0  # until this voter has the state version on which a command is based
 PROPOSE_S = 8.0  # less than a proposing node waits for one voter
 NUMBER_MAX = (1 << 62) - 1
+INLINE_BYTES_MAX = 64 << 10  # of a response that is compressed on the event loop, in about a millisecond
 OCTETS = "application/octet-stream"
 
 
@@ -38,6 +43,7 @@ def cluster_watch_handlers(
 
     `may_count` tells whether a guest may count its own games.
     """
+    compress_once = lru_cache(FRAMES_MAX)(compress)  # many followers get the same response
 
     async def watch(request: web.Request) -> web.Response:
         _must_vote(voters)
@@ -49,7 +55,11 @@ def cluster_watch_handlers(
             min(WAIT_MAX_S, float(number_of(request, "wait"))),
             None if dump < 0 else (dump, number_of(request, "offset")),
         )
-        return web.Response(body=await feed.answer(wanted), content_type=OCTETS)
+        wants_zlib, content = number_of(request, "zlib"), await feed.answer(wanted)
+        if wants_zlib:
+            is_small = len(content) <= INLINE_BYTES_MAX
+            content = compress_once(content) if is_small else await asyncio.to_thread(compress_once, content)
+        return web.Response(body=content, content_type=OCTETS)
 
     async def propose(request: web.Request) -> web.Response:
         _must_vote(voters)

@@ -164,6 +164,7 @@ WATCH = (
     Query("dump", "version of a snapshot that the caller has partly downloaded", number=True),
     Query("offset", "number of bytes of that snapshot that the caller already has", number=True),
     Query("copied", "version of the copy of the state on the caller's disk; 0: none", number=True),
+    Query("zlib", "1: the caller can read compressed responses", number=True),
 )
 FROM = (Query("from", "the calling node's address as it appears in the peer lists"),)
 GOSSIP = (Query("key", "the caller's new X25519 key, in base64url"),)

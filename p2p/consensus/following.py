@@ -333,6 +333,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         return True
 
     async def _answer(self, voter: str, path: str, timeout_s: float) -> Records | DumpPiece:
+        path += "&zlib=1"  # voters of earlier releases ignore it
         return decode(await self._calls.ask(voter, "GET", path, timeout_s=timeout_s, bytes_max=WHOLE_BYTES_MAX))
 
     def _note_failure(self, voter: str, why: str) -> None:

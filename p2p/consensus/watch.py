@@ -45,7 +45,7 @@ class FeedSettings:
 
     records_max: int = 8192
     bytes_max: int = 16 << 20
-    waiters_max: int = 1000
+    waiters_max: int = 2000  # a lone voter has all followers, and some have a request left on a lost connection
     answer_bytes_max: int = 1 << 20  # takes 8 s at 1 Mbit/s; a starting follower waits 15 s for it
 
 

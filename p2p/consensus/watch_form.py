@@ -1,9 +1,11 @@
 """The answers of a voter to nodes that follow its state, as msgpack: records, or a part of a snapshot. Pure.
 
 An answer is a list: 1, the version of the first record, the records; or 2, the version of the snapshot, its total size
-in bytes, the offset of this part, the part. Invalid or too large data raises ValueError.
+in bytes, the offset of this part, the part; or 3 and one of these compressed with zlib, for followers that ask for
+that. Invalid or too large data raises ValueError.
 """
 
+import zlib
 from dataclasses import dataclass
 
 import msgpack
@@ -16,7 +18,7 @@ WHOLE_BYTES_MAX = ANSWER_BYTES_MAX + SPARE_BYTES  # longest answer that a follow
 DUMP_BYTES_MAX = SNAPSHOT_BYTES_MAX
 RECORDS_MAX = 100_000  # in an answer: the smallest record has some bytes
 VERSION_MAX = (1 << 62) - 1
-RECORDS, DUMP = 1, 2
+RECORDS, DUMP, COMPRESSED = 1, 2, 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,11 +46,20 @@ def encode(answer: Records | DumpPiece) -> bytes:
     return bytes(msgpack.packb([DUMP, answer.version, answer.total, answer.offset, answer.content]))
 
 
+def compress(content: bytes) -> bytes:
+    """An encoded response in its compressed form, unless that is longer."""
+    return min(content, bytes(msgpack.packb([COMPRESSED, zlib.compress(content)])), key=len)
+
+
 def decode(content: bytes) -> Records | DumpPiece:
     """Decode an answer."""
     if len(content) > WHOLE_BYTES_MAX:
         raise ValueError("the voter's response exceeds the size limit")
-    match msgpack.unpackb(content, strict_map_key=True):
+    fields = msgpack.unpackb(content, strict_map_key=True)
+    match fields:
+        case [3, bytes() as compressed]:
+            fields = msgpack.unpackb(_decompress(compressed), strict_map_key=True)
+    match fields:
         case [1, first, list() as bodies] if len(bodies) <= RECORDS_MAX:
             return Records(_number(first), tuple(_octets(body, RECORD_BYTES_MAX) for body in bodies))
         case [2, version, total, offset, piece]:
@@ -58,6 +69,17 @@ def decode(content: bytes) -> Records | DumpPiece:
             return found
         case _:
             raise ValueError("invalid response: it contains neither log records nor a snapshot")
+
+
+def _decompress(compressed: bytes) -> bytes:
+    stream = zlib.decompressobj()
+    try:
+        content = stream.decompress(compressed, WHOLE_BYTES_MAX)
+    except zlib.error as error:
+        raise ValueError(f"invalid response: it cannot be decompressed ({error})") from error
+    if not stream.eof:
+        raise ValueError("invalid response: its compressed content is incomplete or too large")
+    return content
 
 
 def _number(value: object) -> int:

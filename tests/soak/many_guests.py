@@ -48,7 +48,7 @@ SETTINGS = {
     "node.node_id": "owner", "games": f"[{GAME}]", "node.disable_local_tasks": "true", "jobs.trained_by": "invited",
     "selfplay.bootstrap_games": "9000000", "training.trigger_threshold_games": "9000000",
 }  # fmt: skip
-LEASE_S, JOB_S, SHARD_S, SETTLE_S = 30.0, 2400.0, 60.0, 20.0
+LEASE_S, JOB_S, SHARD_S, SETTLE_S = 30.0, 2400.0, 60.0, 40.0
 PACKET_BYTES, PAYLOAD_BYTES = 52, 1448
 GB = 1 << 30
 RESOURCES = NodeResources(

@@ -1,10 +1,12 @@
 """Watching and proposing over HTTP, through the real guard, with signed calls."""
 
 import asyncio
+import zlib
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
+import msgpack
 import pytest
 
 from managers.log.local_consensus import LocalConsensus
@@ -15,6 +17,7 @@ from managers.state.machine import StateMachine
 from p2p.api.cluster_watch_api import cluster_watch_handlers
 from p2p.consensus.following import FollowingConsensus, FollowTiming
 from p2p.consensus.watch import WatchFeed
+from p2p.consensus.watch_form import COMPRESSED, DUMP, decode
 from p2p.net.node_calls import CallRefused, NodeCalls
 from tests.mesh_nodes import WALL, Mesh
 
@@ -115,3 +118,23 @@ def test_a_voter_whose_clock_missed_a_sleep_accepts_a_command_with_the_time_of_i
             assert "w" not in consensus.state.members
 
     asyncio.run(body())
+
+
+def test_only_followers_that_ask_for_it_get_compressed_responses():
+    async def body() -> list[bytes]:
+        async with voter() as (_, calls):
+            paths = ("/cluster/watch", "/cluster/watch?zlib=1")
+            return [await calls.ask("v", "GET", path, timeout_s=SOON_S, bytes_max=1 << 20) for path in paths]
+
+    plain, compressed = asyncio.run(body())
+    assert (msgpack.unpackb(plain)[0], msgpack.unpackb(compressed)[0]) == (DUMP, COMPRESSED)
+    assert decode(compressed) == decode(plain)
+
+
+def test_a_compressed_response_that_is_damaged_nested_or_too_large_is_refused():
+    sound = zlib.compress(msgpack.packb([1, 1, []]))
+    nested, large = msgpack.packb([COMPRESSED, sound]), msgpack.packb([1, 1, [bytes(1000)] * 9000])
+    assert decode(nested).first == 1
+    for content in (b"junk", sound[:-2], zlib.compress(nested), zlib.compress(large)):
+        with pytest.raises(ValueError, match="invalid response"):
+            decode(msgpack.packb([COMPRESSED, content]))
