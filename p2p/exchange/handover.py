@@ -18,7 +18,7 @@ from managers.runtime.every import periodic
 from managers.state.members import is_guest
 from p2p.exchange.audits.guest_handover import GuestHandover
 from p2p.exchange.download import FetchError
-from p2p.exchange.net_retention import unneeded_nets
+from p2p.exchange.net_eviction import unneeded_nets
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import LivingNodes, nodes_of, wanted_here
 from ringrift_core.errors import StorageError

@@ -1,25 +1,31 @@
-"""NET_RETENTION: deletes nets that are no longer needed, so that a node can train for months.
+"""NET_RETENTION: deletes nets and saved training states that are no longer needed, so that a node can train for months.
 
 Every training makes a net, and every node that plays with it fetches it. What became of it stays in the state.
+net_eviction.py chooses the nets.
 """
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
+from managers.deciders.net_traffic import is_rented
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic
-from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner, NetStatus
-from managers.state.tasks import nets_of
-from p2p.exchange.retention import GB, lacking_bytes
+from p2p.exchange.net_eviction import choose_evicted_champions, choose_evicted_nets
+from p2p.exchange.partial_file import SUFFIX
+from p2p.exchange.retention import GB, SPARE_GB, lacking_bytes
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, Stage
+from ringrift_core.training.run_folder import CANDIDATE, STATE
 
-LOOK_S = 600.0
-NEWEST = 20  # nets of a configuration that stay, whatever became of them
-AWAITED = {NetStatus.CANDIDATE, NetStatus.PASSED}
+POLL_S = 60.0
+PASS_S = 600.0
+ENDED_RUNS_BYTES = 500_000_000  # of weights in the folders of ended trainings; one huge run leaves 1 GB
+LAST_RESORT_GB = 1.0  # above `node.disk_floor_gb`; by then old games and all other nets are deleted
+CHAMPIONS_GB_MIN = 10.0  # of former champions that stay even then
+STALLED_S = 600.0  # without a new chunk, after which a download may be deleted
 
 logger = logging.getLogger(__name__)
 
@@ -31,39 +37,63 @@ class NetRetention:
         self._node = node
         self._registry = ModelRegistry(node.folder.models)
         delete = partial(asyncio.to_thread, self.delete_unneeded)
-        self.service = periodic("NET_RETENTION", LOOK_S, delete, timeout_s=LOOK_S)
+        self.service = periodic("NET_RETENTION", POLL_S, delete, timeout_s=PASS_S)
 
     def delete_unneeded(self) -> int:
-        """Delete the oldest nets beyond the quota, all of them if the disk is nearly full; return how many."""
-        state = self._node.state
-        unneeded = unneeded_nets(state)
-        versions = (it for game in state.learners for it in self._registry.versions(ConfigKey.parse(game)))
-        old = (it for it in versions if it.sha256 in unneeded and it.stage is not Stage.PRODUCTION)
-        found = sorted(old, key=lambda it: it.registered_at)
-        left, deleted = sum(it.size_bytes for it in found), 0
-        quota = 0 if lacking_bytes(self._node) > 0 else int(self._node.settings.exchange.nets_gb * GB)
-        for version in found:
-            if left <= quota:
-                break
-            left -= version.size_bytes
-            deleted += self._registry.remove(version.sha256)
-        if deleted:
+        """Delete the oldest nets beyond the quota, and more if the disk is nearly full; return how many."""
+        node = self._node
+        self._trim_ended_runs()
+        if lacking_bytes(node) > 0:
+            self._delete_stalled_downloads()
+        held, quota = self._list_nets(), int(node.settings.exchange.nets_gb * GB)
+        chosen = choose_evicted_nets(node.state, node.name, held, quota, lacking_bytes(node))
+        if deleted := sum(map(self._registry.remove, chosen)):
             logger.info("NET_RETENTION: deleted %d old nets that are no longer needed", deleted)
+        if (shortage := lacking_bytes(node) - int((SPARE_GB - LAST_RESORT_GB) * GB)) > 0:
+            deleted += self._delete_rivals() if is_rented(node.name) else self._delete_champions(quota, shortage)
         return deleted
 
+    def _list_nets(self) -> dict[str, int]:
+        """The sizes of the nets that the registry can delete, oldest first."""
+        versions = (net for game in self._node.state.learners for net in self._registry.versions(ConfigKey.parse(game)))
+        ordered = sorted(versions, key=lambda net: net.registered_at)
+        return {net.sha256: net.size_bytes for net in ordered if net.stage is not Stage.PRODUCTION}
 
-def unneeded_nets(state: ClusterState) -> frozenset[str]:
-    """Return the nets that neither play, wait for a verdict, were champion, nor belong to a job. Pure.
+    def _delete_champions(self, quota_bytes: int, shortage_bytes: int) -> int:
+        kept_bytes, anchors = max(quota_bytes, int(CHAMPIONS_GB_MIN * GB)), self._node.settings.evaluation.anchors_max
+        chosen = choose_evicted_champions(self._node.state, self._list_nets(), kept_bytes, shortage_bytes, anchors)
+        for sha256 in chosen:
+            logger.warning("NET_RETENTION: the disk is nearly full; deleting the former champion %s", sha256[:16])
+        return sum(map(self._registry.remove, chosen))
 
-    Nets that the state does not know are none of them: a person may have put them there.
-    """
-    named = {sha256 for job in state.jobs.active.values() for sha256 in nets_of(job.task)}
-    old = {sha256 for learner in state.learners.values() for sha256 in _decided(learner)}
-    return frozenset(old - named)
+    def _delete_rivals(self) -> int:
+        """Delete the larger nets that lost a contest here; the next contest enlarges the current net again."""
+        idle = self._node.state.learners.keys() - {job.game for job in self._node.jobs.trainings}
+        paths = [path for path in map(self._node.folder.rival, idle) if path.exists()]
+        for path in paths:
+            logger.warning("NET_RETENTION: the disk is nearly full; deleting %s", path)
+            path.unlink(missing_ok=True)
+        return len(paths)
+
+    def _trim_ended_runs(self) -> None:
+        """Delete the weights of all but the latest ended trainings; their losses and settings stay."""
+        folder, finished = self._node.folder, self._node.state.jobs.finished
+        runs = (folder.run(path.name) for path in folder.jobs.glob("*") if path.name in finished)
+        with suppress(FileNotFoundError):  # the job manager is removing a folder; the next pass continues
+            files = [path for run in runs for name in (STATE, CANDIDATE) for path in run.rglob(name)]
+            left_bytes = ENDED_RUNS_BYTES
+            for path in sorted(files, key=_modified_at, reverse=True):
+                left_bytes -= path.stat().st_size
+                if left_bytes < 0:
+                    path.unlink()
+
+    def _delete_stalled_downloads(self) -> None:
+        for folder in (self._node.folder.incoming, self._node.folder.incoming_nets):
+            for path in folder.glob(f"*{SUFFIX}"):
+                with suppress(FileNotFoundError):  # it has just been completed
+                    if self._node.clock() - _modified_at(path) > STALLED_S:
+                        path.unlink()
 
 
-def _decided(learner: Learner) -> Iterator[str]:
-    needed = {learner.current, learner.player, *(reign.sha256 for reign in learner.reigns)}
-    for net in list(learner.nets.values())[:-NEWEST]:
-        if net.status not in AWAITED and net.sha256 not in needed:
-            yield net.sha256
+def _modified_at(path: Path) -> float:
+    return path.stat().st_mtime

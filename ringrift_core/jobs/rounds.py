@@ -16,11 +16,10 @@ from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ranks import of_first_rank
 from ringrift_core.storage import make_folder, read_bounded
 from ringrift_core.training.rank import Rank
-from ringrift_core.training.round_files import CLOSED, CLOSED_BYTES_MAX, START, ClosedRound, RoundHead
+from ringrift_core.training.round_files import CLOSED, CLOSED_BYTES_MAX, ROUNDS, START, ClosedRound, RoundHead
 from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
 from ringrift_core.training.trainer import Trainer
 
-ROUNDS = 16  # of a run; each costs two transfers of the weights for each helper
 STEPS_LEAST = 12  # of a round; with five, the loss rises instead of falling
 TIMED_STEPS = 10  # before the run reports its pace
 PATIENCE = 1.5  # a helper may take this many times as long as this machine

@@ -16,6 +16,7 @@ PLANES = 58  # of a cell, as features.py defines them
 GLOBALS = 65  # features of the whole position
 TAPS = 9  # of a convolution
 WEIGHT_BYTES = 4  # in a checkpoint
+ROUNDED_WEIGHTS_MIN = 1_000_000  # training publishes nets from `small` up rounded to bfloat16
 
 
 @dataclass(frozen=True, slots=True)

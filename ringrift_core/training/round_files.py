@@ -10,6 +10,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from ringrift_core.errors import StorageError
 
+ROUNDS = 16  # of a run; each costs two transfers of the weights for each helper
 START = "start.weights"  # from which all machines begin a round
 CHANGE = "change.weights"  # that a helper has made to them
 CLOSED = "closed.json"  # ends a round, and asks for the next one

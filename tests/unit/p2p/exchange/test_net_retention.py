@@ -14,8 +14,9 @@ from config.sections import ExchangeSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Enqueue
 from managers.state.tasks import SelfplayTask
-from p2p.exchange import net_retention
-from p2p.exchange.net_retention import NetRetention, unneeded_nets
+from p2p.exchange import net_eviction
+from p2p.exchange.net_eviction import unneeded_nets
+from p2p.exchange.net_retention import NetRetention
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
 from tests.commanded import GAME, Commanded, alone, digest
@@ -28,7 +29,7 @@ MB = 1_000_000
 @pytest.fixture
 def loop(monkeypatch: pytest.MonkeyPatch) -> Commanded:
     """Nets 1 to 8: 2 was champion, 4 is, 7 and 8 are the newest."""
-    monkeypatch.setattr(net_retention, "NEWEST", 2)
+    monkeypatch.setattr(net_eviction, "NEWEST", 2)
     loop = alone()
     for number in range(1, 9):
         if number in {2, 4}:

@@ -1,0 +1,17 @@
+"""How much of the leader's time the verification of gauntlets may take. Pure."""
+
+from managers.files.token_bucket import TokenBucket
+
+DUTY = 0.35  # of one core, on average
+BURST_S = 300.0
+SEARCH_S_MIN, SEARCH_S_MAX = 45.0, 120.0
+
+
+def search_limit_s(games: int) -> float:
+    """The time for recomputing the decisions of one gauntlet, in a cluster with this many configurations."""
+    return max(SEARCH_S_MIN, SEARCH_S_MAX / max(1, games))
+
+
+def new_budget() -> TokenBucket:
+    """Seconds of verification: one may start while the level is above zero, and is charged when it ends."""
+    return TokenBucket(DUTY, BURST_S)

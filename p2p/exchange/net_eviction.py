@@ -1,0 +1,93 @@
+"""Chooses which nets a node deletes. Pure.
+
+An own node is an archive with a quota. A rented machine is a cache: the leader holds the champions and current nets.
+Nets that the state does not know are never chosen, because a person may have put them there.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from managers.deciders.net_traffic import is_rented
+from managers.deciders.promotion_controller import passed_nets
+from managers.deciders.trust import maker_of
+from managers.state.cluster_state import ClusterState
+from managers.state.learners import Learner, NetStatus
+from managers.state.tasks import nets_of
+
+NEWEST = 20  # nets of a configuration that stay on an own node, whatever became of them
+NEWEST_MIN = 2  # where more would exceed NEWEST_BYTES
+NEWEST_BYTES = 2_000_000_000  # for all configurations together
+RENTED_CACHE_BYTES = 2_000_000_000  # of nets that a rented machine does not need now
+ANCHORS = 2  # former champions that gauntlets and canaries use by default
+
+
+def choose_evicted_nets(
+    state: ClusterState, node: str, held: Mapping[str, int], quota_bytes: int, shortage_bytes: int
+) -> list[str]:
+    """The nets that a node deletes; `held` has the sizes of its nets, oldest first.
+
+    `quota_bytes` is `exchange.nets_gb`; `shortage_bytes` is positive when the disk is nearly full.
+    """
+    if not is_rented(node):
+        unneeded = unneeded_nets(state)
+        spare = [net for net in held if net in unneeded]
+        return spare if shortage_bytes > 0 else _take(spare, held, sum(held[net] for net in spare) - quota_bytes)
+    pinned = set(_pinned_on_rented(state, node))
+    useful = {net for learner in state.learners.values() for net in _in_use(learner)}
+    spare = [net for net in held if net not in pinned and any(net in game.nets for game in state.learners.values())]
+    excess_bytes = sum(held[net] for net in spare) - min(quota_bytes, RENTED_CACHE_BYTES)
+    return _take(sorted(spare, key=lambda net: net in useful), held, max(excess_bytes, shortage_bytes))
+
+
+def choose_evicted_champions(
+    state: ClusterState, held: Mapping[str, int], quota_bytes: int, shortage_bytes: int, anchors: int = ANCHORS
+) -> list[str]:
+    """The oldest former champions to delete before a full disk stops the node; `quota_bytes` of them always stay."""
+    learners = state.learners.values()
+    former = {reign.sha256 for learner in learners for reign in learner.reigns} - _named_by_jobs(state)
+    former.difference_update(*(_in_use(learner, max(ANCHORS, anchors)) for learner in learners))
+    kept = set(_take((net for net in reversed(list(held)) if net in former), held, quota_bytes))
+    return _take((net for net in held if net in former and net not in kept), held, shortage_bytes)
+
+
+def unneeded_nets(state: ClusterState) -> frozenset[str]:
+    """The nets that are not new and neither play, may be promoted, were champion, nor belong to a job."""
+    old = set[str]()
+    for learner in state.learners.values():
+        nets = list(learner.nets.values())
+        fitting = NEWEST_BYTES // len(state.learners) // max([1, *(net.size_bytes for net in nets[-NEWEST:])])
+        needed = {*_in_use(learner), *(reign.sha256 for reign in learner.reigns)}
+        old |= {net.sha256 for net in nets[: -min(NEWEST, max(NEWEST_MIN, fitting))]} - needed
+    return frozenset(old - _named_by_jobs(state))
+
+
+def _pinned_on_rented(state: ClusterState, node: str) -> Iterator[str | None]:
+    """The nets of a node's jobs, and those that it has trained and the leader may not have yet."""
+    for job in state.jobs.on(node):
+        yield from (*nets_of(job.task), state.learner(job.game).player)
+    for game, learner in state.learners.items():
+        yield from (net for net in _pending(learner) if net and maker_of(state, game, net) == node)
+
+
+def _pending(learner: Learner) -> Iterator[str | None]:
+    yield learner.current
+    yield from (net.sha256 for net in learner.nets.values() if net.status is NetStatus.CANDIDATE)
+    yield from (net.sha256 for net in passed_nets(learner))
+
+
+def _in_use(learner: Learner, anchors: int = ANCHORS) -> set[str | None]:
+    return {*_pending(learner), learner.champion, *learner.anchors(anchors)}
+
+
+def _named_by_jobs(state: ClusterState) -> set[str]:
+    return {sha256 for job in state.jobs.active.values() for sha256 in nets_of(job.task)}
+
+
+def _take(nets: Iterable[str], sizes: Mapping[str, int], wanted_bytes: int) -> list[str]:
+    """The first nets that add up to `wanted_bytes`."""
+    taken = []
+    for net in nets:
+        if wanted_bytes <= 0:
+            break
+        taken.append(net)
+        wanted_bytes -= sizes[net]
+    return taken
