@@ -10,8 +10,10 @@ from p2p.api.guard import Gate
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import ADMIN_VARIABLE, Credentials, load_credentials
 from p2p.net.envelope import Verifier
+from p2p.net.key_pins import serve_node_key
 from p2p.net.origin import public_origin
 from p2p.net.peer import normalized_address
+from p2p.net.pin_file import load_pins
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.sessions import Sessions
 from p2p.net.tls import client_context, is_loopback, server_context, warning_for
@@ -74,6 +76,10 @@ def access_of(node: NodeSettings, environment: Mapping[str, str]) -> Access:
     tls = trust = None
     if node.tls_cert is not None and node.tls_key is not None:
         tls, trust = server_context(node.tls_cert, node.tls_key), client_context(node.tls_cert)
+    elif load_pins(node.data_dir) is not None:
+        trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts no CA, so only pins verify other nodes
+    if trust is not None:
+        tls = serve_node_key(node.data_dir, tls)
     warning = warning_for(node.host, tls=tls is not None, token=credentials.admin is not None)
     return Access(credentials, tls, names_of(node), warning, trust, node.public_url)
 

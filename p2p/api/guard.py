@@ -22,6 +22,7 @@ from p2p.net.credentials import ADMIN_VARIABLE, Credentials, Grant, bearer_of
 from p2p.net.envelope import HEADER, Call, Verifier
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_body import check_json, read_body
+from p2p.net.lanes import classify_request
 from p2p.net.local_proxies import LocalProxies
 from p2p.net.node_errors import NO_PATH
 from p2p.net.origin import LOOPBACK_NAMES, SOCKET_NAMES, HostHeader, PageOrigin, host_of, page_of
@@ -140,7 +141,8 @@ async def _admit(gate: Gate, request: web.Request, peer: Peer, host: HostHeader)
     if shown is not None:
         request[GRANT] = shown
     stands = always if shown is None else shown.stands
-    admitted(request.transport, known=principal not in OUTSIDERS, stands=stands, member=request.get(SENDER))
+    lane = classify_request(request.raw_path)
+    admitted(request.transport, known=principal not in OUTSIDERS, stands=stands, member=request.get(SENDER), lane=lane)
 
 
 def _host(gate: Gate, request: web.Request, peer: Peer) -> HostHeader:

@@ -9,6 +9,7 @@ from pydantic import ValidationError
 from managers.cluster.health_check_orchestrator import ProbeError
 from managers.runtime.health import Health
 from p2p.net.http_client import HttpClient
+from p2p.net.key_pins import FindPin, no_pin
 from p2p.net.unreached import what_happened
 
 ANSWER_BYTES_MAX = 64 << 10
@@ -18,10 +19,13 @@ FAILING = 503  # the status of `/health` if a node is failing; the response has 
 class HttpNodeProbe:
     """Opens a new connection for every check."""
 
-    def __init__(self, address_of: Callable[[str], str | None], tls: ssl.SSLContext | None = None) -> None:
+    def __init__(
+        self, address_of: Callable[[str], str | None], tls: ssl.SSLContext | None = None, find_pin: FindPin = no_pin
+    ) -> None:
         """`address_of` gives HOST:PORT of a node, None where none is known; `tls`: nodes are asked over https."""
         self._address_of = address_of
         self._tls = tls
+        self._find_pin = find_pin
 
     async def health(self, node: str, timeout_s: float) -> Health:
         """The health that a node reports; ProbeError if it cannot be reached or gives no valid response in time."""
@@ -32,7 +36,9 @@ class HttpNodeProbe:
         limits = aiohttp.ClientTimeout(total=timeout_s)
         try:
             async with HttpClient(self._tls) as http:
-                answer = await http.ask("GET", address, "/health", limits=limits, bytes_max=ANSWER_BYTES_MAX)
+                answer = await http.ask(
+                    "GET", address, "/health", limits=limits, bytes_max=ANSWER_BYTES_MAX, pin=self._find_pin(node)
+                )
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise ProbeError(f"{url} {what_happened(error, timeout_s)}") from error
         if answer.status not in {200, FAILING}:

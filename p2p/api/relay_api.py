@@ -13,6 +13,7 @@ from aiohttp import web
 from p2p.api.guard import SENDER
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers
+from p2p.net.lanes import Lane
 from p2p.net.relay import Relay, detached
 
 SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
@@ -30,13 +31,14 @@ def relay_handlers(relay: Relay) -> Handlers:
     async def connect(request: web.Request) -> web.Response:
         _check(request)
         node = request.match_info["node"]
-        parked = await relay.take(node)
+        lane = Lane.CONTROL if request.query.get("lane") == Lane.CONTROL else Lane.FILE
+        parked = await relay.take(node, lane)
         try:
             caller = _taken_over(request)
         except ConnectionError:
             parked.close()
             raise
-        relay.connect(node, parked, caller)
+        relay.connect(node, parked, caller, lane)
         return web.Response(status=101)
 
     return {"GET /cluster/relay": park, "GET /cluster/relay/{node}": connect}

@@ -167,6 +167,7 @@ WATCH = (
     Query("zlib", "1: the caller can read compressed responses", number=True),
 )
 FROM = (Query("from", "the calling node's address as it appears in the peer lists"),)
+LANE = (Query("lane", "`control` or `file` (default): whose limits apply"),)
 GOSSIP = (Query("key", "the caller's new X25519 key, in base64url"),)
 GAMES = (
     Query("game", "a configuration"),
@@ -377,7 +378,7 @@ ROUTES = (
     Route("GET", "/cluster/relay", NODES, "keep this connection open (`Upgrade: tcp`) so that calls can "
     "be relayed to the node that opened it", None, status=101),
     Route("GET", "/cluster/relay/{node}", NODES, "relay this connection to a node that cannot be reached directly "
-        "(`Upgrade: tcp`)", None, status=101),
+        "(`Upgrade: tcp`)", None, status=101, queries=LANE),
     Route("POST", "/cluster/propose", NODES, "append a command from a non-voting node to the log", Proposed,
           Command, queries=BEHIND, body_bytes_max=COMMAND_BYTES_MAX),
     *GAME_ROUTES,

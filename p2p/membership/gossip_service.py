@@ -24,6 +24,7 @@ from managers.cluster.size import is_large
 from managers.jobs.job_manager import NodeIdentity
 from managers.runtime.every import every
 from managers.runtime.service import Beat
+from managers.runtime.steady_clock import boot_time
 from managers.state.cluster_state import ClusterState
 from managers.state.members import Member, nodes_in
 from managers.state.ports import StateSource
@@ -316,8 +317,3 @@ def observation(status: Status, record: Record) -> Observation:
         files=(about.manifest + about.champions).hex() if about.manifest else "",
         champions=about.champions,
     )
-
-
-def boot_time() -> float:
-    """Monotonic seconds that keep counting while the machine sleeps, where the system has such a clock."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()

@@ -7,7 +7,7 @@ sessions are counted in milliseconds, so the first one of the guest is higher.
 """
 
 import secrets
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Annotated
 
@@ -17,12 +17,13 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.members import INVITED, is_invitation, is_invited
-from managers.state.record import ClusterId, Name, StateRecord, Text, Time
+from managers.state.record import ClusterId, Name, PublicKey, StateRecord, Text, Time
 from p2p.membership.adoption import FACT
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact, NodeName
 from p2p.membership.kept import CONTACTS
 from p2p.membership.resting import FOLLOWS_FACT, GUEST_FACT, NAME_FACT, keep_facts
 from p2p.net.node_key import FOLDER, KEY_BYTES, NAME, NodeKey, decode_base64url, encode_base64url, encode_key
+from p2p.net.pin_file import save_pins
 from p2p.net.private_file import make_private_folder, write_new_private
 from p2p.net.view_token import HEAD as VIEW_HEAD
 from p2p.net.view_token import is_view_token
@@ -65,21 +66,35 @@ class Invitation(StateRecord):
     node: NodeName
     key: Annotated[str, Field(max_length=43)]
     contacts: Annotated[tuple[Contact, ...], Field(max_length=CONTACTS_MAX)]
+    pins: Mapping[NodeName, PublicKey] | None = None  # of the contacts, for TLS; left out of tokens without them
 
 
-def invite(state: ClusterState, contacts: Iterable[Contact], until: float, *, rented: bool = False) -> tuple[Join, str]:
+def collect_pins(state: ClusterState, contacts: Iterable[Contact]) -> dict[str, str]:
+    """The public keys of contacts, by node."""
+    return {contact.node: state.members[contact.node].public_key for contact in contacts}
+
+
+def invite(
+    state: ClusterState, contacts: Iterable[Contact], until: float, *, rented: bool = False, tls: bool = False
+) -> tuple[Join, str]:
     """Make a token that can be used until a time (unix seconds); the command that adds its member, and its text.
 
-    The name shows whether it is for a machine that the cluster rents.
+    The name shows whether it is for a machine that the cluster rents. With `tls` the token pins the keys of the
+    contacts, and its node uses TLS without a configured certificate.
     """
+    contacts = tuple(contacts)
     private, name = secrets.token_bytes(KEY_BYTES), INVITED + secrets.token_hex(NAME_BYTES - 1)
     while rented and is_invited(name):
         name = f"guest.{secrets.token_hex(NAME_BYTES)}"
     content = Invitation(
-        cluster_id=state.cluster_id or "", node=name, key=encode_base64url(private), contacts=tuple(contacts)
+        cluster_id=state.cluster_id or "",
+        node=name,
+        key=encode_base64url(private),
+        contacts=contacts,
+        pins=collect_pins(state, contacts) if tls else None,
     )
     record = Join(node=name, session=int(until), cores=0, public_key=NodeKey(private).text, spot=True)
-    return record, HEAD + encode_base64url(content.model_dump_json().encode())
+    return record, HEAD + encode_base64url(content.model_dump_json(exclude_none=True).encode())
 
 
 def invitations(state: ClusterState) -> TokensAnswer:
@@ -108,6 +123,8 @@ def accept(root: Path, token: str) -> str:
     prepare_folder(root)
     make_private_folder(root / FOLDER)
     write_new_private(root / FOLDER / NAME, key)
+    if found.pins is not None:
+        save_pins(root, found.pins)
     keep_facts(
         folder,
         {

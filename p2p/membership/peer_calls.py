@@ -17,6 +17,7 @@ from p2p.membership.bootstrap import Adoption, Card
 from p2p.membership.reach import Proof, ProofForm, Reached, ReachForm
 from p2p.net.credentials import CLUSTER_VARIABLE, Token
 from p2p.net.http_client import HttpClient
+from p2p.net.key_pins import FindPin, KeyPin, no_pin
 from p2p.net.node_errors import fault_in
 from p2p.net.unreached import code_of, what_happened
 from ringrift_core.errors import RingriftError
@@ -74,12 +75,20 @@ class PeerCalls:
         """Ask a peer at which addresses it reaches this node."""
         return await self._ask("POST", address, "/cluster/reach", form, Reached, ANSWER_S)
 
-    async def prove(self, address: str, form: ProofForm) -> Proof:
+    async def prove(self, address: str, form: ProofForm, pin: KeyPin | None = None) -> Proof:
         """Ask the node at an address to sign a nonce, which proves its key."""
-        return await self._ask("POST", address, "/cluster/proof", form, Proof, self._prove_s)
+        return await self._ask("POST", address, "/cluster/proof", form, Proof, self._prove_s, pin=pin)
 
     async def _ask(
-        self, method: str, address: str, path: str, body: BaseModel | None, form: type[Form], limit_s: float
+        self,
+        method: str,
+        address: str,
+        path: str,
+        body: BaseModel | None,
+        form: type[Form],
+        limit_s: float,
+        *,
+        pin: KeyPin | None = None,
     ) -> Form:
         content = b"" if body is None else body.model_dump_json().encode()
         try:
@@ -91,6 +100,7 @@ class PeerCalls:
                 limits=aiohttp.ClientTimeout(total=limit_s, sock_connect=CONNECT_S),
                 bytes_max=ANSWER_BYTES_MAX,
                 headers={} if self._token is None else {"Authorization": f"Bearer {self._token.reveal()}"},
+                pin=pin,
             )
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise PeerError(f"{address} {what_happened(error, limit_s)}", code_of(error)) from error
@@ -119,11 +129,13 @@ class PeerCalls:
 class ProofCalls:
     """Asks for proofs at addresses that may belong to strangers: without a token, each over a new connection."""
 
-    def __init__(self, tls: ssl.SSLContext | None = None, prove_s: float = PROVE_S) -> None:
+    def __init__(self, tls: ssl.SSLContext | None = None, prove_s: float = PROVE_S, find_pin: FindPin = no_pin) -> None:
+        """`find_pin` takes a public key."""
+        self._find_pin = find_pin
         self._tls = tls
         self._prove_s = prove_s
 
-    async def prove(self, address: str, form: ProofForm) -> Proof:
+    async def prove(self, address: str, form: ProofForm, public_key: str = "") -> Proof:
         """Ask the node at an address to sign a nonce; PeerError without a valid answer."""
         async with PeerCalls(None, self._tls, self._prove_s) as calls:
-            return await calls.prove(address, form)
+            return await calls.prove(address, form, self._find_pin(public_key))

@@ -63,8 +63,8 @@ class Proof(StateRecord):
 class Dialling(Protocol):
     """Calls by address without a credential (peer_calls.py)."""
 
-    async def prove(self, address: str, form: ProofForm) -> Proof:
-        """Ask the node at an address to sign a nonce; PeerError without a valid answer."""
+    async def prove(self, address: str, form: ProofForm, public_key: str = "") -> Proof:
+        """Ask the node at an address, which should have this key, to sign a nonce; PeerError without a valid answer."""
 
 
 def proof_of(key: NodeKey, form: ProofForm) -> Proof:
@@ -119,7 +119,7 @@ async def answering(
     async def answers(address: str) -> bool:
         form = ProofForm(nonce=first_digits + secrets.token_hex(NONCE_BYTES)[len(first_digits) :])
         try:
-            return proves(public_key, form, await dialling.prove(address, form))
+            return proves(public_key, form, await dialling.prove(address, form, public_key))
         except RingriftError:
             return False
 
@@ -132,7 +132,7 @@ async def is_at(dialling: Dialling, member: Member, address: str) -> bool:
     """Whether a member answers at an address with its key, or a node of 0.1.0, which signs no nonces."""
     form = ProofForm(nonce=secrets.token_hex(NONCE_BYTES))
     try:
-        return proves(member.public_key, form, await dialling.prove(address, form))
+        return proves(member.public_key, form, await dialling.prove(address, form, member.public_key))
     except RingriftError as error:
         return getattr(error, "code", "") in SIGNS_NOTHING and not is_guest(member.node)
 

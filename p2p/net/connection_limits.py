@@ -33,6 +33,7 @@ from managers.runtime.every import wait_for_beat
 from managers.runtime.task_group import leave_group
 from p2p.net import plain_http
 from p2p.net.connection_places import ConnectionLimits, ConnectionPlaces, Place
+from p2p.net.lanes import Lane
 from p2p.net.peer import plain_address, site_of
 from p2p.net.refusal import Refusal
 from p2p.net.refusal_log import RefusalLog
@@ -168,7 +169,7 @@ class Acceptor:
             watched = WatchedConnection(server(), self._limits, self._refusals)
             watched.place = place
             watched.on_end, watched.on_idle = partial(self._places.leave, place), partial(self._places.rest, place)
-            watched.on_member = lambda member: self._displace(self._places.give_to(member, place))
+            watched.on_member = lambda member, lane: self._displace(self._places.give_to(member, place, lane))
             starting = self._run(self._start(watched, connection, address))
             starting.add_done_callback(lambda _: _close_unstarted(watched, connection))  # also if it never began
             place.end = starting.cancel
@@ -255,7 +256,7 @@ class WatchedConnection(asyncio.BufferedProtocol):
         self.place = Place("")
         self.on_end: Callable[[], None] = lambda: None
         self.on_idle: Callable[[], None] = lambda: None  # a request was answered
-        self.on_member: Callable[[str], None] = lambda _member: None  # a member has signed a request
+        self.on_member: Callable[[str, Lane], None] = lambda _member, _lane: None  # a member has signed a request
         self.sent_s: Callable[[], float] = lambda: 0.0  # when the client last accepted data, in the event loop's time
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -338,7 +339,12 @@ class WatchedConnection(asyncio.BufferedProtocol):
 
 
 def admitted(
-    transport: asyncio.BaseTransport | None, *, known: bool, stands: Callable[[], bool], member: str | None = None
+    transport: asyncio.BaseTransport | None,
+    *,
+    known: bool,
+    stands: Callable[[], bool],
+    member: str | None = None,
+    lane: Lane = Lane.CONTROL,
 ) -> None:
     """Note who has sent the latest request of a connection: a cluster user or an outsider, and for how long.
 
@@ -348,7 +354,7 @@ def admitted(
     if isinstance(connection, WatchedConnection):
         connection.place.known, connection.place.stands = known, stands
         if member is not None:
-            connection.on_member(member)
+            connection.on_member(member, lane)
 
 
 def allow_many_connections() -> None:

@@ -1,7 +1,7 @@
 """ConnectionPlaces: decides which connections of a port keep their place when it is full. Pure.
 
-Every member of the cluster has reserved slots, which nobody else can take. A connection moves there with its first
-signed request. All other connections share the remaining places.
+Every member of the cluster has reserved slots in each lane, which nobody else can take. A connection moves there with
+its first signed request. All other connections share the remaining places.
 
 A new connection always gets a shared place as long as another one is idle. Strangers are evicted first, starting with
 the longest idle. So strangers with many idle connections cannot lock out cluster members, the cluster's users, local
@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import chain
 
+from p2p.net.lanes import Lane
 from p2p.net.principals import always
 
 
@@ -22,7 +23,7 @@ class ConnectionLimits:
 
     total: int = 256  # shared places
     per_site: int = 32  # shared places of an IPv4 address, or of 64 bits of an IPv6 address
-    per_member: int = 16  # a member opens up to 6 to each address of a node
+    per_member: int = 16  # in each lane; a member opens up to 6 to each address of a node
     headers_s: float = 20.0  # from the start or the last byte sent, until all headers of the next request have arrived
     handshake_s: float = 10.0  # of TLS
     reader_s: float = 30.0  # how long a client may read nothing of a response that waits for it
@@ -38,7 +39,7 @@ class Place:
     known: bool = False  # the latest request came from a caller with more than view-only access
     stands: Callable[[], bool] = always  # whether the credential of the latest request is still valid
     doubted: bool = False  # it was not valid at the latest check
-    member: str | None = None  # whose place it is; None: a shared one
+    member: tuple[str, Lane] | None = None  # whose place it is; None: a shared one
 
 
 class ConnectionPlaces:
@@ -49,7 +50,7 @@ class ConnectionPlaces:
         self._limits = limits
         self._members = members
         # by member, None for the shared places; the connection whose latest request is the oldest comes first
-        self._places: defaultdict[str | None, dict[Place, None]] = defaultdict(dict)
+        self._places: defaultdict[tuple[str, Lane] | None, dict[Place, None]] = defaultdict(dict)
         self._sites: Counter[str] = Counter()  # shared places only
 
     def __len__(self) -> int:
@@ -73,7 +74,7 @@ class ConnectionPlaces:
             self._add(place)
         return rival is not None, rival
 
-    def give_to(self, member: str, place: Place) -> Place | None:
+    def give_to(self, member: str, place: Place, lane: Lane = Lane.CONTROL) -> Place | None:
         """Move a connection to the places of the member that uses it; returns a connection to close for it, if any.
 
         It stays in its shared place if all places of the member are busy.
@@ -81,12 +82,12 @@ class ConnectionPlaces:
         if place not in self._places[None]:
             return None
         rival = None
-        if len(self._places[member]) >= self._limits.per_member:
-            if (rival := _first_to_go(self._places[member])) is None:
+        if len(self._places[member, lane]) >= self._limits.per_member:
+            if (rival := _first_to_go(self._places[member, lane])) is None:
                 return None
             self.leave(rival)
         self.leave(place)
-        place.member = member
+        place.member = member, lane
         self._add(place)
         return rival
 

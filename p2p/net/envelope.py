@@ -17,6 +17,7 @@ from typing import NamedTuple, Protocol
 from pydantic import BaseModel, ConfigDict, Field
 
 from config.node_section import NODE_NAME
+from p2p.net.lanes import Lane, classify_request
 from p2p.net.node_key import SIGNATURE_BYTES, NodeKey, decode_base64url, encode_base64url, verify
 from p2p.net.principals import Principal
 from p2p.net.refusal import Refusal
@@ -140,7 +141,7 @@ def signed_bytes(call: Call, envelope: Envelope) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class NonceLimits:
-    """How many nonces are remembered, to detect replays."""
+    """How many nonces are remembered in each lane, to detect replays."""
 
     senders: int = SENDERS_MAX
     each: int = NONCES_PER_SENDER_MAX  # of one sender
@@ -173,7 +174,7 @@ class Verifier:
         self._node_id = node_id
         self._keys = keys
         self.limits = limits or NonceLimits()
-        self._nonces = _SeenNonces(since, self.limits)
+        self._nonces = {lane: _SeenNonces(since, self.limits) for lane in Lane}
 
     def validity(self, node_id: str) -> Callable[[], bool]:
         """What tells whether a member still has the key that it has now."""
@@ -195,7 +196,7 @@ class Verifier:
             return Refusal("unknown_sender", 401, f"{envelope.sender} is not a member of this cluster")
         if not verify(known.public, signed_bytes(call, envelope), decode_base64url(envelope.signature)):
             return Refusal("bad_signature", 401, "the signature does not match this call and its sender")
-        refusal = self._misdirected(envelope, epoch) or self._nonces.take(envelope, now)
+        refusal = self._misdirected(envelope, epoch) or self._nonces[classify_request(call.target)].take(envelope, now)
         return refusal or Sender(envelope.sender, known.principal)
 
     def _misdirected(self, envelope: Envelope, epoch: int) -> Refusal | None:

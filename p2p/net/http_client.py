@@ -9,6 +9,7 @@ Redirects, proxies, cookies and compression are not used, so a credential reache
 are those of aiohttp and the operating system, and ValueError for an invalid address; unreached.py puts them into words.
 """
 
+import copy
 import socket
 import ssl
 from collections.abc import AsyncIterator, Mapping
@@ -19,11 +20,13 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.client_reqrep import ConnectionKey
 from yarl import URL
 
+from p2p.net.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_context
+from p2p.net.lanes import Lane
 from p2p.net.segments import limited_socket
 from p2p.net.tls import NodeTrust
 from ringrift_core.errors import InvariantError
 
-CONNECTIONS_MAX = 100
+CONNECTIONS_MAX = 1024  # of a pool; a leader has long calls open to hundreds of guests
 KEPT_S = 17.0  # for idle connections: longer than a calm node's heartbeats pause, shorter than a node's own limit
 PART_BYTES = 1 << 16
 RELAYED_PORT = 0  # placeholder in the address of a node that is reached through relays
@@ -48,18 +51,19 @@ class HttpAnswer(NamedTuple):
 class Dialler(Protocol):
     """Reaches nodes that cannot be dialled."""
 
-    trust: NodeTrust | None  # None: plain HTTP
+    trust: NodeTrust | None  # None: this node has no configured certificate
 
-    async def dial(self, node: str) -> socket.socket:
+    async def dial(self, node: str, lane: Lane) -> socket.socket:
         """A TCP connection to a node; OSError if there is none."""
 
 
 class _Connector(aiohttp.TCPConnector):
     """Connects to addresses, and through a dialler to nodes."""
 
-    def __init__(self, dialler: Dialler | None, **settings: Any) -> None:  # noqa: ANN401 - passed on unchanged
+    def __init__(self, dialler: Dialler | None, lane: Lane, **settings: Any) -> None:  # noqa: ANN401 - passed on
         super().__init__(**settings)
         self._dialler = dialler
+        self._lane = lane
 
     def _release(self, key: ConnectionKey, protocol: ResponseHandler, *, should_close: bool = False) -> None:
         """Reuse the latest connection first. aiohttp uses them in turn, so spare ones would never expire."""
@@ -73,18 +77,40 @@ class _Connector(aiohttp.TCPConnector):
         traces: list[Any],
         timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - the library's
     ) -> ResponseHandler:
+        if isinstance(req.ssl, KeyPin):
+            req = copy.copy(req)  # the original is the key of the connection in the pool
+            req.server_hostname = SERVER_NAME
+            try:
+                return await self._open(req, traces, timeout)
+            except PinMismatchError:  # earlier versions have only a configured certificate, which is verified as usual
+                req._ssl, req.server_hostname = True, None  # noqa: SLF001 - aiohttp has no setter
+        return await self._open(req, traces, timeout)
+
+    async def _open(
+        self, req: aiohttp.ClientRequest, traces: list[Any], limits: aiohttp.ClientTimeout
+    ) -> ResponseHandler:
         if self._dialler is None or req.url.port != RELAYED_PORT:
-            return await super()._create_connection(req, traces, timeout)
+            return await super()._create_connection(req, traces, limits)
         try:
-            return await self._create_relayed(self._dialler, str(req.url.raw_host))
+            return await self._create_relayed(self._dialler, req)
         except OSError as error:
             raise aiohttp.ClientConnectorError(req.connection_key, error) from error
 
-    async def _create_relayed(self, dialler: Dialler, node: str) -> ResponseHandler:
-        connection, trust = await dialler.dial(node), dialler.trust
-        if trust is None:
+    async def _create_relayed(self, dialler: Dialler, req: aiohttp.ClientRequest) -> ResponseHandler:
+        node = str(req.url.raw_host)
+        connection, trust = await dialler.dial(node, self._lane), dialler.trust
+        if not req.is_ssl():
             _, protocol = await self._loop.create_connection(self._factory, sock=connection)
             return protocol
+        if isinstance(req.ssl, KeyPin):
+            transport, protocol = await self._loop.create_connection(
+                self._factory, sock=connection, ssl=unverified_context(), server_hostname=SERVER_NAME
+            )
+            req.ssl.check(transport)
+            return protocol
+        if trust is None:
+            connection.close()
+            raise OSError(0, f"its certificate is not valid for {node}")
         transport, protocol = await self._loop.create_connection(
             self._factory, sock=connection, ssl=trust.context, server_hostname=node
         )
@@ -98,18 +124,25 @@ class HttpClient:
     """Sends requests over one pool of connections; `async with` opens and closes it."""
 
     def __init__(
-        self, tls: ssl.SSLContext | None = None, *, per_node_max: int = 0, dialler: Dialler | None = None
+        self,
+        tls: ssl.SSLContext | None = None,
+        *,
+        per_node_max: int = 0,
+        dialler: Dialler | None = None,
+        lane: Lane = Lane.CONTROL,
     ) -> None:
         """With `tls`, nodes are asked over https; `per_node_max` connections to each, 0: any number."""
         self.tls = tls
         self._per_node_max = per_node_max
         self._dialler = dialler
+        self._lane = lane
         self._session: aiohttp.ClientSession | None = None
 
     async def __aenter__(self) -> Self:
         self._session = aiohttp.ClientSession(
             connector=_Connector(
                 self._dialler,
+                self._lane,
                 ssl=self.tls or True,
                 limit=CONNECTIONS_MAX,
                 limit_per_host=self._per_node_max,
@@ -140,10 +173,12 @@ class HttpClient:
         limits: aiohttp.ClientTimeout,
         headers: Mapping[str, str] | None = None,
         signing: aiohttp.ClientMiddlewareType | None = None,
+        pin: KeyPin | None = None,
     ) -> aiohttp.ClientResponse:
         """Send a request to HOST:PORT; the caller reads the body and releases the response.
 
         `target` is the path with the query, and is sent unchanged. `signing` runs each time that aiohttp sends it.
+        With `pin`, the server may prove its identity with that node key in place of a trusted certificate.
         """
         if self._session is None:
             raise InvariantError(OUTSIDE)
@@ -155,10 +190,11 @@ class HttpClient:
             middlewares=None if signing is None else (signing,),
             allow_redirects=False,
             timeout=limits,
+            ssl=pin or True,
         )
 
     async def connect(
-        self, address: str, target: str, *, headers: Mapping[str, str], bytes_max: int
+        self, address: str, target: str, *, headers: Mapping[str, str], bytes_max: int, pin: KeyPin | None = None
     ) -> aiohttp.ClientWebSocketResponse:
         """Open a WebSocket whose messages have at most `bytes_max` bytes."""
         if self._session is None:
@@ -168,6 +204,7 @@ class HttpClient:
             headers=_addressed(address, headers),
             timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_S),
             max_msg_size=bytes_max,
+            ssl=pin or True,
         )
 
     async def ask(
@@ -180,9 +217,10 @@ class HttpClient:
         limits: aiohttp.ClientTimeout,
         bytes_max: int,
         headers: Mapping[str, str] | None = None,
+        pin: KeyPin | None = None,
     ) -> HttpAnswer:
         """Send a request and read the response; TooLargeError for a body of more than `bytes_max` bytes."""
-        async with await self.send(method, address, target, body, limits=limits, headers=headers) as answer:
+        async with await self.send(method, address, target, body, limits=limits, headers=headers, pin=pin) as answer:
             content = b"".join([part async for part in bounded(answer, bytes_max)])
             return HttpAnswer(answer.status, answer.content_type, content)
 

@@ -40,6 +40,8 @@ from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.line import one_line
 from p2p.net.envelope import HEADER, NONCE_BYTES, Address, Call, seal
 from p2p.net.http_client import RELAYED_PORT, Dialler, HttpClient, TooLargeError, bounded
+from p2p.net.key_pins import FindPin, no_pin
+from p2p.net.lanes import Lane
 from p2p.net.node_errors import fault_in
 from p2p.net.node_key import NodeKey
 from p2p.net.unreached import why_unreached
@@ -140,11 +142,13 @@ class NodeCalls:
         tls: ssl.SSLContext | None = None,
         dialler: Dialler | None = None,
         is_there: IsThere = anywhere,
+        find_pin: FindPin = no_pin,
+        lane: Lane = Lane.CONTROL,
     ) -> None:
         """`addresses_of` gives a node's addresses as HOST:PORT, best first; with `tls`, nodes are called over https.
 
         `dialler` reaches nodes that cannot be dialled; None: they cannot be called. `is_there` returns whether a node
-        has proven that it is at an address.
+        has proven that it is at an address. `find_pin` takes the name of a node. An instance serves one `lane`.
         """
         self._caller = caller
         self._addresses_of = addresses_of
@@ -152,7 +156,8 @@ class NodeCalls:
         self.tls = tls
         self._is_relaying = dialler is not None
         self._is_there = is_there
-        self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler)
+        self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler, lane=lane)
+        self._find_pin = find_pin
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
         self._met: OrderedDict[str, frozenset[str]] = OrderedDict()  # codes of the error of the latest failed call
         self._failed: OrderedDict[str, None] = OrderedDict()  # nodes, since `take_failed` was called
@@ -214,9 +219,9 @@ class NodeCalls:
                     if not await self._may_call(node, address):
                         reasons.append(f"{address}: {UNPROVEN}")
                         continue
-                    headers = {HEADER: self._sealed(call)}
+                    headers, pin = {HEADER: self._sealed(call)}, self._find_pin(node)
                     try:
-                        return await self._http.connect(address, target, headers=headers, bytes_max=bytes_max)
+                        return await self._http.connect(address, target, headers=headers, bytes_max=bytes_max, pin=pin)
                     except aiohttp.WSServerHandshakeError:
                         await self._dated(call)  # tells why, and what the node's clock says
                         reasons.append(f"{address}: it did not open a WebSocket")
@@ -348,6 +353,7 @@ class NodeCalls:
             limits=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=call.silence_s),
             headers=call.headers,
             signing=self._signing(call),
+            pin=self._find_pin(call.node),
         )
         if answer.status == 101 or 200 <= answer.status < 300:
             return answer

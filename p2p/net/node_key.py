@@ -7,10 +7,13 @@ read it. The public key serves to detect a damaged file. A node that has lost it
 import base64
 import binascii
 import secrets
+from datetime import UTC, datetime
 from pathlib import Path
 
+from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from p2p.net.private_file import make_private_folder, read_private, write_new_private
 from ringrift_core.errors import StorageError
@@ -21,6 +24,7 @@ HEAD = "ringrift node key 1"
 KEY_BYTES = 32
 SIGNATURE_BYTES = 64
 FILE_BYTES_MAX = 1024
+ALWAYS_VALID = datetime(2000, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)  # RFC 5280, 4.1.2.5
 
 
 class NodeKey:
@@ -35,6 +39,13 @@ class NodeKey:
     def sign(self, content: bytes) -> bytes:
         """The 64 bytes of a signature."""
         return self._private.sign(content)
+
+    def export_certificate(self, common_name: str) -> bytes:
+        """A self-signed certificate followed by the private key, as PEM; as secret as the key file."""
+        name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common_name)])
+        builder = x509.CertificateBuilder(name, name, self._private.public_key(), 1, *ALWAYS_VALID)
+        private = self._private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        return builder.sign(self._private, None).public_bytes(Encoding.PEM) + private
 
     @property
     def text(self) -> str:

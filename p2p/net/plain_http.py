@@ -11,11 +11,12 @@ MESSAGE = (
     "or on none"
 )
 ALLOWED = "/cluster/relay"  # signed, without secrets; what follows is encrypted from end to end (relays.py)
+PACKAGE = "/package/"  # public; a rented machine checks it against the digest in its order
 
 
 def is_allowed(request: web.BaseRequest) -> bool:
     """Whether a port with TLS serves a request."""
-    return request.secure or request.path == ALLOWED or request.path.startswith(f"{ALLOWED}/")
+    return request.secure or request.path == ALLOWED or request.path.startswith((f"{ALLOWED}/", PACKAGE))
 
 
 def refusal() -> web.Response:

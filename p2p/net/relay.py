@@ -9,18 +9,20 @@ import asyncio
 import hashlib
 import os
 import socket
+from collections import Counter
 from collections.abc import Awaitable, Callable, Container, Iterable
 from dataclasses import dataclass, field
 
-from managers.state.members import Member, is_guest
+from managers.state.members import Member, is_guest, is_invited
 from managers.state.ports import BusyError
 from p2p.net.errors import RequestError
+from p2p.net.lanes import Lane
 
 NOT_PARKED = "not_parked"  # error code
 READY = b"\n"  # a node sends it after the answer 101, when it reads the connection itself
 PARKED_MAX = 64  # connections of all nodes
 PARKED_PER_NODE_MAX = 4  # a new one replaces the oldest, which the node may have lost
-STREAMS_MAX = 96  # pairs of connections that are in use
+STREAMS_MAX = 96  # pairs of connections that are in use, in each lane
 STREAMS_PER_NODE_MAX = 32  # as many as a node accepts from one address; others use its next relay
 PARK_AGAIN_S = 3.0  # for a node to park a new connection after one was used
 IDLE_S = 120.0  # without a byte in either direction; longer than any long poll
@@ -42,7 +44,19 @@ def relays_of(node: str, members: Iterable[Member]) -> list[str]:
     Machines of strangers are left out.
     """
     dialled = (it.node for it in members if it.addresses and it.node != node and not is_guest(it.node))
-    return sorted(dialled, key=lambda relay: hashlib.sha256(f"{node} {relay}".encode()).digest())
+    return _rank(node, dialled)
+
+
+def find_rented_relays(node: str, members: Iterable[Member]) -> list[str]:
+    """The rented machines that may relay calls to a guest, so that its files bypass the owner; none for own nodes."""
+    if not is_guest(node):
+        return []
+    others = (member.node for member in members if member.addresses and member.node != node)
+    return _rank(node, (name for name in others if is_guest(name) and not is_invited(name)))
+
+
+def _rank(node: str, relays: Iterable[str]) -> list[str]:
+    return sorted(relays, key=lambda relay: hashlib.sha256(f"{node} {relay}".encode()).digest())
 
 
 def detached(transport: asyncio.BaseTransport) -> socket.socket:
@@ -69,14 +83,21 @@ class _Node:
     parked: dict[socket.socket, bool] = field(default_factory=dict)  # whether it is ready; the oldest first
     ready: asyncio.Event = field(default_factory=asyncio.Event)
     used_s: float = 0.0  # when a connection was last used, in the event loop's time
-    streams: int = 0
+    streams: Counter[Lane] = field(default_factory=Counter)
+    waiting: Counter[Lane] = field(default_factory=Counter)  # callers that wait for a parked connection
+
+    def find_ready(self, lane: Lane) -> list[socket.socket]:
+        """The parked connections that a caller may take; control traffic goes first."""
+        if lane is Lane.FILE and self.waiting[Lane.CONTROL]:
+            return []
+        return [connection for connection, is_ready in self.parked.items() if is_ready]
 
 
 class Relay:
     """The connections that other nodes have parked here, and those that are in use."""
 
     def __init__(self, pace: Pace | None = None) -> None:
-        """`pace` is called with the number of bytes copied, and returns when more may follow; None: at once."""
+        """`pace` is called with the file lane's copied bytes, and returns when more may follow; None: at once."""
         self._pace = pace
         self._nodes: dict[str, _Node] = {}  # all that have ever parked here
         self._streams: asyncio.TaskGroup | None = None
@@ -114,41 +135,46 @@ class Relay:
                 for connection in list(node.parked):
                     self._drop(node, connection)
 
-    async def take(self, name: str) -> socket.socket:
+    async def take(self, name: str, lane: Lane = Lane.FILE) -> socket.socket:
         """Take a connection that a node has parked; RequestError if there is none, BusyError if too many are in use."""
         node = self._nodes.get(name)
         if node is None or self._streams is None:
             raise _not_parked(name)
-        if node.streams >= STREAMS_PER_NODE_MAX or sum(it.streams for it in self._nodes.values()) >= STREAMS_MAX:
+        total = sum(other.streams[lane] for other in self._nodes.values())
+        if node.streams[lane] >= STREAMS_PER_NODE_MAX or total >= STREAMS_MAX:
             raise BusyError("too many relayed connections on this node")
         loop = asyncio.get_running_loop()
+        node.waiting[lane] += 1
         try:
             async with asyncio.timeout_at(node.used_s + PARK_AGAIN_S):
-                while not (ready := [connection for connection, is_ready in node.parked.items() if is_ready]):
+                while not (ready := node.find_ready(lane)):
                     node.ready.clear()
                     await node.ready.wait()
         except TimeoutError:
             raise _not_parked(name) from None
+        finally:
+            node.waiting[lane] -= 1
+            node.ready.set()
         connection = ready[-1]
         del node.parked[connection]
         loop.remove_reader(connection)
         node.used_s = loop.time()
         return connection
 
-    def connect(self, name: str, parked: socket.socket, caller: socket.socket) -> None:
+    def connect(self, name: str, parked: socket.socket, caller: socket.socket, lane: Lane = Lane.FILE) -> None:
         """Copy between a connection that a node had parked and one of its caller, until both have ended."""
         node = self._nodes[name]
-        node.streams += 1
+        node.streams[lane] += 1
 
         def end(_task: object = None) -> None:
-            node.streams -= 1
+            node.streams[lane] -= 1
             parked.close()
             caller.close()
 
         if self._streams is None:
             end()
         else:
-            self._streams.create_task(self._stream(parked, caller)).add_done_callback(end)
+            self._streams.create_task(self._stream(parked, caller, lane)).add_done_callback(end)
 
     def _on_readable(self, node: _Node, connection: socket.socket) -> None:
         """Called when a parked connection has sent something: that it is ready, or its end."""
@@ -167,22 +193,22 @@ class Relay:
         asyncio.get_running_loop().remove_reader(connection)
         connection.close()
 
-    async def _stream(self, parked: socket.socket, caller: socket.socket) -> None:
+    async def _stream(self, parked: socket.socket, caller: socket.socket, lane: Lane) -> None:
         try:
             async with asyncio.timeout(IDLE_S) as idle, asyncio.TaskGroup() as directions:
-                directions.create_task(self._copy(parked, caller, idle))
-                directions.create_task(self._copy(caller, parked, idle))
+                directions.create_task(self._copy(parked, caller, idle, lane))
+                directions.create_task(self._copy(caller, parked, idle, lane))
         except* OSError:
             pass  # one of the two is gone, or both were silent for too long
 
-    async def _copy(self, source: socket.socket, target: socket.socket, idle: asyncio.Timeout) -> None:
+    async def _copy(self, source: socket.socket, target: socket.socket, idle: asyncio.Timeout, lane: Lane) -> None:
         """Copy until the source sends no more, no faster than the target reads."""
         loop, buffer = asyncio.get_running_loop(), memoryview(bytearray(PART_BYTES))
         while size := await loop.sock_recv_into(source, buffer):
             idle.reschedule(loop.time() + IDLE_S)
             await loop.sock_sendall(target, buffer[:size])
             self.bytes += size
-            if self._pace is not None:
+            if self._pace is not None and lane is Lane.FILE:
                 await self._pace(size)
             await asyncio.sleep(0)  # the two calls return at once while data flows
         target.shutdown(socket.SHUT_WR)

@@ -7,28 +7,33 @@ and hold no secret, and what is sent through the connection afterwards is encryp
 import asyncio
 import socket
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import Self
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import wait_for_beat
+from managers.state.members import Member, is_guest
 from managers.state.ports import BusyError, StateSource
 from p2p.net.connection_limits import first_byte
 from p2p.net.errors import RequestError
+from p2p.net.lanes import Lane
 from p2p.net.node_calls import Caller, CallError, CallRefused, IsThere, NodeCalls, NodeRequest, Unreachable, anywhere
-from p2p.net.relay import NOT_PARKED, READY, Pace, Relay, detached, keep_alive, relays_of
+from p2p.net.relay import NOT_PARKED, READY, Pace, Relay, detached, find_rented_relays, keep_alive, relays_of
 from p2p.net.tls import NodeTrust
 
-PARKED_AT = 3  # relays
+PARKED_AT = 3  # own relays, and for a guest as many rented ones
 PARKED_EACH = 2  # connections; a new one takes two round trips
 TRIED_MAX = 8  # relays, in their order: some may be switched off or of an older version
 BUSY_S = 5.0  # before a relay is asked again that is full or did not answer
 OLD_S = 60.0  # before one of an older version is asked again
 LOOK_S = 2.0  # between two looks for a relay
 ASK_S = 5.0
+RANK_CHECK_S = 15.0  # between two checks that callers still try the relay of a parked connection
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "tcp"}
 
 Serve = Callable[[socket.socket, str], None]  # takes a connection, and the name of its relay
+FindRelays = Callable[[str, Iterable[Member]], list[str]]
 
 
 class Relays:
@@ -52,31 +57,41 @@ class Relays:
         self.serve: Serve | None = None  # the server of this node, which gets the connections that others use
         self._node = caller.node
         self._source = source
-        self._calls = NodeCalls(caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), is_there=is_there)
-        self._refused: dict[str, float] = {}  # until when a relay is not asked, in the event loop's time
+        self._calls = {
+            lane: NodeCalls(caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), is_there=is_there)
+            for lane in Lane
+        }
+        self._refused: dict[tuple[str, Lane], float] = {}  # until when a relay is not asked, in the event loop's time
         self._places = Counter[str]()  # connections by relay, also those that are about to be parked
         self.parked = 0  # connections through which others can call this node
-        self._good: dict[str, str] = {}  # the relay that last had a connection, by node
+        self._good: dict[tuple[str, Lane], str] = {}  # the relay that last had a connection, by node
 
     async def __aenter__(self) -> Self:
-        await self._calls.__aenter__()
+        for calls in self._calls.values():
+            await calls.__aenter__()
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self._calls.__aexit__()
+        for calls in self._calls.values():
+            await calls.__aexit__()
 
-    async def dial(self, node: str) -> socket.socket:
-        """A TCP connection to a node through the first relay that has one; OSError if none has."""
-        relays = self._relays_of(node)
-        for relay in sorted(relays, key=lambda it: it != self._good.get(node)):
+    async def dial(self, node: str, lane: Lane = Lane.CONTROL) -> socket.socket:
+        """A TCP connection to a node through the first relay that has one; OSError if none has.
+
+        File traffic prefers rented relays, and control traffic the owner's.
+        """
+        relays = [*self._candidates(relays_of, node, lane), *self._candidates(find_rented_relays, node, lane)]
+        good, prefers_rented = self._good.get((node, lane)), lane is Lane.FILE
+        relays.sort(key=lambda relay: (relay != self._node and is_guest(relay) != prefers_rented, relay != good))
+        for relay in relays:
             try:
                 if relay == self._node:
-                    connection = await self.relay.take(node)
+                    connection = await self.relay.take(node, lane)
                 else:
-                    connection = await self._ask(relay, f"/cluster/relay/{node}")
+                    connection = await self._ask(relay, f"/cluster/relay/{node}?lane={lane}", lane)
             except (CallError, RequestError, BusyError):
                 continue
-            self._good[node] = relay
+            self._good[node, lane] = relay
             return connection
         raise OSError(0, f"it has no relay connection at {', '.join(relays) or 'another node'}")
 
@@ -86,31 +101,34 @@ class Relays:
             tasks.create_task(self.relay.run())
             tasks.create_task(self._close_removed())
             for _ in range(PARKED_AT * PARKED_EACH):
-                tasks.create_task(self._keep_parked(is_needed))
+                tasks.create_task(self._keep_parked(relays_of, is_needed))
+                if is_guest(self._node):
+                    tasks.create_task(self._keep_parked(find_rented_relays, is_needed))
 
     async def _close_removed(self) -> None:
         while True:
             await wait_for_beat(LOOK_S)
             self.relay.keep(self._source.state.members)
 
-    async def _keep_parked(self, is_needed: Callable[[], bool]) -> None:
+    async def _keep_parked(self, find: FindRelays, is_needed: Callable[[], bool]) -> None:
         """Keep one connection parked, at the first relay that takes it."""
         while True:
-            relay = self._free_relay() if is_needed() else None
-            if relay is None or self.serve is None or not await self._park(relay, self.serve):
+            relay = self._free_relay(find) if is_needed() else None
+            if relay is None or self.serve is None or not await self._park(find, relay, self.serve):
                 await wait_for_beat(LOOK_S)
 
-    def _free_relay(self) -> str | None:
-        return next((it for it in self._relays_of(self._node) if self._places[it] < PARKED_EACH), None)
+    def _free_relay(self, find: FindRelays) -> str | None:
+        relays = self._candidates(find, self._node, Lane.CONTROL)
+        return next((relay for relay in relays if self._places[relay] < PARKED_EACH), None)
 
-    async def _park(self, relay: str, serve: Serve) -> bool:
+    async def _park(self, find: FindRelays, relay: str, serve: Serve) -> bool:
         """Park a connection until another node uses it, and serve it then; False if that fails."""
         self._places[relay] += 1
         try:
             with await self._ask(relay, "/cluster/relay") as connection:
                 keep_alive(connection)
                 await asyncio.get_running_loop().sock_sendall(connection, READY)
-                is_used = await self._is_used(connection)
+                is_used = await self._is_used(connection, find, relay)
                 if is_used:
                     serve(connection, relay)  # detaches it
                 return is_used
@@ -119,29 +137,34 @@ class Relays:
         finally:
             self._places[relay] -= 1
 
-    async def _is_used(self, connection: socket.socket) -> bool:
-        """Wait until another node uses a parked connection; False if the relay closes it."""
+    async def _is_used(self, connection: socket.socket, find: FindRelays, relay: str) -> bool:
+        """Wait until another node uses a parked connection; False if the relay closes it or new members outrank it."""
         self.parked += 1
         try:
-            return bool(await first_byte(connection))
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(RANK_CHECK_S):
+                        return bool(await first_byte(connection))
+                is_paused = self._refused.get((relay, Lane.CONTROL), 0.0) > asyncio.get_running_loop().time()
+                if not is_paused and relay not in self._candidates(find, self._node, Lane.CONTROL):
+                    return False
         finally:
             self.parked -= 1
 
-    def _relays_of(self, node: str) -> list[str]:
-        now = asyncio.get_running_loop().time()
-        return [it for it in relays_of(node, self._source.state.members.values()) if self._refused.get(it, now) <= now][
-            :TRIED_MAX
-        ]
+    def _candidates(self, find: FindRelays, node: str, lane: Lane) -> list[str]:
+        now, relays = asyncio.get_running_loop().time(), find(node, self._source.state.members.values())
+        return [relay for relay in relays if self._refused.get((relay, lane), now) <= now][:TRIED_MAX]
 
-    async def _ask(self, relay: str, path: str) -> socket.socket:
+    async def _ask(self, relay: str, path: str, lane: Lane = Lane.CONTROL) -> socket.socket:
         """Send a request that a relay answers with 101, and take over the connection; CallError."""
+        request = NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=ASK_S)
         try:
-            async with self._calls.open(NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=ASK_S)) as answer:
+            async with self._calls[lane].open(request) as answer:
                 if answer.connection is None or answer.connection.transport is None:
                     raise Unreachable(relay, "it responded without opening a relay connection")
                 return detached(answer.connection.transport)
         except CallError as error:
             if not (isinstance(error, CallRefused) and error.code == NOT_PARKED):
                 pause_s = OLD_S if isinstance(error, CallRefused) and error.status < 500 else BUSY_S
-                self._refused[relay] = asyncio.get_running_loop().time() + pause_s
+                self._refused[relay, lane] = asyncio.get_running_loop().time() + pause_s
             raise

@@ -16,6 +16,7 @@ from managers.log.log_files import DiskFiles
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.machine import StateMachine
+from managers.state.members import is_guest
 from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.following import FollowingConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, Voter
@@ -26,6 +27,8 @@ from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.peer_finder import PeerFinder
 from p2p.membership.reach import is_at
 from p2p.net.address_proofs import AddressProofs
+from p2p.net.key_pins import KeyPin
+from p2p.net.lanes import Lane
 from p2p.net.node_calls import Caller, NodeCalls
 from p2p.net.relays import Relays
 from p2p.net.tls import NodeTrust
@@ -73,19 +76,23 @@ class ClusterLink:
         self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)
         trust = None if node.tls_cert is None else NodeTrust(node.tls_cert)
         pace = RateLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
-        prove = partial(is_at, ProofCalls(basics.tls, PROVE_S))
+        prove = partial(is_at, ProofCalls(basics.tls, PROVE_S, self.find_key_pin))
         proofs = AddressProofs(prove, self, time.monotonic, CHANCE)
         self.relays = Relays(caller, self.addresses_of, self, trust, pace, proofs.is_there)
-        self.calls = NodeCalls(
-            caller, self.addresses_of, self.breaker, tls=basics.tls, dialler=self.relays, is_there=proofs.is_there
-        )
+        create_calls = partial(
+            NodeCalls, caller, self.addresses_of,
+            tls=basics.tls, dialler=self.relays, is_there=proofs.is_there, find_pin=self.find_pin,
+        )  # fmt: skip
+        self.calls = create_calls(self.breaker, lane=Lane.CONTROL)
+        file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)
+        self.file_calls = create_calls(file_breaker, lane=Lane.FILE)
         self.consensus: ConsensusSwitch[ClusterState, Result] = ConsensusSwitch(begin(self))
         self.consensus.on_applied(self._joined)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Run calls and consensus until the block ends; raises what the first consensus raises when it starts."""
-        async with self.relays, self.calls, self.consensus:
+        async with self.relays, self.calls, self.file_calls, self.consensus:
             yield
 
     def gossip(self, session: int) -> GossipService:
@@ -110,6 +117,21 @@ class ClusterLink:
     def state(self) -> ClusterState:
         """The replicated state now."""
         return self.consensus.state
+
+    # ---- TLS ----
+
+    def find_pin(self, node: str) -> KeyPin | None:
+        """The pin for calls to a node: for guests, and for all nodes if this one has joined with pins."""
+        if self.basics.tls is None or (self.basics.pins is None and not is_guest(node)):
+            return None
+        member = self.state.members.get(node)
+        public_key = (self.basics.pins or {}).get(node) if member is None else member.public_key
+        return KeyPin(public_key) if public_key else None
+
+    def find_key_pin(self, public_key: str) -> KeyPin | None:
+        """The same for the member with a public key."""
+        members = self.state.members.values()
+        return next((self.find_pin(member.node) for member in members if member.public_key == public_key), None)
 
     # ---- addresses ----
 
@@ -147,6 +169,7 @@ class ClusterLink:
         for transition in result.transitions:
             if transition.what is TransitionKind.MEMBER_JOINED and transition.node is not None:
                 self.calls.reset_breaker(transition.node)
+                self.file_calls.reset_breaker(transition.node)
 
     # ---- kinds of consensus ----
 

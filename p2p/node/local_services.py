@@ -23,7 +23,7 @@ async def local_services(node: LocalNode, link: ClusterLink, board: StatusBoard)
         node.name,
         lambda: OwnCondition(board.health(), node.machine.resources),
         lambda: node.state.members,
-        HttpNodeProbe(lambda other: next(iter(link.addresses_of(other)), None), link.basics.tls),
+        HttpNodeProbe(lambda other: next(iter(link.addresses_of(other)), None), link.basics.tls, link.find_pin),
         breaker,
         node.clock,
     )

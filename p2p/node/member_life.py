@@ -25,6 +25,7 @@ from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.resting import REMOVED_FACT
 from p2p.membership.twin import ADDRESSES_FACT, INSTEAD, TWIN, last_addresses, refuse_twin
 from p2p.membership.whereabouts import Whereabouts
+from p2p.net.key_pins import KeyPin
 from p2p.node.cluster_link import ClusterLink, wall
 from ringrift_core.errors import RingriftError, StorageError
 
@@ -49,7 +50,10 @@ class MemberLife:
         basics, settings = link.basics, pipeline.node.settings
         self._kept = basics.kept
         self._refuse_twin = partial(
-            refuse_twin, public_key=basics.key.text, dialling=ProofCalls(basics.tls), data_dir=basics.folder.root
+            refuse_twin,
+            public_key=basics.key.text,
+            dialling=ProofCalls(basics.tls, find_pin=KeyPin),
+            data_dir=basics.folder.root,
         )
         self._local, self.node = pipeline.node, pipeline.node.name
         self._pipeline = pipeline

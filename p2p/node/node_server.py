@@ -149,7 +149,7 @@ class NodeServer:
 
     def _for_users(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
         node, facade = self.node, self._facade
-        elsewhere, machines = Elsewhere(node.local.name, node.link.calls), NodeTable(facade, time.monotonic)
+        elsewhere, machines = Elsewhere(node.local.name, node.link.file_calls), NodeTable(facade, time.monotonic)
         games = Games(self.play, node.exchange, facade)
         return {
             **status_handlers(facade, metrics),
@@ -179,7 +179,9 @@ class NodeServer:
 
     def _for_nodes(self) -> Handlers:
         node, link, exchange = self.node, self.node.link, self.node.exchange
-        trials = ReachTrials(ProofCalls(link.basics.tls), link.addresses_of_key, time.monotonic)
+        trials = ReachTrials(
+            ProofCalls(link.basics.tls, find_pin=link.find_key_pin), link.addresses_of_key, time.monotonic
+        )
         return {
             **cluster_join_handlers(node.admission),
             **cluster_reach_handlers(link.basics.key, trials),

@@ -43,6 +43,7 @@ from p2p.membership.bootstrap import Contact
 from p2p.membership.event_seal import EventSeal
 from p2p.membership.event_spread import EventSpread
 from p2p.membership.heartbeat import Clocks, Heartbeat
+from p2p.membership.invitation import collect_pins
 from p2p.membership.kept import add_reached, keep_contacts
 from p2p.membership.member_orders import MemberOrders
 from p2p.membership.membership_watch import refuse_removed
@@ -55,7 +56,9 @@ from p2p.membership.state_dangers import state_dangers
 from p2p.membership.twin import last_addresses, refuse_twin
 from p2p.membership.voter_view import VoterView
 from p2p.membership.whereabouts import LOOK_S, LOOK_TIMEOUT_S, Whereabouts
+from p2p.net.key_pins import KeyPin
 from p2p.net.node_key import node_key
+from p2p.net.pin_file import load_pins, save_pins
 from p2p.node.cluster_link import ClusterLink, wall
 from p2p.node.data_folder import (
     NOT_ALONE,
@@ -127,8 +130,9 @@ async def opened(
             raise StorageError(f"{folder.root}: {NOT_ALONE}")
         settings = named_as_before(settings, known.get(NAME_FACT))
         key, is_guest = await asyncio.to_thread(node_key, folder.root), bool(known.get(GUEST_FACT))
-        await refuse_twin(last_addresses(known), key.text, ProofCalls(tls), folder.root)
-        yield NodeBasics(settings, folder, state_manager, key, tls, is_guest), kind, str(known.get(FACT) or "")
+        await refuse_twin(last_addresses(known), key.text, ProofCalls(tls, find_pin=KeyPin), folder.root)
+        pins = await asyncio.to_thread(load_pins, folder.root)
+        yield NodeBasics(settings, folder, state_manager, key, tls, is_guest, pins), kind, str(known.get(FACT) or "")
 
 
 @asynccontextmanager
@@ -173,7 +177,7 @@ class Node:
 
         # files between nodes, and the learning loop that works on them
         downloads = NetIntake(folder, run.clock, is_read=lambda sha256: is_vouched(local.state, sha256))
-        self.exchange = exchange = Exchange(local, calls, downloads.admit)
+        self.exchange = exchange = Exchange(local, link.file_calls, downloads.admit)
         self.pipeline = pipeline = Pipeline(local, exchange, duty)
 
         # what it tells the others
@@ -260,6 +264,8 @@ class Node:
         async def look() -> None:
             found = tuple(it for it in contacts_in(self.local.state) if it.node != self.local.name)
             if found and found != self._kept_contacts:
+                if self.link.basics.pins is not None:
+                    await asyncio.to_thread(save_pins, self.local.folder.root, collect_pins(self.local.state, found))
                 await keep_contacts(self.link.basics.kept, found)
                 self._kept_contacts = found
 

@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 from managers.runtime.every import every
 from managers.runtime.finding import Finding
 from managers.runtime.task_group import leave_group
+from p2p.net.key_pins import unverified_context
 from p2p.net.path_probe import LEAST_BYTES, PacketLoss, PathProbe
 from p2p.net.segments import LIMITS
 from p2p.node.cluster_link import ClusterLink
@@ -34,7 +35,7 @@ class PathWatch:
         """`peers` are the addresses that are known before the node is in a cluster."""
         self.peers = set(peers)
         self._link: ClusterLink | None = None
-        self._tls = tls
+        self._tls = None if tls is None else unverified_context()  # probes measure only which packets arrive
         self._probed: dict[str, int] = {}  # the round in which each address was last probed
         self._round = 0
         self._losses: dict[str, PacketLoss] = {}  # by address
@@ -65,7 +66,7 @@ class PathWatch:
 
     def failed(self) -> Collection[str]:
         """The nodes to which calls have failed since this was last asked."""
-        return () if self._link is None else self._link.calls.take_failed()
+        return () if self._link is None else self._link.calls.take_failed() | self._link.file_calls.take_failed()
 
     def findings(self, node: str) -> tuple[Finding, ...]:
         """What is wrong with the paths from this node, whose name is `node`."""

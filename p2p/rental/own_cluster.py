@@ -28,7 +28,6 @@ ORDER_S = 180.0  # 120 s for an order (provider_calls.py), and 60 s by which the
 WAITED_S = 60.0  # after which a job in the queue needs another machine
 CONTACTS_MAX = 3  # that a token names
 FIRST_ELO = 1200.0  # of what plays before there is a champion
-NO_TLS = "rented machines cannot join a cluster that uses TLS, because they have no certificate"
 ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its public address"
 NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
 
@@ -65,7 +64,8 @@ class OwnCluster:
         """The name of a new node, and the token with which it can join."""
         if why := self._obstacle():
             raise RingriftError(why)
-        record, token = invite(self._node.state, self._contacts(), self._node.clock() + for_s, rented=True)
+        tls = self._node.settings.node.tls_cert is not None
+        record, token = invite(self._node.state, self._contacts(), self._node.clock() + for_s, rented=True, tls=tls)
         await self._do(record)
         return record.node, token
 
@@ -98,8 +98,6 @@ class OwnCluster:
 
     def _obstacle(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
-        if self._node.settings.node.tls_cert is not None:
-            return NO_TLS
         if not self._contacts():
             known = ", ".join(it.address for it in contacts_in(self._node.state))
             return f"no rented machine could reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"

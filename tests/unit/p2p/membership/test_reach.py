@@ -36,7 +36,7 @@ class Network:
         self.nodes = {address.replace("_", "."): node for address, node in nodes.items()}
         self.dialled: list[str] = []
 
-    async def prove(self, address: str, asked: ProofForm) -> Proof:
+    async def prove(self, address: str, asked: ProofForm, _public_key: str = "") -> Proof:
         self.dialled.append(address)
         if address not in self.nodes:
             raise PeerError(f"{address} is down")

@@ -70,5 +70,5 @@ def test_a_member_with_all_its_connections_replaces_its_own():
         assert places.give_to(member, place) is None
     assert places.give_to("a", third) is second
     assert places.give_to("a", fourth) is None
-    assert (third.member, fourth.member) == ("a", None), "all of its own are busy, so it keeps a shared place"
+    assert (third.member, fourth.member) == (("a", "control"), None), "its own are busy, so it keeps a shared place"
     assert len(places) == 4

@@ -59,6 +59,8 @@ class Net(Mesh):
     def __init__(self, certs: Mapping[str, Files] | None = None) -> None:
         super().__init__()
         self.certs = certs or {}
+        self.contexts = {}  # of server and client by node, in place of those from its certificate
+        self.pins = {}
         self.ports: dict[str, int] = {}
         self.join("a", "b")
         self.cluster.do(Join(node="l", session=1, cores=1, public_key=key_of("l").text))
@@ -77,15 +79,17 @@ class Net(Mesh):
         self.ports[name] = listener.getsockname()[1]
         if self.state.members[name].addresses:
             self.addresses[name] = (f"127.0.0.1:{self.ports[name]}",)
-        tls, trust = cert and server_context(*cert), cert and client_context(cert[0])
+        tls, trust = self.contexts.get(name) or (cert and server_context(*cert), cert and client_context(cert[0]))
         try:
             async with (
                 Acceptor(runner, listener, LIMITS, gate.refusals, tls) as acceptor,
                 relays,
-                NodeCalls(caller, addresses, CircuitBreaker(), tls=trust, dialler=relays) as calls,
+                NodeCalls(
+                    caller, addresses, CircuitBreaker(), tls=trust, dialler=relays, find_pin=self.pins.get
+                ) as calls,
             ):
                 relays.serve = acceptor.take_relayed
-                running = asyncio.create_task(relays.run(lambda: name == "l"))
+                running = asyncio.create_task(relays.run(lambda: name == "l" or name not in self.addresses))
                 try:
                     yield Node(calls, relays)
                 finally:
@@ -344,7 +348,7 @@ def test_streams_are_limited_and_a_closed_one_makes_room():
                 await made.take("l")
             for it in ends[:2]:
                 it.close()
-            await until(lambda: made._nodes["l"].streams < STREAMS_PER_NODE_MAX)
+            await until(lambda: made._nodes["l"].streams.total() < STREAMS_PER_NODE_MAX)
             (await made.take("l")).close()
             for it in ends[2:]:
                 it.close()

@@ -162,12 +162,7 @@ def test_rented_machines_get_only_addresses_that_they_may_reach(address: str, re
         ("192.168.1.7:8770", "192.168.1.7:8770", {}, "no rented machine could reach this cluster at 192.168.1.7:8770"),
         ("8.8.4.4:8770", "192.168.1.7:8770", {}, "rented machines could not download RingRift from this node"),
         ("8.8.4.4:8770", "192.168.1.7:8770", {"rental": RentalSettings(source="https://example.org/a.tar")}, ""),
-        (
-            "8.8.4.4:8770",
-            "8.8.4.4:8770",
-            {"node": NodeSettings(tls_cert="a", tls_key="b")},
-            "rented machines cannot join a cluster that uses TLS, because they have no certificate",
-        ),
+        ("8.8.4.4:8770", "8.8.4.4:8770", {"node": NodeSettings(tls_cert="a", tls_key="b")}, ""),
         ("8.8.4.4:8770", "8.8.4.4:8770", {}, ""),
     ],
 )

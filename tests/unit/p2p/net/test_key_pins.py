@@ -1,0 +1,88 @@
+"""Rented machines use TLS without a configured certificate, and can prove no identity but their own."""
+
+import asyncio
+import json
+import ssl
+from pathlib import Path
+
+import pytest
+
+from config.node_section import NodeSettings
+from p2p.api.access import access_of
+from p2p.membership.bootstrap import Contact
+from p2p.membership.invitation import HEAD, accept, invite
+from p2p.net import key_pins
+from p2p.net.key_pins import KeyPin, serve_node_key
+from p2p.net.node_calls import Unreachable
+from p2p.net.node_key import FOLDER, decode_base64url
+from p2p.net.pin_file import PINS_NAME, load_pins
+from p2p.net.tls import client_context, server_context
+from ringrift_core.errors import StorageError
+from tests.certificates import write_certificate
+from tests.mesh_nodes import WALL, Mesh, key_of
+from tests.unit.p2p.net.test_relay import Net, three
+
+
+@pytest.mark.parametrize("target", ["b", "l"], ids=["direct", "relayed"])
+@pytest.mark.parametrize(
+    ("caller", "server", "pinned", "is_accepted"),
+    [
+        ("rented", "own", "its key", True),
+        ("rented", "rented", "its key", True),
+        ("own", "rented", "its key", True),
+        ("own", "own", "nothing", True),
+        ("own", "released", "its key", True),
+        ("rented", "released", "its key", False),
+        ("rented", "own", "nothing", False),
+        ("rented", "own", "another key", False),
+        ("rented", "rented", "another key", False),
+        ("own", "rented", "another key", False),
+        ("own", "rented", "nothing", False),
+    ],
+)
+def test_which_certificates_are_accepted(tmp_path: Path, monkeypatch, *, target, caller, server, pinned, is_accepted):
+    files = write_certificate(tmp_path, "127.0.0.1")
+    (tmp_path / FOLDER).mkdir()
+    monkeypatch.setattr(key_pins, "node_key", lambda _: key_of(target))
+    configured = None if server == "rented" else server_context(*files)
+    served = configured if server == "released" else serve_node_key(tmp_path, configured)
+    trust = client_context(files[0]) if caller == "own" else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    net = Net({"a": files} if caller == "own" else {})
+    net.contexts = dict.fromkeys("abl", (served, trust))
+    if pinned != "nothing":
+        net.pins[target] = KeyPin(key_of(target if pinned == "its key" else "other").text)
+
+    async def run() -> None:
+        async with three(net) as (node, _, _):
+            if is_accepted:
+                assert json.loads(await node.ask(target))[0] == "a"
+            else:
+                with pytest.raises(Unreachable, match="certificate"):
+                    await node.ask(target)
+
+    asyncio.run(run())
+    assert not any((tmp_path / FOLDER).iterdir())
+
+
+def create_token(*, tls: bool) -> str:
+    mesh = Mesh()
+    mesh.join("a")
+    return invite(mesh.state, [Contact(node="a", address="a:8770")], WALL, rented=True, tls=tls)[1]
+
+
+def test_a_token_with_pins_turns_tls_on_and_trusts_no_ca(tmp_path: Path):
+    accept(tmp_path, create_token(tls=True))
+    assert load_pins(tmp_path) == {"a": key_of("a").text}
+    access = access_of(NodeSettings(data_dir=tmp_path), {})
+    assert access.tls is not None
+    assert (access.trust.verify_mode, access.trust.cert_store_stats()["x509"]) == (ssl.CERT_REQUIRED, 0)
+    (tmp_path / FOLDER / PINS_NAME).write_text("{")
+    with pytest.raises(StorageError, match="damaged"):
+        access_of(NodeSettings(data_dir=tmp_path), {})
+
+
+def test_a_token_without_pins_has_the_released_form(tmp_path: Path):
+    token = create_token(tls=False)
+    assert json.loads(decode_base64url(token.removeprefix(HEAD))).keys() == {"cluster_id", "node", "key", "contacts"}
+    accept(tmp_path, token)
+    assert access_of(NodeSettings(data_dir=tmp_path), {}).tls is None
