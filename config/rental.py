@@ -1,6 +1,7 @@
 """Settings of rented machines: which ones, how many, and for how much money (docs/guide/rental.md)."""
 
 from collections.abc import Iterable
+from math import ceil
 from typing import Literal, Self
 
 from pydantic import Field, model_validator
@@ -8,6 +9,7 @@ from pydantic import Field, model_validator
 from config.section_base import DAY_S, Section
 
 RUNPOD_DISK_GB_MIN = 10  # of a volume
+NODES_DEFAULT, DOLLARS_PER_HOUR_DEFAULT = 8, 5
 
 
 class MachineRequest(Section):
@@ -55,19 +57,34 @@ class RentalPlan(Section):
         json_schema_extra={"allowed": "a list of entries with `provider`, and with `gpu`, `gpus`, `spot`, `disk_gb`, "
                            "`max_dollars_per_hour`, `max_nodes` as needed"},
     )  # fmt: skip
-    max_nodes: int = Field(default=8, ge=0, le=1000, description="maximum number of rented machines at the same time")
+    max_nodes: int = Field(
+        default=NODES_DEFAULT, ge=0, le=1000, description="maximum number of rented machines at the same time"
+    )
     max_dollars_per_hour: float = Field(
-        default=5, ge=0, le=100_000, description="maximum combined price of all rented machines"
+        default=DOLLARS_PER_HOUR_DEFAULT,
+        ge=0,
+        le=100_000,
+        description=(
+            "maximum combined price of all rented machines, without traffic; if it is not set and `max_nodes` is above "
+            "8, only the maximum price of each machine applies"
+        ),
     )
     budget_dollars: float = Field(
         default=0,
         ge=0,
         le=1e8,
         description=(
-            "total budget for rented machines; they are released when it is spent. 0: a dry run that only shows "
-            "what would be rented"
+            "total budget for rented machines and their traffic; they are released when it is spent. 0: a dry run "
+            "that only shows what would be rented"
         ),
     )
+
+    @property
+    def implied_dollars_per_hour(self) -> float:
+        """The hourly limit for settings that have none: the default must not cut down a larger `max_nodes`."""
+        price = max((request.max_dollars_per_hour for request in self.machines), default=0)
+        needed = self.max_nodes * price if self.max_nodes > NODES_DEFAULT else 0
+        return min(100_000, max(DOLLARS_PER_HOUR_DEFAULT, ceil(needed)))
 
 
 class RentalSettings(RentalPlan):
@@ -107,7 +124,7 @@ class RentalSettings(RentalPlan):
     check_seconds: float = Field(
         default=120, ge=1, le=DAY_S, description="how often to check whether more machines should be rented"
     )
-    nodes_per_check: int = Field(default=2, ge=1, le=1000, description="maximum number of machines rented per check")
+    nodes_per_check: int = Field(default=1000, ge=1, le=1000, description="maximum number of machines rented per check")
     lag_seconds: float = Field(
         default=300,
         ge=1,
@@ -138,4 +155,7 @@ class RentalSettings(RentalPlan):
     @property
     def plan(self) -> RentalPlan:
         """Which machines, and for how much money."""
-        return RentalPlan(**{name: getattr(self, name) for name in RentalPlan.model_fields})
+        values = {name: getattr(self, name) for name in RentalPlan.model_fields}
+        if "max_dollars_per_hour" not in self.model_fields_set:
+            values["max_dollars_per_hour"] = self.implied_dollars_per_hour
+        return RentalPlan(**values)

@@ -1,25 +1,28 @@
 """AutoScaling: decides whether to rent more machines, and which. Pure.
 
-Machines that drain for lack of work are called back first. New ones are rented while the cluster has work for them in
-two checks in a row (the first ones at once), the lists of the providers are fresh, and the plan allows it. Every
-machine counts against the plan until lists have proven that it is gone.
+Machines that drain for lack of work are called back first. New ones are rented up to the plan, or to the number that is
+useful (demand.py), while the cluster has work in two checks in a row (the first ones at once) and the lists of the
+providers are fresh. Every machine counts against the plan until lists have proven that it is gone.
 
-Offers are ranked by the games per dollar that their kind has delivered so far. Of a kind that is not measured yet, a
-few are tried as if it were the best.
+Offers are ranked by the games per dollar, traffic included, that their kind has delivered so far. Of a kind that is not
+measured yet, a few are tried as if it were the best.
 """
 
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from config.rental import MachineRequest, RentalSettings
+from config.rental import MachineRequest, RentalPlan, RentalSettings
 from managers.rental.cluster_view import ClusterView
-from managers.rental.ledger import Ledger, Phase, Rental
-from managers.rental.life_cycle import FORGIVEN_S, host_key, kind_of, planned
-from managers.rental.limits import ENDING_PROOFS, MINUTE_S, money_lasts_s
+from managers.rental.demand import PROBES
+from managers.rental.ledger import HOUR_S, Ledger, Phase, Rental
+from managers.rental.life_cycle import FORGIVEN_S, host_key, kind_of
+from managers.rental.limits import MINUTE_S, ending_reserve_s, exceeds, money_lasts_s
 from managers.rental.provider import MachineOffer
+from managers.rental.traffic import TrafficMeter
 
 USEFUL_STARTS = 2  # times the longest start for which there must be money when a machine is rented
-LISTED_S = 180.0  # age of a list at most, where more is rented
+LISTED_S = 180.0  # age of a list at most, where more is rented, plus the time for two listings
 CLOSED_S = 600.0  # before a provider that wants a person to act is asked again
 BAD_S = (3600.0, FORGIVEN_S)  # for which a host is left out after its first failed start, and after each further one
 FAILURES = 3  # machines in a row that did not start, or did nothing; then there is a pause before the next one
@@ -27,6 +30,8 @@ PAUSE_S = 60.0  # doubles with each further one
 PAUSE_MAX_S = 3600.0
 MEASURED_H = 0.5  # machine-hours of a kind that say how fast it is
 TRIED = 2  # machines of a kind that is not measured, while others are
+RENTAL_H = 10.0  # over which the cost of setting up a machine is spread when offers are compared
+NO_OFFERS = "no available machine matches the plan and the hardware requirements"
 
 
 class AutoScaling:
@@ -39,17 +44,24 @@ class AutoScaling:
     def growth(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
         """How many machines to rent now at most, and why not more; call it once for each check."""
         had_work, self._had_work = self._had_work, bool(cluster.work)
-        plan, count = ledger.plan, len(ledger.rentals)
+        count, why = self.headroom(ledger, cluster, now)
+        if count and not had_work and ledger.rentals:
+            return 0, "additional machines would have been idle at the last check"
+        return min(self._settings.nodes_per_check, count), why
+
+    def headroom(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
+        """How many more machines are allowed and useful; if none, why."""
+        plan, count, useful = ledger.plan, len(ledger.rentals), useful_machines(ledger, cluster)
         if ledger.end_all_at:
             why = "all machines are being shut down"
         elif not plan.machines:
             why = "no machines are wanted"
         elif cluster.obstacle:
             why = cluster.obstacle
+        elif 0 < plan.budget_dollars <= ledger.exhausted_budget:
+            why = "the budget is used up, except for its reserve; raise it to continue"
         elif not cluster.work:
-            why = "additional machines would be idle"
-        elif not had_work and count:
-            why = "additional machines would have been idle at the last check"
+            why = ": ".join(filter(None, ("additional machines would be idle", cluster.limit_reason)))
         elif now < ledger.trusted_from:
             why = (
                 f"another node may have just rented machines; waiting up to {ledger.trusted_from - now:.0f} s for "
@@ -59,65 +71,68 @@ class AutoScaling:
             why = pause
         elif count >= plan.max_nodes:
             why = f"limit reached: {count} machines are rented (maximum {plan.max_nodes})"
+        elif count >= useful:
+            why = f"only {useful} of {plan.max_nodes} machines are useful now: {cluster.limit_reason}"
+        elif max(ledger.failed_starts, ledger.useless) < FAILURES:
+            return useful - count, ""
+        elif (probes := PROBES - len(_rented_since_failure(ledger))) > 0:
+            return min(probes, useful - count), ""
         else:
-            return min(self._settings.nodes_per_check, plan.max_nodes - count), ""
+            why = f"several machines in a row have failed; waiting to see whether the next {PROBES} work"
         return 0, why
 
     def best(self, ledger: Ledger, choices: Iterable["Choice"], now: float) -> tuple["Choice | None", str]:
         """The best choice that the plan allows; if there is none, why the best one is not allowed."""
-        first = ""
-        for choice in ranked(ledger, choices):
-            why = self.obstacle(ledger, choice.request, choice.offer, now)
-            if not why:
-                return choice, ""
-            first = first or why
-        return None, first or "no available machine matches the plan"
+        selected, why = self.select(ledger, choices, 1, now)
+        return next(iter(selected), None), why
 
     def foreseen(self, ledger: Ledger, choices: Iterable["Choice"], count: int, now: float) -> list["Choice"]:
         """What would be rented if there were a budget."""
-        found, left = list["Choice"](), list(choices)
-        while len(found) < count:
-            choice, _ = self.best(ledger, left, now)
-            if choice is None:
-                break
-            ledger = planned(ledger, choice.offer, choice.request, ledger.name_of(str(len(found))), now)
-            left.remove(choice)
-            found.append(choice)
-        return found
+        return self.select(ledger, choices, count, now)[0]
+
+    def select(self, ledger: Ledger, choices: Iterable["Choice"], count: int, now: float) -> tuple[list["Choice"], str]:
+        """The best `count` choices that the plan allows together; if there are fewer, why."""
+        selected, totals, reason = list["Choice"](), _Totals(ledger), ""
+        for choice in ranked(ledger, choices):
+            for _ in range(min(count - len(selected), count if choice.offer.is_pool else 1)):
+                if why := _offer_obstacle(ledger, choice, now) or self._plan_obstacle(ledger.plan, totals, choice):
+                    reason = reason or why
+                    break
+                selected.append(choice)
+                totals.add(choice)
+                reason = ""
+        return selected, "" if len(selected) == count else reason or NO_OFFERS
 
     def returning(self, ledger: Ledger, cluster: ClusterView) -> list[Rental]:
         """Machines that are draining only for lack of work, now that work is available again."""
         draining = (it for it in ledger.rentals.values() if it.phase is Phase.DRAINING and it.may_return)
-        return list(draining) if cluster.work and money_lasts_s(ledger) > self._least_s else []
+        return list(draining) if cluster.work and money_lasts_s(ledger) > self._least_s(len(ledger.rentals)) else []
 
     def obstacle(self, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float) -> str:
         """Why an offer is not taken; "" if it may be."""
-        plan, account = ledger.plan, ledger.account(offer.provider)
-        rate = ledger.full_rate + offer.dollars_per_hour
-        same = sum(it.wish == request.text for it in ledger.rentals.values())
-        bad = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
-        if now - account.listed_at > LISTED_S:
-            return f"cannot list the machines at {offer.provider}: {account.trouble or 'they were not listed yet'}"
-        if account.closed_at and now - account.closed_at < CLOSED_S:
-            return f"{offer.provider} is rejecting new rentals: {account.closed}"
-        if offer.dollars_per_hour > request.max_dollars_per_hour:
-            return "it is too expensive"
-        if rate > plan.max_dollars_per_hour:
-            return f"the total cost would be {rate:.2f} dollars per hour (maximum {plan.max_dollars_per_hour:g})"
+        return self.best(ledger, [Choice(request, offer)], now)[1]
+
+    def _plan_obstacle(self, plan: RentalPlan, totals: "_Totals", choice: "Choice") -> str:
+        request, meter = choice.request, TrafficMeter.start(choice.offer.traffic_price, 0.0)
+        rate, same = totals.rate + choice.offer.dollars_per_hour, totals.machines[request.text]
+        if exceeds(rate, plan.max_dollars_per_hour):
+            return (
+                f"the total cost would be {rate:.2f} dollars per hour (maximum {plan.max_dollars_per_hour:g}); "
+                "raise rental.max_dollars_per_hour to rent more"
+            )
         if request.max_nodes is not None and same >= request.max_nodes:
             return f"{same} machines of this kind are rented (maximum {request.max_nodes})"
-        if bad is not None and now - bad.at < BAD_S[min(bad.failures, len(BAD_S)) - 1]:
-            return "machines from this host recently failed to start, or cost more than advertised"
-        if plan.budget_dollars and money_lasts_s(ledger, offer.dollars_per_hour) < self._least_s:
+        least_s = self._least_s(totals.machines.total() + 1)
+        needed = (rate + totals.traffic_rate) * least_s / HOUR_S + meter.dollars_until(least_s)
+        if plan.budget_dollars and totals.dollars + needed > plan.budget_dollars:
             return "the remaining budget is too small for another machine"
         return ""
 
-    @property
-    def _least_s(self) -> float:
+    def _least_s(self, machines: int) -> float:
         """For how long the money must last when a machine is rented."""
         settings = self._settings
         minutes = USEFUL_STARTS * settings.start_minutes + settings.drain_minutes
-        return MINUTE_S * minutes + ENDING_PROOFS * settings.proof_seconds
+        return MINUTE_S * minutes + ending_reserve_s(settings, machines)
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,21 +147,71 @@ class Choice:
         """Dollars per hour, at least a little: what is free may cost something after all."""
         return max(self.offer.dollars_per_hour, 0.001)
 
+    @property
+    def total_price(self) -> float:
+        """Dollars per hour with the expected traffic."""
+        traffic = self.offer.traffic_price
+        return self.price + traffic.expected_dollars_per_hour + traffic.install_dollars / RENTAL_H
+
+
+class _Totals:
+    """The sums that a plan limits, kept up to date so that checking an offer does not scan the ledger."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self.dollars, self.rate, self.traffic_rate = ledger.dollars, ledger.full_rate, ledger.traffic_rate
+        self.machines = Counter(rental.wish for rental in ledger.rentals.values())  # by entry of the plan
+
+    def add(self, choice: Choice) -> None:
+        meter = TrafficMeter.start(choice.offer.traffic_price, 0.0)
+        self.dollars += meter.settled_dollars
+        self.rate += choice.offer.dollars_per_hour
+        self.traffic_rate += meter.dollars_per_hour
+        self.machines[choice.request.text] += 1
+
+
+def useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
+    """How many of the plan's machines the cluster can use now."""
+    wanted = ledger.plan.max_nodes if cluster.work else 0
+    return wanted if cluster.useful is None else min(wanted, cluster.useful)
+
 
 def ranked(ledger: Ledger, choices: Iterable[Choice]) -> list[Choice]:
     """The choices, those with most games for their money first, then the cheapest."""
     found = list(choices)
     speeds = {kind: it.games / it.hours for kind, it in ledger.kinds.items() if it.hours >= MEASURED_H}
-    known = (speeds[kind_of(it.offer)] / it.price for it in found if kind_of(it.offer) in speeds)
+    known = (speeds[kind_of(it.offer)] / it.total_price for it in found if kind_of(it.offer) in speeds)
     best = max(known, default=0.0)
+    machines = Counter(rental.kind for rental in ledger.rentals.values())
 
     def worth(choice: Choice) -> float:
         kind = kind_of(choice.offer)
         if kind in speeds:
-            return speeds[kind] / choice.price
-        return best if sum(it.kind == kind for it in ledger.rentals.values()) < TRIED else 0.0
+            return speeds[kind] / choice.total_price
+        machines[kind] += 1
+        return best if machines[kind] <= TRIED else 0.0
 
-    return sorted(found, key=lambda it: (-worth(it), it.price))
+    scored = [(worth(choice), choice) for choice in sorted(found, key=lambda choice: choice.total_price)]
+    return [choice for _, choice in sorted(scored, key=lambda pair: -pair[0])]
+
+
+def _offer_obstacle(ledger: Ledger, choice: Choice, now: float) -> str:
+    offer, account = choice.offer, ledger.account(choice.offer.provider)
+    bad = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
+    if now - account.listed_at > LISTED_S + 2 * ledger.listing_s:
+        return f"cannot list the machines at {offer.provider}: {account.trouble or 'they were not listed yet'}"
+    if account.closed_at and now - account.closed_at < CLOSED_S:
+        return f"{offer.provider} is rejecting new rentals: {account.closed}"
+    if offer.dollars_per_hour > choice.request.max_dollars_per_hour:
+        return "it is too expensive"
+    if choice.total_price > 2 * choice.price:
+        return "the traffic of the best remaining offer would cost more than the machine"
+    if bad is not None and now - bad.at < BAD_S[min(bad.failures, len(BAD_S)) - 1]:
+        return "machines from this host recently failed to start, were faulty, or cost more than advertised"
+    return ""
+
+
+def _rented_since_failure(ledger: Ledger) -> list[Rental]:
+    return [rental for rental in ledger.rentals.values() if rental.planned_at > ledger.failed_at]
 
 
 def _pause(ledger: Ledger, now: float) -> str:
@@ -159,6 +224,6 @@ def _pause(ledger: Ledger, now: float) -> str:
     what = (
         "failed to start or were too expensive"
         if ledger.failed_starts == failures
-        else "stayed idle although there was work"
+        else "stayed idle although there was work, or were faulty"
     )
     return f"{failures} machines in a row {what}; trying again in {left_s:.0f} s"

@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from managers.rental.traffic import TrafficReading
+
 
 @dataclass(frozen=True, slots=True)
 class RentedNode:
@@ -11,13 +13,19 @@ class RentedNode:
     is_heard: bool
     is_busy: bool = False  # runs a job that takes long to show a result, such as a training run
     games: int = 0  # that it has played
+    is_withdrawn: bool = False  # its games failed verification
+    gpu_computes: bool | None = None  # None: unknown, or no job needs a GPU
+    traffic: TrafficReading | None = None  # the latest
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterView:
-    """The cluster at one moment."""
+    """The cluster at one moment; view_builder.py builds it."""
 
     nodes: Mapping[str, RentedNode] = field(default_factory=dict)  # by name
     work: str = ""  # what more machines would do; "": nothing
     elo: float = 0.0  # by which the champions are above the heuristic, all together
     obstacle: str = ""  # why a new machine could not join; "": nothing is known to prevent it
+    useful: int | None = None  # rented machines that the cluster can use; None: any number
+    limit_reason: str = ""  # why it cannot use more
+    count_delay_s: float = 0.0  # by which `games` may lag in a large cluster

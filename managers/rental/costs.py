@@ -54,6 +54,9 @@ class Costs(StateRecord):
     would_rent: tuple[Text, ...] = ()  # if there were a budget
     troubles: tuple[Text, ...] = ()  # with providers
     nothing_left: bool = False  # lists of all providers have proven that this cluster has no machine
+    traffic_dollars: Dollars = 0.0  # the part of `dollars` that is for traffic
+    traffic_dollars_per_hour: Dollars = 0.0  # estimated; on top of `dollars_per_hour`
+    useful_nodes: Count | None = None  # how many of the plan's machines the cluster can use now; null: not known
 
 
 class BudgetForm(StateRecord):
@@ -83,7 +86,7 @@ def ordered(ledger: Ledger, form: BudgetForm, now: float) -> Ledger:
     """The ledger after a user's request."""
     changes = {name: value for name in RentalPlan.model_fields if (value := getattr(form, name)) is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
-    return ledger.model_copy(update={"plan": plan, "end_all_at": now if form.end_all else 0.0})
+    return ledger.model_copy(update={"plan": plan, "end_all_at": now if form.end_all else 0.0, "exhausted_budget": 0.0})
 
 
 def costs_of(ledger: Ledger, waits: str, would_rent: Sequence[Choice], now: float, *, nothing_left: bool) -> Costs:
@@ -113,6 +116,8 @@ def costs_of(ledger: Ledger, waits: str, would_rent: Sequence[Choice], now: floa
             f"{name}: {it.trouble or it.closed}" for name, it in ledger.accounts.items() if it.trouble or it.closed
         ),
         nothing_left=nothing_left,
+        traffic_dollars=ledger.traffic_dollars,
+        traffic_dollars_per_hour=sum(rental.traffic_rate for rental in ledger.rentals.values()),
     )
 
 

@@ -9,9 +9,10 @@ EARLY_S = 300.0  # by which it may end later than the money
 
 
 def to_destroy(ledger: Ledger, now: float, again_s: float) -> list[Rental]:
-    """Machines to destroy now; one that is still listed after `again_s` is destroyed again."""
+    """Machines to destroy now, the most urgent first; the order is repeated every `again_s` until they are gone."""
     ending = (it for it in ledger.rentals.values() if it.phase is Phase.ENDING and it.machine_id)
-    return [it for it in ending if now - it.called_at >= again_s]
+    due = (rental for rental in ending if now - rental.called_at >= again_s)
+    return sorted(due, key=lambda rental: (bool(rental.called_at and rental.absent_at), rental.called_at))
 
 
 def to_drain(ledger: Ledger) -> list[Rental]:
@@ -26,6 +27,7 @@ def to_keep(ledger: Ledger, now: float) -> tuple[list[Rental], float]:
     """
     until = now + min(KEEP_S, money_lasts_s(ledger))
     alive = [it for it in ledger.rentals.values() if it.phase in ALIVE and it.machine_id]
+    alive.sort(key=lambda rental: rental.kept_until or rental.planned_at + KEEP_S)
     return [it for it in alive if not until - KEEP_S / 3 <= it.kept_until <= until + EARLY_S], until
 
 

@@ -1,18 +1,23 @@
-"""IdleDetection: finds rented machines that do not start, are lost, or have been idle for too long. Pure.
+"""IdleDetection: finds rented machines that do not start, are lost or faulty, or have been idle for too long. Pure.
 
 A machine counts as working while its node has finished games since the last check, or runs a job such as a training
 run. A running process alone proves nothing. Copying files, compiling and joining count as startup, which has its own
 limit.
 """
 
+from collections.abc import Sequence
+
 from config.rental import RentalSettings
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.ledger import Ledger, Phase, Rental
-from managers.rental.life_cycle import failed_to_start, is_gone, moved
+from managers.rental.life_cycle import apply_traffic, blame_hosts, is_gone, moved
+from managers.rental.limits import ALIVE
 from managers.rental.provider import MachineStatus
 
 SILENT_LAGS = 2  # times `lag_seconds` for which a node may be silent while its machine runs or may come back
 MINUTE_S = 60.0
+TRAFFIC_PRICES_MAX = 10  # times its own price that a machine's traffic may cost; no job needs that much
+FAULT_FAILURES = 2  # failed starts that a faulty machine counts as, so that its host is avoided for a day
 DEAD = frozenset({MachineStatus.FAILED, MachineStatus.STOPPED})  # no machine that starts is in these
 
 
@@ -21,43 +26,90 @@ def watched(ledger: Ledger, cluster: ClusterView, settings: RentalSettings, now:
     if ledger.rentals:
         before = cluster.elo if ledger.elo_before is None else ledger.elo_before
         ledger = ledger.model_copy(update={"elo": cluster.elo, "elo_before": before})
+    ended, faulty, starting, running = list[Rental](), list[Rental](), list[Rental](), list[Rental]()
     for rental in ledger.rentals.values():
-        account, node = ledger.account(rental.provider), cluster.nodes.get(rental.node)
-        heard = _with_news(rental, node, now)
-        gone = is_gone(rental, account, settings.proof_seconds)
+        node = cluster.nodes.get(rental.node)
+        gone = is_gone(rental, ledger.account(rental.provider), settings.proof_seconds)
         if gone and rental.phase in {Phase.REQUESTED, Phase.ENDING}:
-            ledger = ledger.without(rental)
+            ended.append(rental)
         elif rental.phase is Phase.STARTING:
-            ledger = _started(ledger, heard, settings, now, gone=gone)
+            starting.append(_started(_with_news(rental, node, now), settings, now, gone=gone))
         elif rental.phase in {Phase.JOINED, Phase.DRAINING}:
-            ledger = _judged(ledger, heard, _checked(heard, cluster, settings, now), cluster, now)
-    return ledger
+            updated = _with_news(rental, node, now)
+            if released := _release_if_faulty(updated, node, settings, now):
+                faulty.append(released)
+            else:
+                running.append(_checked(updated, cluster, settings, now, gone=gone))
+    ledger = _count_useless(ledger, running, len(faulty), now).having(*starting, *running, *faulty)
+    ledger = blame_hosts(_count_failed_starts(ledger, starting, now), faulty, now, FAULT_FAILURES)
+    return ledger.without(*ended) if ended else ledger
 
 
-def _judged(ledger: Ledger, before: Rental, after: Rental, cluster: ClusterView, now: float) -> Ledger:
-    """Count machines that are given back because they were idle although there was work, until one does something."""
-    ledger = ledger.having(after)
-    if before.worked_at == now:
+def excuse_pause(ledger: Ledger, pause_s: float, now: float) -> Ledger:
+    """Extend the machines' deadlines by a time in which they were not watched, as when the owner slept."""
+
+    def postpone(rental: Rental) -> Rental:
+        times = {name: getattr(rental, name) for name in ("since", "heard_at", "worked_at", "gpu_idle_since")}
+        return rental.model_copy(update={name: at + pause_s for name, at in times.items() if 0 < at < now - pause_s})
+
+    if pause_s <= 0:
+        return ledger
+    return ledger.having(*(postpone(rental) for rental in ledger.rentals.values() if rental.phase in ALIVE))
+
+
+def _count_useless(ledger: Ledger, running: Sequence[Rental], faulty: int, now: float) -> Ledger:
+    """Count machines that are released as faulty, or as idle although there was work, until one does something."""
+    if any(rental.worked_at == now and not rental.gpu_idle_since for rental in running):
         return ledger.model_copy(update={"useless": 0})
-    if (before.phase, after.phase) == (Phase.JOINED, Phase.DRAINING) and cluster.work:
-        return ledger.model_copy(update={"useless": ledger.useless + 1, "failed_at": now})
-    return ledger
+    leaving = (rental for rental in running if rental.phase is Phase.DRAINING and not rental.may_return)
+    count = faulty + sum(ledger.rentals[rental.name].phase is Phase.JOINED for rental in leaving)
+    return ledger.model_copy(update={"useless": ledger.useless + count, "failed_at": now}) if count else ledger
+
+
+def _count_failed_starts(ledger: Ledger, starting: Sequence[Rental], now: float) -> Ledger:
+    """Count failed starts in a row, in the order of renting: the failures of a large batch all time out together."""
+    failed = [rental for rental in starting if rental.phase is Phase.ENDING]
+    joined = (rental.planned_at for rental in ledger.rentals.values() if rental.phase is Phase.JOINED)
+    latest = max(joined, default=0.0)
+    count = sum(rental.planned_at >= latest for rental in failed)
+    earlier = 0 if any(rental.phase is Phase.JOINED for rental in starting) else ledger.failed_starts
+    changes = {"failed_starts": earlier + count, "failed_at": now if count else ledger.failed_at}
+    return blame_hosts(ledger, failed, now).model_copy(update=changes)
 
 
 def _with_news(rental: Rental, node: RentedNode | None, now: float) -> Rental:
     """The rental with what its node does now."""
     if node is None or not node.is_heard:
         return rental
+    if node.traffic is not None:
+        rental = apply_traffic(rental, rental.traffic.record(node.traffic), now)
     works = node.is_busy or node.games > rental.games
     changes = {"heard_at": now, "games": node.games, "worked_at": now if works else rental.worked_at}
+    if rental.gpus and node.gpu_computes is not None:
+        changes["gpu_idle_since"] = 0.0 if node.gpu_computes else rental.gpu_idle_since or now
+    elif rental.gpu_idle_since:  # time in which the GPU was not needed does not count
+        changes["gpu_idle_since"] = min(now, rental.gpu_idle_since + now - rental.heard_at)
     return rental.model_copy(update=changes)
 
 
-def _started(ledger: Ledger, rental: Rental, settings: RentalSettings, now: float, *, gone: bool) -> Ledger:
+def _release_if_faulty(rental: Rental, node: RentedNode | None, settings: RentalSettings, now: float) -> Rental | None:
+    """The rental on its way out if its host is at fault; None otherwise."""
+    if node is not None and node.is_withdrawn:  # it has nothing worth handing over
+        return moved(rental, Phase.ENDING, now, "its games failed verification")
+    if (rate := rental.traffic_rate) > TRAFFIC_PRICES_MAX * rental.full_rate and rental.traffic.reading is not None:
+        meter = rental.traffic.model_copy(update={"dollars_per_hour": rental.full_rate})  # or it ends the others too
+        ending = moved(rental, Phase.ENDING, now, f"its traffic costs {rate:.2f} dollars per hour")
+        return ending.model_copy(update={"traffic": meter})
+    gpu_idle_s = rental.heard_at - rental.gpu_idle_since if rental.gpu_idle_since else 0.0
+    if rental.phase is Phase.JOINED and gpu_idle_s >= MINUTE_S * settings.idle_minutes:
+        return moved(rental, Phase.DRAINING, now, f"its GPU has not computed for {gpu_idle_s / MINUTE_S:.0f} minutes")
+    return None
+
+
+def _started(rental: Rental, settings: RentalSettings, now: float, *, gone: bool) -> Rental:
     """A machine that starts: its node joins, or it is given up."""
     if rental.heard_at == now:
-        joined = moved(rental, Phase.JOINED, now)
-        return ledger.having(joined).model_copy(update={"failed_starts": 0})
+        return moved(rental, Phase.JOINED, now)
     if rental.status in DEAD:
         why = f"the provider reported it as {rental.status} before its node joined"
     elif gone:
@@ -65,19 +117,19 @@ def _started(ledger: Ledger, rental: Rental, settings: RentalSettings, now: floa
     elif now - rental.since >= MINUTE_S * settings.start_minutes:
         why = f"its node has not joined within {settings.start_minutes:g} minutes"
     else:
-        return ledger.having(rental)
-    return failed_to_start(ledger.having(moved(rental, Phase.ENDING, now, why)), rental, now)
+        return rental
+    return moved(rental, Phase.ENDING, now, why)
 
 
-def _checked(rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float) -> Rental:
+def _checked(rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float, *, gone: bool) -> Rental:
     """A machine whose node has joined: it continues, drains because it is idle, or is lost."""
     silent_s, idle_s = now - rental.heard_at, now - max(rental.worked_at, rental.since)
-    is_lost = rental.status is MachineStatus.FAILED
+    is_lost = gone or rental.status is MachineStatus.FAILED
     if silent_s >= (settings.proof_seconds if is_lost else SILENT_LAGS * settings.lag_seconds):
         return moved(rental, Phase.ENDING, now, f"its node has been silent for {silent_s:.0f} s")
     if rental.phase is Phase.DRAINING and now - rental.since >= MINUTE_S * settings.drain_minutes:
         return moved(rental, Phase.ENDING, now, rental.why)
-    if rental.phase is Phase.JOINED and idle_s >= MINUTE_S * settings.idle_minutes:
+    if rental.phase is Phase.JOINED and idle_s >= MINUTE_S * settings.idle_minutes + cluster.count_delay_s:
         drained = moved(rental, Phase.DRAINING, now, f"it has been idle for {idle_s / MINUTE_S:.0f} minutes")
         return drained.model_copy(update={"may_return": not cluster.work})
     return rental

@@ -10,13 +10,16 @@ when its provider's listings have confirmed that the machine is gone. What chang
 from enum import StrEnum
 from typing import Annotated
 
-from pydantic import Field
+from pydantic import Field, field_validator
 
 from config.rental import RentalPlan
 from managers.rental.provider import MachineStatus
+from managers.rental.traffic import TrafficMeter
 from managers.state.record import Count, Elo, Name, StateRecord, Text, Time
 
+FORMAT, FORMAT_1 = "ringrift.rental/2", "ringrift.rental/1"  # docs/formats/rental.md
 HOUR_S = 3600.0
+LISTING_S = 0.3  # that each machine adds to a listing: Vast.ai allows a page of 25 every 5.5 s
 FRESH_S = 300.0  # a price that was listed longer ago may be higher now, because the machine runs
 
 Dollars = Annotated[float, Field(ge=0, le=1e9)]
@@ -63,15 +66,29 @@ class Rental(StateRecord):
     dollars: Dollars = 0.0  # that it has cost so far
     may_return: bool = False  # it is draining only for lack of work
     why: Text = ""  # it goes
+    gpus: Count = 0  # that are paid for; 0: none, or not known
+    gpu_idle_since: Time = 0.0  # since when none of them computes although one should; 0: one does
+    traffic: TrafficMeter = TrafficMeter()
+    traffic_dollars: Dollars = 0.0  # the part of `dollars` that is for traffic
 
     @property
     def node(self) -> str:
         """The name of its node, which joins the cluster as a guest."""
         return node_of(self.name)
 
+    @property
+    def is_billed(self) -> bool:
+        """False once it is destroyed and unlisted; life_cycle.py charges the gap if it is listed again."""
+        return not (self.phase is Phase.ENDING and self.absent_at)
+
+    @property
+    def traffic_rate(self) -> float:
+        """The estimated dollars per hour for its traffic now."""
+        return self.traffic.dollars_per_hour if self.is_billed else 0.0
+
     def rate(self, now: float) -> float:
-        """The dollars per hour that it costs now, at most."""
-        if self.phase is Phase.ENDING and self.absent_at:  # life_cycle.py adds them if it is listed again
+        """The dollars per hour that it costs now, at most, without traffic."""
+        if not self.is_billed:
             return 0.0
         return self.listed if now - self.listed_at < FRESH_S else self.full_rate
 
@@ -103,7 +120,7 @@ class KindRecord(StateRecord):
 
 
 class BadHost(StateRecord):
-    """A host on which machines did not start."""
+    """A host on which machines did not start, or were faulty."""
 
     failures: Count
     at: Time  # of the latest
@@ -122,7 +139,7 @@ class Account(StateRecord):
 class Ledger(StateRecord):
     """Everything that a cluster has rented."""
 
-    form: str = "ringrift.rental/1"
+    form: str = FORMAT
     cluster: Annotated[str, Field(pattern="^[0-9a-f]{8}$")]  # the beginning of the cluster's id
     node: Name  # that rents
     grant: Count = 0  # seq at which it got the role to do so; 0: never
@@ -141,6 +158,29 @@ class Ledger(StateRecord):
     settings_plan: RentalPlan = RentalPlan()  # that of the settings when they were last read
     trusted_from: Time = 0.0  # when lists have all machines that it may lack, because another node has rented before
     end_all_at: Time = 0.0  # when a user asked to destroy all machines; 0: not requested
+    past_traffic_dollars: Dollars = 0.0  # the part of `past_dollars` that is for traffic
+    exhausted_budget: Dollars = 0.0  # the budget at whose end the machines were released; 0: none
+
+    @field_validator("form")
+    @classmethod
+    def _migrate(cls, form: str) -> str:
+        """Version 2 only adds fields; the next listing supplies the traffic prices of running machines."""
+        return FORMAT if form == FORMAT_1 else form
+
+    @property
+    def listing_s(self) -> float:
+        """How long it may take to list this many machines."""
+        return LISTING_S * len(self.rentals)
+
+    @property
+    def traffic_dollars(self) -> float:
+        """The part of `dollars` that is for traffic."""
+        return self.past_traffic_dollars + sum(rental.traffic_dollars for rental in self.rentals.values())
+
+    @property
+    def traffic_rate(self) -> float:
+        """The estimated dollars per hour for the traffic of all machines."""
+        return sum(rental.traffic.dollars_per_hour for rental in self.rentals.values())
 
     @property
     def prefix(self) -> str:
@@ -177,13 +217,17 @@ class Ledger(StateRecord):
         """The ledger with new or changed rentals."""
         return self.model_copy(update={"rentals": {**self.rentals, **{it.name: it for it in rentals}}})
 
-    def without(self, rental: Rental) -> "Ledger":
-        """The ledger after the end of a rental, whose costs and work are still counted."""
-        rentals = {name: it for name, it in self.rentals.items() if name != rental.name}
-        record = self.past_kinds.get(rental.kind, KindRecord()).having(rental, self.charged_at)
+    def without(self, rental: Rental, *others: Rental) -> "Ledger":
+        """The ledger after the end of rentals, whose costs and work are still counted."""
+        ended, rentals, kinds = (rental, *others), dict(self.rentals), dict(self.past_kinds)
+        for gone in ended:
+            rentals.pop(gone.name, None)
+            if gone.machine_id:
+                kinds[gone.kind] = kinds.get(gone.kind, KindRecord()).having(gone, self.charged_at)
         changes = {
             "rentals": rentals,
-            "past_dollars": self.past_dollars + rental.dollars,
-            "past_kinds": {**self.past_kinds, rental.kind: record} if rental.machine_id else self.past_kinds,
+            "past_dollars": self.past_dollars + sum(gone.dollars for gone in ended),
+            "past_traffic_dollars": self.past_traffic_dollars + sum(gone.traffic_dollars for gone in ended),
+            "past_kinds": kinds,
         }
         return self.model_copy(update=changes)

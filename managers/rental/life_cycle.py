@@ -10,12 +10,13 @@ it, is adopted. So every machine of the cluster is in the ledger, counts against
 Machines with other names are not touched.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from config.rental import MachineRequest, RentalPlan
+from config.rental import DOLLARS_PER_HOUR_DEFAULT, MachineRequest, RentalPlan
 from managers.rental.ledger import HOUR_S, Account, BadHost, Ledger, Phase, Rental
 from managers.rental.provider import Machine, MachineOffer
+from managers.rental.traffic import FREE, TrafficMeter
 
 FORGIVEN_S = 86_400.0  # after which a host counts like any other
 UNKNOWN_S_MAX = 30 * 86_400.0  # for which an adopted machine is charged at most
@@ -44,8 +45,10 @@ def planned(ledger: Ledger, offer: MachineOffer, request: MachineRequest, name: 
         phase=Phase.PLANNED,
         since=now,
         planned_at=now,
+        gpus=offer.gpus,
     )
-    return charged(ledger, now).having(rental)
+    rental = apply_traffic(rental, TrafficMeter.start(offer.traffic_price, now), now)
+    return (ledger if ledger.rentals else charged(ledger, now)).having(rental)
 
 
 def rented(ledger: Ledger, name: str, machine_id: str, now: float) -> Ledger:
@@ -64,7 +67,7 @@ def refused(ledger: Ledger, name: str, now: float, closed: str = "") -> Ledger:
     if closed:
         account = ledger.account(rental.provider).model_copy(update={"closed_at": now, "closed": closed})
         ledger = ledger.model_copy(update={"accounts": {**ledger.accounts, rental.provider: account}})
-    return ledger.without(rental.model_copy(update={"dollars": 0.0}))
+    return ledger.without(rental.model_copy(update={"dollars": 0.0, "traffic_dollars": 0.0}))
 
 
 def unanswered(ledger: Ledger, name: str, now: float) -> Ledger:
@@ -83,10 +86,20 @@ def taken_over(ledger: Ledger, grant: RoleGrant, plan: RentalPlan, now: float, l
     is_latest = (ledger.node, ledger.grant) == (grant.node, grant.before)
     for name in ledger.rentals:
         ledger = unanswered(ledger, name, now)
-    is_new = plan.budget_dollars > 0 and plan != ledger.settings_plan
+    is_new = plan.budget_dollars > 0 and not _is_same_plan(plan, ledger.settings_plan)
     plans = {"plan": plan, "settings_plan": plan} if is_new else {}
     trusted_from = now if is_latest else now + lag_s
     return ledger.model_copy(update={"node": grant.node, "grant": grant.seq, "trusted_from": trusted_from, **plans})
+
+
+def _is_same_plan(plan: RentalPlan, stored: RentalPlan) -> bool:
+    """Earlier versions stored the default hourly limit for the implied one; an upgrade must not reset a budget."""
+    if (stored.max_dollars_per_hour, plan.max_dollars_per_hour) == (
+        DOLLARS_PER_HOUR_DEFAULT,
+        plan.implied_dollars_per_hour,
+    ):
+        stored = stored.model_copy(update={"max_dollars_per_hour": plan.max_dollars_per_hour})
+    return plan == stored
 
 
 def listed(ledger: Ledger, provider: str, machines: Sequence[Machine], asked_at: float, lag_s: float) -> Ledger:
@@ -97,9 +110,13 @@ def listed(ledger: Ledger, provider: str, machines: Sequence[Machine], asked_at:
     known = [it for it in ledger.rentals.values() if it.provider == provider]
     by_id, by_name = {it.machine_id: it for it in known}, {it.name: it for it in known if not it.machine_id}
     ours = [it for it in machines if it.name.startswith(ledger.prefix)]
+    rentals = dict(ledger.rentals)
     for machine in ours:
-        rental = by_id.get(machine.machine_id) or by_name.pop(machine.name, None) or _adopted(ledger, machine, asked_at)
-        ledger = ledger.having(_present(rental, machine, asked_at))
+        rental = (
+            by_id.get(machine.machine_id) or by_name.pop(machine.name, None) or _adopted(rentals, machine, asked_at)
+        )
+        rentals[rental.name] = _present(rental, machine, asked_at)
+    ledger = ledger.model_copy(update={"rentals": rentals})
     found = {it.machine_id for it in ours}
     ledger = ledger.having(*(_absent(it, asked_at, lag_s) for it in by_name.values()))
     ledger = ledger.having(*(_absent(it, asked_at, lag_s) for key, it in by_id.items() if key and key not in found))
@@ -117,13 +134,30 @@ def unlisted(ledger: Ledger, provider: str, why: str) -> Ledger:
 
 def charged(ledger: Ledger, now: float) -> Ledger:
     """Add what all machines have cost since they were last charged."""
-    hours = (now - ledger.charged_at) / HOUR_S if ledger.charged_at else 0.0
-    if hours < 0:
+    since = ledger.charged_at or now
+    if now < since:
         return ledger
-    ledger = ledger.model_copy(update={"charged_at": now})
-    return ledger.having(
-        *(it.model_copy(update={"dollars": it.dollars + hours * it.rate(now)}) for it in ledger.rentals.values())
-    )
+    rentals = {}
+    for name, rental in ledger.rentals.items():
+        hours = max(0.0, now - max(since, rental.planned_at)) / HOUR_S
+        rentals[name] = _add_costs(rental, hours * rental.rate(now), hours * rental.traffic_rate)
+    return ledger.model_copy(update={"charged_at": now, "rentals": rentals})
+
+
+def apply_traffic(rental: Rental, meter: TrafficMeter, now: float) -> Rental:
+    """The rental with an updated meter, and its charges up to `now` corrected to match."""
+    if meter is rental.traffic:
+        return rental
+    correction = meter.dollars_until(now) - rental.traffic_dollars
+    return _add_costs(rental, 0.0, correction).model_copy(update={"traffic": meter})
+
+
+def _add_costs(rental: Rental, machine_dollars: float, traffic_dollars: float) -> Rental:
+    changes = {  # rounding must not make a corrected sum negative
+        "dollars": max(0.0, rental.dollars + machine_dollars + traffic_dollars),
+        "traffic_dollars": max(0.0, rental.traffic_dollars + traffic_dollars),
+    }
+    return rental.model_copy(update=changes)
 
 
 def moved(rental: Rental, phase: Phase, now: float, why: str = "") -> Rental:
@@ -138,17 +172,18 @@ def is_gone(rental: Rental, account: Account, proof_s: float) -> bool:
 
 def failed_to_start(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     """Blame the host of a machine that did not start."""
-    host = host_key(rental.provider, rental.host)
-    known = ledger.bad_hosts.get(host)
-    bad = BadHost(failures=1 if known is None else known.failures + 1, at=now)
-    others = {name: it for name, it in ledger.bad_hosts.items() if now - it.at < FORGIVEN_S}
-    return ledger.model_copy(
-        update={
-            "bad_hosts": {**others, host: bad} if rental.host else others,
-            "failed_starts": ledger.failed_starts + 1,
-            "failed_at": now,
-        }
-    )
+    changes = {"failed_starts": ledger.failed_starts + 1, "failed_at": now}
+    return blame_hosts(ledger, [rental], now).model_copy(update=changes)
+
+
+def blame_hosts(ledger: Ledger, rentals: Sequence[Rental], now: float, failures: int = 1) -> Ledger:
+    """Count failures against the hosts of machines, so that their offers are avoided for a while."""
+    if not rentals:
+        return ledger
+    hosts = {name: host for name, host in ledger.bad_hosts.items() if now - host.at < FORGIVEN_S}
+    for name in (host_key(rental.provider, rental.host) for rental in rentals if rental.host):
+        hosts[name] = BadHost(failures=failures + (hosts[name].failures if name in hosts else 0), at=now)
+    return ledger.model_copy(update={"bad_hosts": hosts})
 
 
 def host_key(provider: str, host: str) -> str:
@@ -166,6 +201,10 @@ def _present(rental: Rental, machine: Machine, at: float) -> Rental:
     """A rental whose machine is listed."""
     if rental.phase in {Phase.PLANNED, Phase.REQUESTED}:
         rental = moved(rental, Phase.STARTING, at)
+    if machine.traffic_price not in (FREE, rental.traffic.price):
+        is_new = rental.traffic.price == FREE  # adopted, or from a ledger of version 1
+        meter = TrafficMeter.start(machine.traffic_price, rental.planned_at) if is_new else rental.traffic
+        rental = apply_traffic(rental, meter.model_copy(update={"price": machine.traffic_price}), at)
     uncharged_h = (at - rental.absent_at) / HOUR_S if rental.absent_at and rental.phase is Phase.ENDING else 0.0
     changes = {
         "dollars": rental.dollars + uncharged_h * machine.dollars_per_hour,
@@ -185,9 +224,9 @@ def _absent(rental: Rental, at: float, lag_s: float) -> Rental:
     return rental.model_copy(update={"absent_at": at})
 
 
-def _adopted(ledger: Ledger, machine: Machine, at: float) -> Rental:
+def _adopted(names: Collection[str], machine: Machine, at: float) -> Rental:
     """A new rental for a machine that the ledger does not know; one with the name of another is of no use."""
-    is_double = machine.name in ledger.rentals
+    is_double = machine.name in names
     age_s = 0.0 if machine.started_at is None else min(max(0.0, at - machine.started_at), UNKNOWN_S_MAX)
     return Rental(
         name=f"{machine.name}.{machine.machine_id}" if is_double else machine.name,

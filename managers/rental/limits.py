@@ -1,26 +1,31 @@
 """Limits: releases machines when the budget is spent, or when they are too many or too expensive. Pure.
 
 Machines drain while there is money left for it, and are destroyed at once when there is only just enough for that. All
-of them count at their full price, whatever their phase.
+of them count at their full price with traffic, whatever their phase.
 """
+
+from itertools import accumulate
 
 from config.rental import RentalSettings
 from managers.rental.ledger import HOUR_S, STAYING, Ledger, Phase, Rental
 from managers.rental.life_cycle import failed_to_start, moved
 
 ENDING_PROOFS = 10  # times `proof_seconds` for which the money must last when machines begin to end: providers fail
+RELEASE_S = 1.0  # by which each further machine delays the average end: providers limit listings and deletions
 MINUTE_S = 60.0
 ALIVE = frozenset({Phase.STARTING, Phase.JOINED, Phase.DRAINING})
 
 
 def limited(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
     """Drain or destroy the machines that may not stay."""
-    left_s, ending_s = money_lasts_s(ledger), ENDING_PROOFS * settings.proof_seconds
+    left_s, ending_s = money_lasts_s(ledger), ending_reserve_s(settings, len(ledger.rentals))
     if ledger.end_all_at:
         return _end(ledger, now, "all machines are being shut down")
-    if left_s <= ending_s:
-        return _end(ledger, now, "the budget is used up")
     if left_s <= ending_s + MINUTE_S * settings.drain_minutes:
+        if not surplus(ledger):  # or else the money may be short only because of machines that leave anyway
+            ledger = ledger.model_copy(update={"exhausted_budget": ledger.plan.budget_dollars})
+        if left_s <= ending_s:
+            return _end(ledger, now, "the budget is used up")
         staying = [it for it in ledger.rentals.values() if it.phase in STAYING]
         return _send_away(ledger, staying, now, "the budget is almost used up")
     away = surplus(ledger)
@@ -30,9 +35,14 @@ def limited(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
     return _send_away(ledger, away, now, "the rented machines exceed the plan's limit on number or price")
 
 
+def ending_reserve_s(settings: RentalSettings, machines: int) -> float:
+    """For how long the money must still last when this many machines begin to be destroyed."""
+    return ENDING_PROOFS * settings.proof_seconds + RELEASE_S * max(0, machines - 1)
+
+
 def money_lasts_s(ledger: Ledger, more: float = 0.0) -> float:
     """For how long all machines can run until the budget is used up, with others for `more` dollars per hour."""
-    rate, left = ledger.full_rate + more, ledger.plan.budget_dollars - ledger.dollars
+    rate, left = ledger.full_rate + ledger.traffic_rate + more, ledger.plan.budget_dollars - ledger.dollars
     return max(0.0, left) / rate * HOUR_S if rate else float("inf")
 
 
@@ -41,11 +51,17 @@ def surplus(ledger: Ledger) -> list[Rental]:
     plan, staying = ledger.plan, [it for it in ledger.rentals.values() if it.phase in STAYING]
     away = [it for it in staying if _is_too_expensive(it)]
     kept = sorted(
-        (it for it in staying if it not in away), key=lambda it: (it.phase is not Phase.JOINED, it.planned_at)
+        (it for it in staying if not _is_too_expensive(it)),
+        key=lambda it: (it.phase is not Phase.JOINED, it.planned_at),
     )
-    while len(kept) > plan.max_nodes or sum(it.full_rate for it in kept) > plan.max_dollars_per_hour:
-        away.append(kept.pop())
-    return away
+    rates = accumulate(rental.full_rate for rental in kept[: plan.max_nodes])
+    fitting = sum(not exceeds(rate, plan.max_dollars_per_hour) for rate in rates)
+    return [*away, *reversed(kept[fitting:])]
+
+
+def exceeds(dollars: float, limit: float) -> bool:
+    """Whether a sum of prices is above a limit by more than its rounding error."""
+    return dollars > limit + 1e-9
 
 
 def _is_too_expensive(rental: Rental) -> bool:

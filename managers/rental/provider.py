@@ -7,8 +7,9 @@ name, which is unique and chosen before the machine is asked for.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
+from managers.rental.traffic import FREE, TrafficPrice
 from ringrift_core.errors import RingriftError
 
 
@@ -34,6 +35,18 @@ class OfferSearch:
 
 
 @dataclass(frozen=True, slots=True)
+class Hardware:
+    """What a provider publishes about an offered machine; None: unknown."""
+
+    compute_capability: float | None = None  # of CUDA; 0: not a GPU that is known to run it
+    gpu_memory_gb: float | None = None  # of each GPU
+    memory_gb: float | None = None
+    disk_gb: float | None = None  # available
+    download_mbit: float | None = None  # per second
+    upload_mbit: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class MachineOffer:
     """A machine that could be rented now."""
 
@@ -46,6 +59,9 @@ class MachineOffer:
     dollars_per_hour: float  # of the whole machine, disk included, as the provider will list it
     host: str  # what is blamed when the machine does not start: the physical machine, or data center and type
     bid: float = 0.0  # dollars per hour that are bid for a spot machine, without its disk
+    traffic_price: TrafficPrice = FREE
+    hardware: Hardware = Hardware()
+    is_pool: bool = False  # stands for many machines, so it can be ordered until it is refused
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +90,7 @@ class Machine:
     host: str = ""
     addresses: Mapping[int, str] = field(default_factory=dict)  # HOST:PORT from outside, by inner port
     remark: str = ""  # the provider's own words about its state
+    traffic_price: TrafficPrice = FREE
 
 
 class ProviderError(RingriftError):
@@ -101,7 +118,7 @@ class Provider(Protocol):
         ...
 
     async def offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
-        """Machines that could be rented now, the cheapest first."""
+        """Suitable machines (requirements.py) that could be rented now, the cheapest first."""
         ...
 
     async def machines(self) -> Sequence[Machine]:
@@ -127,4 +144,13 @@ class Provider(Protocol):
 
         Does nothing where the provider cannot do that.
         """
+        ...
+
+
+@runtime_checkable
+class BulkDestroyer(Protocol):
+    """A provider that can destroy many machines with few calls."""
+
+    async def destroy_many(self, machine_ids: Sequence[str]) -> None:
+        """Like `Provider.destroy`; after a ProviderError any of the machines may still exist."""
         ...

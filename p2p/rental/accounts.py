@@ -17,5 +17,6 @@ async def open_account(provider: str, key: Token, clock: Callable[[], float], ur
 
     `clock`: unix seconds. `url`: another address of its API, for tests.
     """
-    async with ProviderCalls(provider, url or URLS[provider], key) as calls:
+    spacing_s = runpod.PAUSE_S if provider == runpod.NAME else 0.0  # Vast.ai limits each endpoint instead
+    async with ProviderCalls(provider, url or URLS[provider], key, spacing_s=spacing_s) as calls:
         yield vast.Vast(calls) if provider == vast.NAME else runpod.Runpod(calls, clock)

@@ -98,8 +98,9 @@ class ProviderCalls:
         monotonic: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
         rng: np.random.Generator | None = None,
+        spacing_s: float = 0.0,
     ) -> None:
-        """`url`: the beginning of all addresses."""
+        """`url`: the beginning of all addresses. `spacing_s`: between the starts of any two calls of the account."""
         parts = urlsplit(url)
         self.provider = provider
         self._address, self._prefix = parts.netloc, parts.path.rstrip("/")
@@ -109,6 +110,8 @@ class ProviderCalls:
         self._sleep = sleep
         self._rng = rng or np.random.default_rng()
         self._turns: dict[Endpoint, _Turns] = {}
+        self._spacing_s = spacing_s
+        self._next_call_at = 0.0
 
     async def __aenter__(self) -> Self:
         await self._http.__aenter__()
@@ -148,6 +151,7 @@ class ProviderCalls:
                 raise OrderRefusedError(f"{self.provider} is rate-limiting these calls for {wait_s:.0f} s")
             if wait_s > 0:
                 await self._sleep(wait_s)
+            await self._wait_for_account()
             outcome = await self._send(endpoint, target, content)
             self._break(endpoint, endpoint.pause_s)
             if isinstance(outcome, Reply):
@@ -155,6 +159,13 @@ class ProviderCalls:
             return outcome
         finally:
             turns.lock.release()
+
+    async def _wait_for_account(self) -> None:
+        now = self._monotonic()
+        start = max(now, self._next_call_at)
+        self._next_call_at = start + self._spacing_s
+        if start > now:
+            await self._sleep(start - now)
 
     def _break(self, endpoint: Endpoint, seconds: float) -> None:
         turns = self._turns[endpoint]

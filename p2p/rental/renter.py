@@ -6,18 +6,20 @@ The ledger is only replaced atomically, between two awaits, so orders may be und
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Protocol
 
 from config.rental import MachineRequest, RentalSettings
-from managers.rental.auto_scaling import AutoScaling, Choice
+from managers.rental.auto_scaling import AutoScaling, Choice, useful_machines
 from managers.rental.cluster_view import ClusterView
 from managers.rental.duties import called, drained, kept, returned, to_destroy, to_drain, to_keep
-from managers.rental.idle_detection import watched
+from managers.rental.idle_detection import excuse_pause, watched
 from managers.rental.ledger import Ledger, Rental
 from managers.rental.life_cycle import charged, listed, planned, refused, rented, unanswered, unlisted
 from managers.rental.limits import limited
 from managers.rental.provider import (
+    BulkDestroyer,
     MachineOrder,
     OfferSearch,
     OrderRefusedError,
@@ -26,11 +28,17 @@ from managers.rental.provider import (
     ProviderError,
 )
 from managers.state.line import one_line
+from p2p.rental.worker_pool import for_each
 from ringrift_core.errors import RingriftError, StorageError
 
 LOOK_S = 30.0  # between two looks at all machines
 SWEEP_S = 300.0  # between two lists while nothing is rented or wanted
-REFUSALS_MAX = 10  # of one check
+REFUSALS_MAX = 10  # in a row, after which a check gives up
+BATCH = 20  # orders, after which the offers and the demand are read again
+ORDERING_S = 660.0  # after which a check sends no more orders; with the last one it must fit renting.STEP_S
+UPKEEP_S = 120.0  # after which a poll leaves the remaining calls to a provider to the next poll
+PROVIDER_CALLS = 8  # at a time; they queue for the provider's rate limit
+NODE_CALLS = 32  # at a time
 INVITED_S = 3600.0  # how long a machine can join, on top of the time that it may take to start
 
 logger = logging.getLogger(__name__)
@@ -57,6 +65,17 @@ class RentingCluster(Protocol):
 
     async def forget(self, node: str) -> None:
         """Remove a node that is gone, or has never come."""
+
+
+def poll_interval_s(settings: RentalSettings) -> float:
+    """The time between two calls of `Renter.manage_machines`."""
+    return min(LOOK_S, settings.proof_seconds / 2)
+
+
+async def fetch_choices(provider: Provider, request: MachineRequest) -> list[Choice]:
+    """The offers for an entry of the plan; ProviderError if they cannot be read."""
+    search = OfferSearch(request.gpu, request.gpus, request.disk_gb, request.spot, request.max_dollars_per_hour)
+    return [Choice(request, offer) for offer in await provider.offers(search)]
 
 
 class Renter:
@@ -89,6 +108,9 @@ class Renter:
         for name in named - providers.keys():
             ledger = unlisted(ledger, name, "this node has no API key for this provider")
         self.ledger = ledger
+        self._watched_at = ledger.charged_at or clock()
+        self._refusals = 0  # in a row, in this check
+        self.useful: int | None = None  # how many of the plan's machines the cluster could use at the latest check
         self.waits = ""  # why no more machines are rented
         self.would_rent: tuple[Choice, ...] = ()  # if there were a budget
 
@@ -108,13 +130,13 @@ class Renter:
         if not self._cluster.may_rent():
             return
         cluster, now = self._cluster.view(), self._clock()
-        for rental in self._scaling.returning(self.ledger, cluster):
-            await self._return(rental)
+        await for_each(self._scaling.returning(self.ledger, cluster), self._return, NODE_CALLS)
         count, self.waits = self._scaling.growth(self.ledger, cluster, now)
+        self.useful, self._refusals = useful_machines(self.ledger, cluster), 0
         try:
             if count:
-                await self._read_lists()
-                await self._rent_some(count, await self._choices())
+                await self._read_lists(age_s=2 * self.ledger.listing_s)
+                await self._rent_some(count, now + ORDERING_S)
         except RingriftError as error:  # the next check tries again
             logger.warning("not renting a machine: %s", error)
             self.waits = one_line(str(error))
@@ -126,27 +148,46 @@ class Renter:
             provider = self._providers.get(request.provider)
             if provider is None:
                 continue
-            asked = OfferSearch(request.gpu, request.gpus, request.disk_gb, request.spot, request.max_dollars_per_hour)
             try:
-                found += [Choice(request, offer) for offer in await provider.offers(asked)]
+                found += await fetch_choices(provider, request)
             except ProviderError as error:
                 logger.warning("cannot list offers from %s: %s", request.provider, error)
         return found
 
-    async def _rent_some(self, count: int, choices: list[Choice]) -> None:
+    async def _rent_some(self, count: int, deadline: float) -> None:
         """Rent the best machines that are allowed, or only name them if no budget is set."""
-        if not self.ledger.plan.budget_dollars:
-            self.would_rent = tuple(self._scaling.foreseen(self.ledger, choices, count, self._clock()))
-            self.waits = "no budget is set, so this is a dry run"
-            return
-        for _ in range(count + REFUSALS_MAX):
+        while count and self._may_order(deadline):
+            plan, choices = self.ledger.plan, await self._choices()
+            if self.ledger.plan != plan:  # the offers may be for other machines
+                continue
+            if not plan.budget_dollars:
+                self.would_rent = tuple(self._scaling.foreseen(self.ledger, choices, count, self._clock()))
+                self.waits = "no budget is set, so this is a dry run"
+                return
+            ordered = await self._rent_batch(choices, min(count, BATCH), deadline)
+            if not ordered:
+                return
+            count -= ordered
+
+    async def _rent_batch(self, choices: list[Choice], count: int, deadline: float) -> int:
+        """Order up to `count` machines; returns how many. The limits may change while an order is under way."""
+        cluster, plan, ordered = self._cluster.view(), self.ledger.plan, 0
+        self.useful = useful_machines(self.ledger, cluster)
+        while ordered < count and self.ledger.plan == plan and self._may_order(deadline):
+            headroom, self.waits = self._scaling.headroom(self.ledger, cluster, self._clock())
+            if not headroom:
+                break
             choice, self.waits = self._scaling.best(self.ledger, choices, self._clock())
             if choice is None:
                 break
-            choices.remove(choice)
-            count -= await self._rent(choice)
-            if not count:
-                break
+            is_rented = await self._rent(choice)
+            ordered, self._refusals = ordered + is_rented, 0 if is_rented else self._refusals + 1
+            if not (is_rented and choice.offer.is_pool):
+                choices.remove(choice)
+        return ordered
+
+    def _may_order(self, deadline: float) -> bool:
+        return self._refusals < REFUSALS_MAX and self._clock() < deadline and self._cluster.may_rent()
 
     async def _rent(self, choice: Choice) -> bool:
         """Rent one machine; False if there is surely none."""
@@ -158,6 +199,7 @@ class Renter:
             machine_id = await self._send(choice, order)
         except (OrderRefusedError, StorageError) as error:
             logger.warning("no machine was rented: %s", error)
+            self.waits = one_line(str(error))
             closed = one_line(str(error)) if isinstance(error, ProviderClosedError) else ""
             self.ledger = refused(self.ledger, name, self._clock(), closed)
             await self._forget(node)
@@ -195,7 +237,9 @@ class Renter:
             return
         await self._read_lists()
         before, now = self.ledger, self._clock()
-        ledger = watched(charged(before, now), self._cluster.view(), self._settings, now)
+        pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_s
+        ledger, self._watched_at = excuse_pause(charged(before, now), pause_s, now), now
+        ledger = watched(ledger, self._cluster.view(), self._settings, now)
         self.ledger = limited(ledger, self._settings, now)
         self._log_changes(before)
         try:
@@ -204,26 +248,25 @@ class Renter:
             logger.error("%s", error)  # noqa: TRY400
         if not self._cluster.may_rent():
             return
+        gone = [rental.node for name, rental in before.rentals.items() if name not in self.ledger.rentals]
+        ending = to_destroy(self.ledger, now, self._settings.proof_seconds)
+        keeping, until = to_keep(self.ledger, now)
         async with asyncio.TaskGroup() as tasks:
-            for rental in self._mine(to_destroy(self.ledger, now, self._settings.proof_seconds)):
-                tasks.create_task(self._destroy(rental))
-            keeping, until = to_keep(self.ledger, now)
-            for rental in self._mine(keeping):
-                tasks.create_task(self._keep_until(rental, until))
-            for name in before.rentals.keys() - self.ledger.rentals.keys():
-                tasks.create_task(self._forget(before.rentals[name].node))
+            tasks.create_task(for_each(gone, self._forget, NODE_CALLS, UPKEEP_S))
+            for name, provider in self._providers.items():
+                tasks.create_task(self._destroy_all(provider, [rental for rental in ending if rental.provider == name]))
+                due = [rental for rental in keeping if rental.provider == name]
+                tasks.create_task(for_each(due, partial(self._keep_until, until=until), PROVIDER_CALLS, UPKEEP_S))
 
-    def _mine(self, rentals: list[Rental]) -> list[Rental]:
-        """Those at providers for which this node has a key."""
-        return [it for it in rentals if it.provider in self._providers]
-
-    async def _read_lists(self) -> None:
-        """Read the lists of all providers; less often where nothing is rented or wanted."""
+    async def _read_lists(self, age_s: float = 0.0) -> None:
+        """Read the providers' lists, unless they are newer than `age_s`; rarely where nothing is rented or wanted."""
         ledger, now = self.ledger, self._clock()
         wants_some = bool(ledger.plan.machines) and not ledger.end_all_at
         async with asyncio.TaskGroup() as tasks:
             for name, provider in self._providers.items():
                 account = ledger.account(name)
+                if account.listed_at > max(now - age_s, ledger.trusted_from):
+                    continue
                 known_since = max(account.clean_since, ledger.trusted_from)  # lists before that prove nothing
                 is_quiet = account.listed_at - known_since > self._settings.lag_seconds
                 if ledger.rentals or wants_some or not is_quiet or now - account.listed_at >= SWEEP_S:
@@ -238,6 +281,19 @@ class Renter:
         else:
             self.ledger = listed(self.ledger, name, machines, now, self._settings.lag_seconds)
 
+    async def _destroy_all(self, provider: Provider, rentals: Sequence[Rental]) -> None:
+        """Destroy machines in bulk where possible; those that survive it are also destroyed one by one."""
+        if len(rentals) > 1 and isinstance(provider, BulkDestroyer):
+            try:
+                await provider.destroy_many([rental.machine_id for rental in rentals])
+            except ProviderError as error:
+                logger.warning("could not destroy %d machines at once; trying one by one: %s", len(rentals), error)
+            else:
+                for rental in rentals:
+                    self.ledger = called(self.ledger, rental, self._clock())
+                rentals = [rental for rental in rentals if rental.called_at and not rental.absent_at]
+        await for_each(rentals, self._destroy, PROVIDER_CALLS, UPKEEP_S)
+
     async def _destroy(self, rental: Rental) -> None:
         self.ledger = called(self.ledger, rental, self._clock())
         try:
@@ -250,12 +306,17 @@ class Renter:
 
         That takes time, during which `check` keeps running: it destroys them when their time is up.
         """
-        for rental in to_drain(self.ledger):
-            try:
-                if self._cluster.may_rent() and await self._cluster.drain(rental.node):
-                    self.ledger = drained(self.ledger, rental, self._clock())
-            except RingriftError as error:
-                logger.warning("could not start draining rented machine %s yet: %s", rental.node, error)
+        await for_each(to_drain(self.ledger), self._drain, NODE_CALLS)
+
+    async def _drain(self, rental: Rental) -> None:
+        current = self.ledger.rentals.get(rental.name)
+        if current is None or current.phase is not rental.phase:  # it changed while waiting for its turn
+            return
+        try:
+            if self._cluster.may_rent() and await self._cluster.drain(rental.node):
+                self.ledger = drained(self.ledger, rental, self._clock())
+        except RingriftError as error:
+            logger.warning("could not start draining rented machine %s yet: %s", rental.node, error)
 
     async def _keep_until(self, rental: Rental, until: float) -> None:
         try:

@@ -3,6 +3,9 @@
 The provider stops a machine at a time that is postponed for as long as its cluster wants it. Only the volume with the
 folder of the node is left then, at twice its price, until the machine is destroyed. Spot machines and those without
 GPUs are not offered. The list of machines does not say where they are reached, so each is queried once.
+
+Traffic is free. The catalog has no link speed, host memory or compute capability: the order requires the memory, and
+unsupported GPUs are recognized by name.
 """
 
 import base64
@@ -13,6 +16,7 @@ from datetime import UTC, datetime
 from pydantic import AliasPath, BaseModel, ConfigDict, Field, ValidationError
 
 from managers.rental.provider import (
+    Hardware,
     Machine,
     MachineOffer,
     MachineOrder,
@@ -23,6 +27,7 @@ from managers.rental.provider import (
     ProviderClosedError,
     ProviderError,
 )
+from managers.rental.requirements import MEMORY_GB_PER_GPU, is_suitable
 from managers.state.line import one_line
 from p2p.rental.order import CUDA_MIN, HOME
 from p2p.rental.own_machine import URLS
@@ -47,6 +52,9 @@ DISK_DOLLARS = 0.10 / 730  # for a GB and an hour; twice as much for the volume 
 START = "RENTAL_START"  # variable with the start script: quotes in it would not survive the provider's one line
 COMMAND = f"sh -c 'echo ${START} | base64 -d > /tmp/start.sh; exec sh /tmp/start.sh'"
 CORES_EACH = 4  # with each GPU, at least; the catalogue does not say
+UNSUPPORTED = re.compile(r"\b(AMD|[GQ]?[VP]100S?|[KMP]\d{1,4}|GTX (9|10)\d\d|TITAN (V|Xp?))\b", re.IGNORECASE)
+DETAILS_MAX = 10  # machines that one listing queries; the others count as starting until a later one
+PLENTIFUL = frozenset({"MEDIUM", "HIGH"})  # availabilities at which an offer is ordered repeatedly
 PAGING = re.compile("next|more", re.IGNORECASE)  # names of fields that say that there is another page
 STATUSES: Mapping[str, MachineStatus] = {
     "PROVISIONING": MachineStatus.STARTING,
@@ -67,6 +75,7 @@ class _Gpu(BaseModel):
     id: str
     name: str = ""
     availability: str = ""
+    memory: float | None = None  # GB
     price: dict[str, float | None]  # for one, by cloud in small letters
     most: dict[str, int | None] = Field({}, alias="maxCount")
     data_centers: list[_DataCenter] | None = Field(None, alias="dataCenters")
@@ -143,7 +152,7 @@ class Runpod:
             query = {"include": "AVAILABILITY", "product": "POD", "cloud": cloud}
             query |= {"count": str(search.gpus), "minCudaVersion": f"{CUDA_MIN:.1f}"}
             gpus = _checked(await self._calls.ask(OFFERS, query=query)).read(_Gpus).gpus
-            found += (offer for gpu in gpus for offer in _offers(gpu, cloud, search))
+            found += (offer for gpu in gpus for offer in _offers(gpu, cloud, search) if is_suitable(offer, search))
         return sorted(found, key=lambda it: it.dollars_per_hour)
 
     async def machines(self) -> Sequence[Machine]:
@@ -151,7 +160,7 @@ class Runpod:
         pods = [pod async for pod in self._pods() if pod.status != GONE]
         running = {_start(pod): pod for pod in pods if pod.status == "RUNNING"}
         self._running = {start: it for start, it in self._running.items() if start in running}
-        for start in running.keys() - self._running.keys():
+        for start in list(running.keys() - self._running.keys())[:DETAILS_MAX]:
             runtime = running[start].runtime or await self._runtime(running[start].id)
             if runtime is not None:
                 self._running[start] = runtime
@@ -225,6 +234,8 @@ def _offers(gpu: _Gpu, cloud: str, search: OfferSearch) -> Iterator[MachineOffer
             spot=False,
             dollars_per_hour=dollars,
             host=f"{place.id or cloud} {gpu.id}",
+            hardware=Hardware(compute_capability=0.0 if UNSUPPORTED.search(gpu.id) else None, gpu_memory_gb=gpu.memory),
+            is_pool=place.availability in PLENTIFUL,
         )
 
 
@@ -238,7 +249,7 @@ def _content(offer: MachineOffer, order: MachineOrder, until: float) -> Mapping[
     return {
         "name": order.name,
         "image": order.image,
-        "gpu": {"id": gpu, "count": offer.gpus, "minCudaVersion": f"{CUDA_MIN:.1f}"},
+        "gpu": {"id": gpu, "count": offer.gpus, "minCudaVersion": f"{CUDA_MIN:.1f}", "minRamPerGpu": MEMORY_GB_PER_GPU},
         "cloud": cloud,
         **({"dataCenterIds": [place]} if place else {}),
         "disk": SYSTEM_GB,

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from pydantic import BaseModel, Field, ValidationError
 
 from managers.rental.provider import (
+    Hardware,
     Machine,
     MachineOffer,
     MachineOrder,
@@ -22,6 +23,14 @@ from managers.rental.provider import (
     ProviderClosedError,
     ProviderError,
 )
+from managers.rental.requirements import (
+    COMPUTE_CAPABILITY_MIN,
+    GPU_MEMORY_GB_MIN,
+    LINK_MBIT_MIN,
+    is_suitable,
+    required_memory_gb,
+)
+from managers.rental.traffic import FREE, TrafficPrice
 from managers.state.line import one_line
 from p2p.rental.order import CUDA_MIN
 from p2p.rental.own_machine import URLS
@@ -35,8 +44,13 @@ OFFERS = Endpoint("POST", "/api/v0/bundles/", PAUSE_S, is_question=True)
 MACHINES = Endpoint("GET", "/api/v1/instances/", PAUSE_S, is_question=True)
 RENT = Endpoint("PUT", "/api/v0/asks/{}/", PAUSE_S, limit_s=60.0)
 DESTROY = Endpoint("DELETE", "/api/v0/instances/{}/", PAUSE_S)
+DESTROY_MANY = Endpoint("DELETE", "/api/v0/instances/", PAUSE_S)
 
-OFFERS_MAX = 64
+DESTROY_BATCH = 64  # machines in one call, as the provider's own client sends them
+OFFERS_MAX = 256  # the cheapest may be avoided hosts, or have expensive traffic
+MB_PER_GB = 1000
+CAPABILITY_SCALE = 100  # `compute_cap` 890 is 8.9
+UNKNOWN_DOLLARS_PER_GB = 0.02  # for an offer that names no traffic price
 PAGE = 25  # machines; the provider's maximum page size
 PAGES_MAX = 100
 BID_SHARE = 1.05  # of the least bid, which may rise until the order comes
@@ -55,7 +69,19 @@ STATUSES: Mapping[str, MachineStatus] = {
 }
 
 
-class _Offer(BaseModel):
+class _Priced(BaseModel):
+    inet_down_cost: float | None = None  # dollars per GB
+    inet_up_cost: float | None = None
+
+    @property
+    def traffic_price(self) -> TrafficPrice:
+        """The prices, with an assumed one where the provider names none."""
+        costs = (self.inet_down_cost, self.inet_up_cost)
+        download, upload = (cost if cost is not None and 0 <= cost < 1e3 else UNKNOWN_DOLLARS_PER_GB for cost in costs)
+        return TrafficPrice(download=download, upload=upload)
+
+
+class _Offer(_Priced):
     id: int
     machine_id: int
     num_gpus: int
@@ -64,6 +90,12 @@ class _Offer(BaseModel):
     min_bid: float | None = None
     storage_total_cost: float | None = None  # dollars per hour for `allocated_storage`
     cpu_cores_effective: float | None = None
+    compute_cap: float | None = None
+    gpu_ram: float | None = None  # MB
+    cpu_ram: float | None = None  # MB
+    disk_space: float | None = None  # GB
+    inet_down: float | None = None  # Mbit/s
+    inet_up: float | None = None
 
 
 class _Offers(BaseModel):
@@ -74,7 +106,7 @@ class _Door(BaseModel):
     port: str | int = Field(alias="HostPort")
 
 
-class _Instance(BaseModel):
+class _Instance(_Priced):
     id: int
     label: str | None = None
     machine_id: int | None = None
@@ -130,6 +162,9 @@ class Vast:
             "external": {"eq": False},
             "num_gpus": {"eq": search.gpus},
             "disk_space": {"gte": search.disk_gb},
+            "cpu_ram": {"gte": MB_PER_GB * required_memory_gb(search.gpus)},
+            "inet_down": {"gte": LINK_MBIT_MIN},
+            "inet_up": {"gte": LINK_MBIT_MIN},
             "direct_port_count": {"gte": 1},
             price: {"lte": search.dollars_per_hour_max},
             "allocated_storage": search.disk_gb,
@@ -139,6 +174,8 @@ class Vast:
         }
         if search.gpus:
             filters["cuda_max_good"] = {"gte": CUDA_MIN}
+            filters["compute_cap"] = {"gte": round(CAPABILITY_SCALE * COMPUTE_CAPABILITY_MIN)}
+            filters["gpu_ram"] = {"gte": round(MB_PER_GB * GPU_MEMORY_GB_MIN)}
         if search.gpu:
             filters["gpu_name"] = {"eq": search.gpu.replace("_", " ")}
         found = _checked(await self._calls.ask(OFFERS, body=filters)).read(_Offers).offers
@@ -146,17 +183,18 @@ class Vast:
         affordable = (
             it for it in offers if it.dollars_per_hour <= search.dollars_per_hour_max and it.bid <= BID_DOLLARS[1]
         )
-        return sorted(affordable, key=lambda it: it.dollars_per_hour)
+        return sorted((offer for offer in affordable if is_suitable(offer, search)), key=lambda it: it.dollars_per_hour)
 
     async def machines(self) -> Sequence[Machine]:
         """All machines of the account; ProviderError if the list cannot be read or a part of it is missing."""
         found: dict[int, _Instance] = {}
-        query = {"limit": str(PAGE)}
+        query, totals = {"limit": str(PAGE)}, list[int]()
         for _ in range(PAGES_MAX):
             page = _checked(await self._calls.ask(MACHINES, query=query)).read(_Page)
             found.update((it.id, it) for it in page.instances)
+            totals.append(page.total_instances)
             if not page.next_token:
-                if len(found) < page.total_instances:
+                if len(found) < min(totals):  # machines are rented and destroyed between pages
                     raise ProviderError(f"{NAME} lists {len(found)} machines of {page.total_instances}")
                 return [_machine(it) for it in found.values()]
             query["after_token"] = page.next_token
@@ -189,6 +227,17 @@ class Vast:
         if not result.success and "no_such_instance" not in result.words:
             raise _error(reply, result)
 
+    async def destroy_many(self, machine_ids: Sequence[str]) -> None:
+        """End many machines: one at a time, a hundred would take ten minutes. A refused batch stops no other."""
+        errors = []
+        for first in range(0, len(machine_ids), DESTROY_BATCH):
+            batch = [int(machine_id) for machine_id in machine_ids[first : first + DESTROY_BATCH]]
+            reply = await self._calls.ask(DESTROY_MANY, body={"instance_ids": batch})
+            if not (result := _result(reply)).success:
+                errors.append(_error(reply, result))
+        if errors:
+            raise errors[0]
+
     async def keep_until(self, machine_id: str, until: float) -> None:
         """Do nothing: this provider never terminates a machine on its own."""
 
@@ -207,6 +256,15 @@ def _offer(row: _Offer, *, spot: bool) -> MachineOffer:
         dollars_per_hour=bid + disk if spot else row.dph_total,
         host=str(row.machine_id),
         bid=bid,
+        traffic_price=row.traffic_price,
+        hardware=Hardware(
+            compute_capability=row.compute_cap and row.compute_cap / CAPABILITY_SCALE,
+            gpu_memory_gb=row.gpu_ram and row.gpu_ram / MB_PER_GB,
+            memory_gb=row.cpu_ram and row.cpu_ram / MB_PER_GB,
+            disk_gb=row.disk_space,
+            download_mbit=row.inet_down,
+            upload_mbit=row.inet_up,
+        ),
     )
 
 
@@ -253,6 +311,7 @@ def _machine(row: _Instance) -> Machine:
         host="" if row.machine_id is None else str(row.machine_id),
         addresses={int(inner): f"{named}:{outer}" for inner, outer in doors.items() if host and inner.isdecimal()},
         remark=one_line(row.status_msg or row.actual_status or ""),
+        traffic_price=FREE if row.inet_down_cost is None else row.traffic_price,  # FREE keeps the offer's price
     )
 
 

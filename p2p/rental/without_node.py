@@ -50,7 +50,9 @@ async def give_plan(file: LedgerFile, plan: RentalPlan) -> None:
     with suppress(StorageError):  # the node says what is wrong with it
         ledger = await file.read()
     if ledger is not None:
-        await file.write(ledger.model_copy(update={"plan": plan, "settings_plan": plan, "end_all_at": 0.0}))
+        await file.write(
+            ledger.model_copy(update={"plan": plan, "settings_plan": plan, "end_all_at": 0.0, "exhausted_budget": 0.0})
+        )
 
 
 async def end_all(

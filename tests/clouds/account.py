@@ -1,6 +1,9 @@
 """A `Provider` on a market, without HTTP, for tests of what rents."""
 
-from collections.abc import Awaitable, Callable
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 from managers.rental.provider import (
     Machine,
@@ -13,6 +16,8 @@ from managers.rental.provider import (
     ProviderClosedError,
     ProviderError,
 )
+from managers.rental.requirements import is_suitable
+from p2p.rental import vast
 from tests.clouds.market import Fault, Host, Market, MarketError, Rented, State
 
 STATUSES = {
@@ -48,7 +53,7 @@ class Account:
         hosts = await self._ask(self.market.offers)
         fitting = [it for it in hosts if it.gpus == wish.gpus and wish.gpu in {"", it.gpu}]
         offers = [self._offer(it, wish) for it in fitting if not wish.spot or it.spot_dollars_per_hour]
-        return sorted(offers, key=lambda it: it.dollars_per_hour)
+        return sorted((offer for offer in offers if is_suitable(offer, wish)), key=lambda it: it.dollars_per_hour)
 
     async def machines(self) -> list[Machine]:
         return [self._machine(it) for it in await self._ask(self.market.machines)]
@@ -81,7 +86,18 @@ class Account:
 
     def _offer(self, host: Host, wish: OfferSearch) -> MachineOffer:
         price = host.spot_dollars_per_hour if wish.spot else host.dollars_per_hour
-        return MachineOffer(self.name, host.host, host.gpu, host.gpus, host.cores, wish.spot, price, host.host)
+        return MachineOffer(
+            self.name,
+            host.host,
+            host.gpu,
+            host.gpus,
+            host.cores,
+            wish.spot,
+            price,
+            host.host,
+            traffic_price=host.traffic_price,
+            hardware=host.hardware,
+        )
 
     def _machine(self, it: Rented) -> Machine:
         starts = STATUSES[it.state] is MachineStatus.STARTING  # providers list the full price of these
@@ -94,4 +110,40 @@ class Account:
             started_at=it.made_at,
             spot=it.spot,
             host=it.host.host,
+            traffic_price=it.host.traffic_price,
         )
+
+
+class RateLimitedAccount(Account):
+    """An account with the rate limits, pages and bulk deletion of Vast.ai, in the time of the event loop."""
+
+    def __init__(self, market: Market):
+        super().__init__(market, ends=False)
+        self._turns = defaultdict(asyncio.Lock)
+
+    async def offers(self, wish: OfferSearch) -> list[MachineOffer]:
+        await self._take_turn(vast.OFFERS)
+        return (await super().offers(wish))[: vast.OFFERS_MAX]
+
+    async def machines(self) -> list[Machine]:
+        machines = await super().machines()
+        for _ in range(0, len(machines) or 1, vast.PAGE):
+            await self._take_turn(vast.MACHINES)
+        return machines
+
+    async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
+        await self._take_turn(vast.RENT)
+        return await super().rent(offer, order)
+
+    async def destroy(self, machine_id: str) -> None:
+        await self._take_turn(vast.DESTROY)
+        await super().destroy(machine_id)
+
+    async def destroy_many(self, machine_ids: Sequence[str]) -> None:
+        for first in range(0, len(machine_ids), vast.DESTROY_BATCH):
+            await self._take_turn(vast.DESTROY_MANY)
+            await self._ask(partial(self.market.destroy_many, machine_ids[first : first + vast.DESTROY_BATCH]))
+
+    async def _take_turn(self, endpoint) -> None:
+        async with self._turns[endpoint]:
+            await asyncio.sleep(endpoint.pause_s + 1.0)  # and a second for the response

@@ -22,9 +22,11 @@ from enum import StrEnum
 from itertools import count
 from math import inf
 
-from managers.rental.provider import MachineOrder
+from managers.rental.provider import Hardware, MachineOrder
+from managers.rental.traffic import FREE, TrafficPrice
 
 HOUR = 3600.0
+MODERN = Hardware(8.9, gpu_memory_gb=24, memory_gb=64, disk_gb=500, download_mbit=500, upload_mbit=500)
 
 
 class State(StrEnum):
@@ -91,6 +93,8 @@ class Host:
     cores: int = 16
     start: Start = Start.WELL
     dearer: float = 1.0  # factor between the price that is offered and the one that is charged
+    hardware: Hardware = MODERN
+    traffic_price: TrafficPrice = FREE
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +129,9 @@ class Rented:
     stop_at: float = inf
     dollars: float = 0.0  # until `charged_at`
     charged_at: float = 0.0
+    traffic_dollars: float = 0.0  # the part of `dollars` that is for traffic
+    received_bytes: int = 0
+    sent_bytes: int = 0
     to_come: list[tuple[float, State]] = field(default_factory=list)
     addresses: dict[int, str] = field(default_factory=dict)  # HOST:PORT by inner port, set by tests with real nodes
 
@@ -138,6 +145,7 @@ class Market:
         self.every: dict[str, Rented] = {}  # all machines ever, for the bill
         self.closed = False  # no order succeeds: there is no money
         self._clock = clock
+        self._by_host: dict[str, Rented] = {}  # machines that have not been destroyed
         self._rng = random.Random(seed)
         self._numbers = count(1000)
         self._scripted: defaultdict[str, deque[Fault | None]] = defaultdict(deque)
@@ -147,15 +155,14 @@ class Market:
     def offers(self) -> list[Host]:
         """Hosts that are free now."""
         self._fault("offers")
-        taken = {it.host.host for it in self.existing()}
-        return [it for it in self.hosts.values() if it.host not in taken]
+        return [it for it in self.hosts.values() if it.host not in self._by_host]
 
     def rent(self, host: str, order: MachineOrder, *, spot: bool = False) -> Rented:
         """Rent the machine of a host."""
         fault = self._fault("rent")
         if self.closed:
             raise MarketError(Fault.CLOSED)
-        if host not in self.hosts or any(it.host.host == host for it in self.existing()):
+        if host not in self.hosts or host in self._by_host:
             raise MarketError(Fault.TAKEN)
         machine = self._make(self.hosts[host], order, spot=spot, late=fault is Fault.LOST)
         if fault is Fault.HALF_MADE:
@@ -178,9 +185,20 @@ class Market:
         machine = self._existing(machine_id)
         if fault is not Fault.IGNORED:
             machine.ended_at = self._clock()
+            del self._by_host[machine.host.host]
             machine.forgotten_at = max(machine.listed_at, machine.ended_at + self._draw(self.habits.listed_s))
         if fault is Fault.LOST:
             raise MarketError(fault)
+
+    def destroy_many(self, machine_ids: Sequence[str]) -> None:
+        """End machines with one call, which skips unknown ones and may fail halfway."""
+        self._fault("destroy_many")
+        for machine_id in machine_ids:
+            try:
+                self.destroy(machine_id)
+            except MarketError as error:
+                if error.fault is not Fault.UNKNOWN:
+                    raise
 
     def stop(self, machine_id: str) -> None:
         """Stop a machine, which still costs its disk."""
@@ -205,6 +223,16 @@ class Market:
         """Set the faults of the next calls of a kind, by the name of the method; None: no fault."""
         self._scripted[call] += faults
 
+    def transfer(self, machine_id: str, received_bytes: float = 0, sent_bytes: float = 0) -> None:
+        """Bill a machine for traffic."""
+        machine = self.every[machine_id]
+        price = machine.host.traffic_price
+        dollars = (received_bytes * price.download + sent_bytes * price.upload) / 1e9
+        machine.received_bytes += round(received_bytes)
+        machine.sent_bytes += round(sent_bytes)
+        machine.traffic_dollars += dollars
+        machine.dollars += dollars
+
     def outbid(self, machine_id: str, back_s: float = inf) -> None:
         """Stop a spot machine now, for so long."""
         machine = self._existing(machine_id)
@@ -219,7 +247,7 @@ class Market:
     def existing(self) -> list[Rented]:
         """All machines that truly exist, or will without another order: each costs money."""
         self._catch_up()
-        return [it for it in self.every.values() if it.ended_at == inf]
+        return list(self._by_host.values())
 
     def computing(self) -> list[Rented]:
         """The machines whose container runs now."""
@@ -246,7 +274,6 @@ class Market:
             fault = self._rng.choice(ANYWHERE + OTHERS.get(call, ()))
         if fault not in (None, Fault.LOST, Fault.HALF_MADE, Fault.IGNORED):
             raise MarketError(fault)
-        self._catch_up()
         return fault
 
     def _make(self, host: Host, order: MachineOrder, *, spot: bool, late: bool) -> Rented:
@@ -263,7 +290,7 @@ class Market:
             charged_at=made_at,
         )
         machine.to_come = self._future(machine, made_at + self._draw(self.habits.making_s))
-        self.every[machine.machine_id] = machine
+        self.every[machine.machine_id] = self._by_host[host.host] = machine
         return machine
 
     def _future(self, machine: Rented, loading_at: float) -> list[tuple[float, State]]:
@@ -283,12 +310,10 @@ class Market:
             future.append((lost_at, State.LOST))
         return future
 
-    def _catch_up(self) -> None:
+    def _catch_up(self, *only: Rented) -> None:
         """Let happen and charge what was due by now."""
         now = self._clock()
-        for machine in self.every.values():
-            if machine.charged_at == machine.ended_at:
-                continue
+        for machine in only or self._by_host.values():
             end = min(now, machine.ended_at)
             while machine.to_come and machine.to_come[0][0] <= min(end, machine.stop_at):
                 at, state = machine.to_come.pop(0)
@@ -305,10 +330,11 @@ class Market:
             machine.charged_at = until
 
     def _existing(self, machine_id: str) -> Rented:
-        for machine in self.existing():
-            if machine.machine_id == machine_id and machine.made_at <= self._clock():
-                return machine
-        raise MarketError(Fault.UNKNOWN)
+        machine = self.every.get(machine_id)
+        if machine is None or machine.ended_at < inf or machine.made_at > self._clock():
+            raise MarketError(Fault.UNKNOWN)
+        self._catch_up(machine)
+        return machine
 
     def _draw(self, bounds: tuple[float, float]) -> float:
         return self._rng.uniform(*bounds)

@@ -63,8 +63,13 @@ class RunpodServer(ProviderServer):
             price = max(it.dollars_per_hour / it.gpus for it in hosts)
             count = int(request.query.get("count", 1))
             open_ones = {it.host for it in hosts if it.host in free and it.gpus >= count}
-            places = [{"id": it.host, "availability": "HIGH" if it.host in open_ones else "NONE"} for it in hosts]
-            gpu = {"id": f"NVIDIA GeForce {name}", "name": name, "memory": 24, "dataCenters": places}
+            places = [{"id": it.host, "availability": "LOW" if it.host in open_ones else "NONE"} for it in hosts]
+            gpu = {
+                "id": f"NVIDIA GeForce {name}",
+                "name": name,
+                "memory": hosts[0].hardware.gpu_memory_gb,
+                "dataCenters": places,
+            }
             gpu |= {"price": {"secure": price, "community": None}, "maxCount": {"secure": 8, "community": 0}}
             gpus.append({**gpu, "availability": "HIGH" if open_ones else "NONE"})
         return web.json_response({"gpus": gpus if request.query["cloud"] == "SECURE" else []})
@@ -84,6 +89,9 @@ class RunpodServer(ProviderServer):
             return problem(422, "mounts.persistent.size is less than 10")
         order = order_of(form["name"], form["image"], form.get("args", ""), form.get("env", {}), ports, size_gb)
         for place in form.get("dataCenterIds", []):
+            host, gpu = self.market.hosts.get(place), form["gpu"]
+            if host is not None and host.hardware.memory_gb < gpu.get("minRamPerGpu", 0) * gpu["count"]:
+                continue
             rented = self.market.rent(place, order)
             rented.stop_at = until.timestamp()
             return web.json_response(self._row(rented), status=201)

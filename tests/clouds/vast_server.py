@@ -54,6 +54,7 @@ class VastServer(ProviderServer):
             "GET /api/v0/instances/{machine}/": self._show,
             "PUT /api/v0/instances/{machine}/": self._change,
             "DELETE /api/v0/instances/{machine}/": self._destroy,
+            "DELETE /api/v0/instances/": self._destroy_many,
         }
 
     def refusal(self, fault: Fault, machine_id: str) -> web.Response:
@@ -66,10 +67,10 @@ class VastServer(ProviderServer):
 
     async def _search(self, request: web.Request) -> web.Response:
         form = await request.json()
-        spot, disk_gb = form["type"] == "bid", form.get("allocated_storage", 8)
+        spot = form["type"] == "bid"
         free = {it.host for it in self.market.offers()}
         found = [
-            self._offer(number, host, disk_gb, spot=spot)
+            self._offer(number, host, spot=spot)
             for number, host in enumerate(self.market.hosts.values(), 1)
             if host.host in free and (host.spot_dollars_per_hour or not spot)
         ]
@@ -131,11 +132,15 @@ class VastServer(ProviderServer):
         self.market.destroy(request.match_info["machine"])
         return web.json_response({"success": True})
 
+    async def _destroy_many(self, request: web.Request) -> web.Response:
+        self.market.destroy_many([str(number) for number in (await request.json())["instance_ids"]])
+        return web.json_response({"success": True})
+
     def _disk(self, host: Host) -> float:
         """Dollars per hour for the disk, which a bid does not include."""
         return host.dollars_per_hour * self.market.habits.disk
 
-    def _offer(self, number: int, host: Host, disk_gb: float, *, spot: bool) -> dict[str, object]:
+    def _offer(self, number: int, host: Host, *, spot: bool) -> dict[str, object]:
         disk = self._disk(host)
         price = (host.spot_dollars_per_hour or 0.0) + disk if spot else host.dollars_per_hour
         return {
@@ -150,7 +155,14 @@ class VastServer(ProviderServer):
             "cpu_cores_effective": float(host.cores),
             "cuda_max_good": 13.0,
             "direct_port_count": 100,
-            "disk_space": 100.0 + disk_gb,
+            "disk_space": host.hardware.disk_gb,
+            "compute_cap": round(100 * host.hardware.compute_capability),
+            "gpu_ram": 1000 * host.hardware.gpu_memory_gb,
+            "cpu_ram": 1000 * host.hardware.memory_gb,
+            "inet_down": host.hardware.download_mbit,
+            "inet_up": host.hardware.upload_mbit,
+            "inet_down_cost": host.traffic_price.download,
+            "inet_up_cost": host.traffic_price.upload,
             "score": 1.0 / price,
             "rentable": True,
             "rented": False,
@@ -176,6 +188,8 @@ class VastServer(ProviderServer):
             "storage_total_cost": machine.dollars_per_hour * self.market.habits.disk,
             "is_bid": machine.spot,
             "start_date": machine.made_at,
+            "inet_down_cost": machine.host.traffic_price.download,
+            "inet_up_cost": machine.host.traffic_price.upload,
             "gpu_util": None,
             "public_ipaddr": address,
             "ports": found,

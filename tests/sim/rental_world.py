@@ -36,6 +36,7 @@ class Disks:
     """The ledger on each node's disk."""
 
     ledgers: dict[str, Ledger] = field(default_factory=dict)
+    names: set[str] = field(default_factory=set)  # of all machines that were ever stored
     renter: str = ""  # that has the role, or had it last
     grant: int = 0  # how often it was given to a process
 
@@ -111,6 +112,7 @@ class World:
         async def keep(ledger: Ledger) -> None:
             await asyncio.sleep(0.05)
             disks.ledgers[node] = ledger
+            disks.names |= ledger.rentals.keys()
 
         def order(wish: MachineRequest, name: str, token: str) -> MachineOrder:
             if self.is_disturbed and self.rng.random() < KILLED:
@@ -156,6 +158,7 @@ class World:
         ours, plan = self.ours(), self.settings.plan
         self.most = max(self.most, len(ours))
         assert len(ours) <= plan.max_nodes, f"{len(ours)} machines exist, and {plan.max_nodes} are allowed"
+        assert {it.order.name for it in ours} <= self.disks.names, "a machine exists that is on no disk"
         working = [it for it in ours if it.state in {State.MAKING, State.LOADING, State.RUNNING}]
         rate = sum(it.dollars_per_hour / it.host.dearer for it in working)  # lists do not tell that of stopped ones
         assert rate <= plan.max_dollars_per_hour + 1e-9, f"they cost {rate:.2f} dollars per hour"

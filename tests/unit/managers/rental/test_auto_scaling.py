@@ -20,11 +20,11 @@ def test_the_first_machines_come_at_once_and_others_when_there_was_work_twice():
     it = Renting()
     decider = scaling(it)
     assert decider.growth(it.ledger, NONE, it.now) == (0, "additional machines would be idle")
-    assert decider.growth(it.ledger, WORK, it.now) == (2, "")
+    assert decider.growth(it.ledger, WORK, it.now) == (4, "")
     it.rent("aa")
     decider.growth(it.ledger, NONE, it.now)
     assert decider.growth(it.ledger, WORK, it.now)[0] == 0
-    assert decider.growth(it.ledger, WORK, it.now)[0] == 2
+    assert decider.growth(it.ledger, WORK, it.now)[0] == 3
 
 
 def test_machines_count_in_every_phase():

@@ -124,7 +124,7 @@ def test_an_order_keeps_its_script_its_folder_and_an_end():
     assert body == {
         "name": "rr-1",
         "image": "image",
-        "gpu": {"id": GPU, "count": 2, "minCudaVersion": "13.0"},
+        "gpu": {"id": GPU, "count": 2, "minCudaVersion": "13.0", "minRamPerGpu": 8},
         "cloud": "SECURE",
         "dataCenterIds": ["EU-RO-1"],
         "disk": 10,

@@ -1,0 +1,93 @@
+"""Demand: how many rented machines the cluster can use, and why not more. Pure.
+
+More selfplay is useful by default: where training cannot keep up, the loop searches more deeply (learning_pace.py). So
+each rule here names a situation in which more games would not reach a net, and the lowest limit holds.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from math import ceil
+
+from config.schema import Settings
+from managers.cluster.backlogs import TRAINED_S
+from managers.cluster.gpu_efficiency import START_S, GpuEfficiency
+from managers.cluster.gpu_time import Waste
+from managers.deciders.decision import failure_streak
+from managers.deciders.trust import Origin, Trust, origin_of
+from managers.jobs.data_counter import COUNTS_PER_S_MAX
+from managers.state.cluster_state import ClusterState
+from managers.state.members import Member, is_guest, nodes_in
+
+BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as long as making the first net
+PROBES = 2  # machines that may be rented despite a problem, because other machines may not have it
+SHARED_BOTTLENECKS = {  # waste that another machine would add to; other causes end when a machine is replaced
+    Waste.IDLE: "rented machines are waiting for jobs",
+    Waste.DOWNLOADING: "rented machines are waiting for downloads",
+    Waste.UNCOUNTED: "the games of rented machines are not being counted",
+    Waste.TRAINING_BEHIND: "training cannot keep up with the games",
+    Waste.TRAINING_STALLED: "training runs are not finishing",
+}
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class DemandLimit:
+    """The number of rented machines that is useful now."""
+
+    machines: int
+    reason: str
+
+
+def find_demand_limit(state: ClusterState, settings: Settings, efficiency: GpuEfficiency | None) -> DemandLimit | None:
+    """The limit on useful machines; None if any number is useful. Only the leader has an `efficiency`."""
+    members = nodes_in(state.members).values()
+    rented = [member for member in members if origin_of(member.node) is Origin.RENTED and not member.draining]
+    return min((*_loop_limits(state, settings), *_output_limits(state, rented, efficiency)), default=None)
+
+
+def counted_games(state: ClusterState, node: str) -> int:
+    """The games of a node that count, in all configurations."""
+    return sum(learner.data[node].games for learner in state.learners.values() if node in learner.data)
+
+
+def count_delay_s(state: ClusterState) -> float:
+    """How much later a node's games may be counted because many nodes take turns."""
+    return 2 * len(state.members) / COUNTS_PER_S_MAX
+
+
+def _loop_limits(state: ClusterState, settings: Settings) -> Iterator[DemandLimit]:
+    if state.halt is not None:
+        yield DemandLimit(0, "the cluster is halted")
+    if all(state.learner(game).current is None for game in settings.games):
+        yield DemandLimit(BOOTSTRAP_MAX, "the first net has not been trained yet")
+    if Trust.of(settings).trained_by is Origin.OWN:
+        own = sum(not is_guest(node) for node in state.members)
+        yield DemandLimit(max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)")
+    problems = [_find_problem(state, settings, game) for game in settings.games]
+    if problems and all(problems):
+        yield DemandLimit(PROBES, problems[0])
+
+
+def _find_problem(state: ClusterState, settings: Settings, game: str) -> str:
+    """Why a configuration cannot use more games; "" if it can."""
+    failures_max = settings.safety.max_consecutive_failures
+    for kind in ("training", "selfplay"):
+        if failure_streak(state, game, kind).count >= failures_max:
+            return f"{game} {kind} jobs are failing"
+    is_late = any(state.now - job.queued_at > TRAINED_S for job in state.jobs.of_game(game, "training"))
+    if is_late and state.learner(game).current is None:
+        return f"selfplay is waiting for the first {game} training run"
+    return ""
+
+
+def _output_limits(
+    state: ClusterState, rented: Sequence[Member], efficiency: GpuEfficiency | None
+) -> Iterator[DemandLimit]:
+    due = [member for member in rented if state.now - member.joined_at > START_S + count_delay_s(state)]
+    counted = sum(counted_games(state, member.node) > 0 for member in due)
+    if len(due) - counted > max(1, counted):  # one machine may do nothing but train
+        yield DemandLimit(max(PROBES, counted), SHARED_BOTTLENECKS[Waste.UNCOUNTED])
+    if efficiency is None or not efficiency.needs_attention or efficiency.bottleneck is None:
+        return
+    if reason := SHARED_BOTTLENECKS.get(Waste(efficiency.bottleneck)):
+        affected = efficiency.share + efficiency.wasted.get(efficiency.bottleneck, 0.0)
+        yield DemandLimit(max(PROBES, ceil(len(rented) * efficiency.share / (affected or 1.0))), reason)

@@ -1,0 +1,98 @@
+"""What the network traffic of a rented machine costs. Pure.
+
+The time between two readings of a machine's counters is charged as measured. All other time is charged at an estimate
+on the high side, which the next reading replaces. The first reading is only a baseline, because the counters may
+include traffic from before the rental.
+"""
+
+from typing import Annotated, Self
+
+from pydantic import Field
+
+from managers.state.record import Count, StateRecord, Time
+
+GB = 1e9
+HOUR_S = 3600.0
+READING_S = 180.0  # between two readings of a machine's counters
+INSTALL_GB = 4.0  # downloaded once: the image, and PyTorch with its CUDA libraries
+EXPECTED_GB_PER_HOUR = 1.5  # each way: the largest net in half precision every five minutes, and shards
+UNMEASURED_GB_PER_HOUR = 4.0  # each way: the same in full precision, and a machine's share of training runs
+PLAUSIBLE_BYTES_PER_S = 1.25e9  # 10 Gbit/s; limits what a false reading can take from the budget
+SMOOTHING_S = 900.0  # over which the measured rate is averaged
+
+Dollars = Annotated[float, Field(ge=0, le=1e9)]
+
+
+class TrafficPrice(StateRecord):
+    """Dollars per GB that a machine receives and sends."""
+
+    download: Dollars = 0.0
+    upload: Dollars = 0.0
+
+    @property
+    def install_dollars(self) -> float:
+        """The cost of setting up a machine."""
+        return INSTALL_GB * self.download
+
+    @property
+    def expected_dollars_per_hour(self) -> float:
+        """The cost of a typical machine's traffic."""
+        return EXPECTED_GB_PER_HOUR * (self.download + self.upload)
+
+
+FREE = TrafficPrice()
+
+
+class TrafficCounters(StateRecord):
+    """The totals of a machine's network interfaces, without loopback; they restart with its container."""
+
+    received_bytes: Count
+    sent_bytes: Count
+
+
+class TrafficReading(TrafficCounters):
+    """The counters, and when the renting node read them."""
+
+    at: Time
+
+
+class TrafficMeter(StateRecord):
+    """The traffic cost of one machine: settled up to a time, and estimated from then on."""
+
+    price: TrafficPrice = FREE
+    settled_dollars: Dollars = 0.0
+    settled_at: Time = 0.0
+    dollars_per_hour: Dollars = 0.0  # the estimate
+    reading: TrafficReading | None = None  # the latest
+
+    @classmethod
+    def start(cls, price: TrafficPrice, at: float) -> Self:
+        """The meter of a machine that was ordered at a time."""
+        rate = UNMEASURED_GB_PER_HOUR * (price.download + price.upload)
+        return cls(price=price, settled_dollars=price.install_dollars, settled_at=at, dollars_per_hour=rate)
+
+    def dollars_until(self, at: float) -> float:
+        """The total cost up to a time."""
+        return self.settled_dollars + self.dollars_per_hour * max(0.0, at - self.settled_at) / HOUR_S
+
+    def record(self, reading: TrafficReading) -> Self:
+        """The meter after a reading; one that is not newer than the latest changes nothing."""
+        previous, elapsed_s = self.reading, reading.at - self.settled_at
+        if elapsed_s <= 0:
+            return self
+        total, rate = self.dollars_until(reading.at), self.dollars_per_hour
+        if previous is not None:
+            received, sent = reading.received_bytes - previous.received_bytes, reading.sent_bytes - previous.sent_bytes
+            if min(received, sent) < 0:  # restarted: the estimate stands for the traffic before that
+                total += self._cost(reading.received_bytes, reading.sent_bytes, elapsed_s)
+            else:
+                measured = self._cost(received, sent, elapsed_s)
+                total = self.settled_dollars + measured
+                rate += min(1.0, elapsed_s / SMOOTHING_S) * (measured * HOUR_S / elapsed_s - rate)
+        rate = max(rate, self.price.expected_dollars_per_hour)
+        changes = {"settled_dollars": total, "settled_at": reading.at, "dollars_per_hour": rate, "reading": reading}
+        return self.model_copy(update=changes)
+
+    def _cost(self, received_bytes: int, sent_bytes: int, elapsed_s: float) -> float:
+        limit = PLAUSIBLE_BYTES_PER_S * elapsed_s
+        return (min(limit, received_bytes) * self.price.download + min(limit, sent_bytes) * self.price.upload) / GB

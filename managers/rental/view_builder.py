@@ -1,0 +1,68 @@
+"""Builds the ClusterView from the replicated state and the renting node's own observations. Pure."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from config.schema import Settings
+from managers.cluster.gpu_efficiency import GpuEfficiency
+from managers.cluster.sightings import NodeReport
+from managers.deciders.gpu_slots import uses_gpu
+from managers.rental.cluster_view import ClusterView, RentedNode
+from managers.rental.demand import count_delay_s, counted_games, find_demand_limit
+from managers.rental.traffic import TrafficReading
+from managers.state.cluster_state import ClusterState
+from managers.state.jobs import Job, JobStatus
+from managers.state.members import Member, is_guest, nodes_in
+
+FIRST_ELO = 1200.0  # of what plays before there is a champion
+
+
+@dataclass(frozen=True, slots=True)
+class Observations:
+    """What the renting node knows besides the state, by node; only the leader has `reports` and `efficiency`."""
+
+    silent: Collection[str] = ()
+    withdrawn: Collection[str] = ()  # guests whose games failed verification
+    reports: Mapping[str, NodeReport] = field(default_factory=dict)
+    traffic: Mapping[str, TrafficReading] = field(default_factory=dict)
+    efficiency: GpuEfficiency | None = None
+
+
+def build_cluster_view(
+    state: ClusterState, settings: Settings, observed: Observations, obstacle: str = ""
+) -> ClusterView:
+    """The view for renting decisions, in time linear in members and jobs; `obstacle`: why no machine could join."""
+    jobs, limit = state.jobs.by_node(), find_demand_limit(state, settings, observed.efficiency)
+    nodes = {
+        node: RentedNode(
+            is_heard=node not in observed.silent,
+            is_busy=any(job.kind != "selfplay" for job in jobs.get(node, ())),
+            games=counted_games(state, node),
+            is_withdrawn=node in observed.withdrawn,
+            gpu_computes=_gpu_computes(member, jobs.get(node, ()), observed.reports.get(node)),
+            traffic=observed.traffic.get(node),
+        )
+        for node, member in nodes_in(state.members).items()
+        if is_guest(node)
+    }
+    champions = (learner.reigns[-1] for learner in state.learners.values() if learner.reigns)
+    return ClusterView(
+        nodes=nodes,
+        work="selfplay" if limit is None or limit.machines else "",
+        elo=sum((champion.elo or FIRST_ELO) - FIRST_ELO for champion in champions),
+        obstacle=obstacle,
+        useful=None if limit is None else limit.machines,
+        limit_reason="" if limit is None else limit.reason,
+        count_delay_s=count_delay_s(state),
+    )
+
+
+def _gpu_computes(member: Member, jobs: Sequence[Job], report: NodeReport | None) -> bool | None:
+    """Whether any GPU of a node is computing; None if that is unknown, or no job needs one."""
+    if report is None or report.session != member.session or report.gpus is None:
+        return None if member.gpus else False
+    usable = [device for device in report.gpus.devices if not device.trouble]
+    if usable and not any(job.status is JobStatus.RUNNING and uses_gpu(job.task) for job in jobs):
+        return None
+    loads = [device.busy_percent for device in usable if device.jobs]
+    return any(not report.gpus.astray if load is None else load > 0 for load in loads)
