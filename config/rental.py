@@ -153,6 +153,11 @@ class RentalSettings(RentalPlan):
         return self
 
     @property
+    def urls(self) -> dict[str, str]:
+        """The URL of each provider's API."""
+        return {"vast": self.vast_url, "runpod": self.runpod_url}
+
+    @property
     def plan(self) -> RentalPlan:
         """Which machines, and for how much money."""
         values = {name: getattr(self, name) for name in RentalPlan.model_fields}

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from config.schema import Settings
+from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.membership import Membership
 from managers.cluster.own_record import OwnRecord
 from managers.cluster.own_report import report_of
@@ -58,6 +59,7 @@ class LocalStatus:
     dangers: tuple[Finding, ...] = ()  # what endangers the state of the cluster
     better_leader: str | None = None  # set while leading: the voter that should lead in this node's place
     probed: Mapping[str, str] = field(default_factory=dict)  # set while leading: what silent nodes do when asked
+    gpu_efficiency: GpuEfficiency | None = None  # set while leading
 
 
 @dataclass(frozen=True, slots=True)

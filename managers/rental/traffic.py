@@ -9,14 +9,16 @@ from typing import Annotated, Self
 
 from pydantic import Field
 
+from managers.deciders.net_traffic import HELPER_BYTES_S, PLAYER_BYTES_S, RUN_COPY_BYTES_S
 from managers.state.record import Count, StateRecord, Time
 
 GB = 1e9
 HOUR_S = 3600.0
 READING_S = 180.0  # between two readings of a machine's counters
 INSTALL_GB = 4.0  # downloaded once: the image, and PyTorch with its CUDA libraries
-EXPECTED_GB_PER_HOUR = 1.5  # each way: the largest net in half precision every five minutes, and shards
-UNMEASURED_GB_PER_HOUR = 4.0  # each way: the same in full precision, and a machine's share of training runs
+SHARD_BYTES_S = 30_000  # of one GPU's games, for their second copy and for trainers; an assumption
+EXPECTED_GB_PER_HOUR = (PLAYER_BYTES_S + HELPER_BYTES_S + RUN_COPY_BYTES_S + SHARD_BYTES_S) * HOUR_S / GB  # each way
+UNMEASURED_GB_PER_HOUR = 3 * EXPECTED_GB_PER_HOUR  # nodes of earlier versions send nets in full precision
 PLAUSIBLE_BYTES_PER_S = 1.25e9  # 10 Gbit/s; limits what a false reading can take from the budget
 SMOOTHING_S = 900.0  # over which the measured rate is averaged
 

@@ -1,6 +1,6 @@
 """Builds the ClusterView from the replicated state and the renting node's own observations. Pure."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from config.schema import Settings
@@ -21,8 +21,8 @@ FIRST_ELO = 1200.0  # of what plays before there is a champion
 class Observations:
     """What the renting node knows besides the state, by node; only the leader has `reports` and `efficiency`."""
 
-    silent: Collection[str] = ()
-    withdrawn: Collection[str] = ()  # guests whose games failed verification
+    silent: Container[str] = ()
+    withdrawn: Container[str] = ()  # guests whose games failed verification
     reports: Mapping[str, NodeReport] = field(default_factory=dict)
     traffic: Mapping[str, TrafficReading] = field(default_factory=dict)
     efficiency: GpuEfficiency | None = None

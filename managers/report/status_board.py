@@ -218,6 +218,7 @@ class StatusBoard:
             self._efficiency.record(self._monotonic(), self.state, known_nodes.reports, silent, withdrawn)
         else:
             self._efficiency = EfficiencyMeter()
+        self._node.status.gpu_efficiency = self._efficiency.efficiency
         return self._efficiency.efficiency
 
     def _count(self, now: float) -> None:

@@ -6,7 +6,7 @@ generated from it. A request that matches no row is refused.
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 
 from pydantic import BaseModel
@@ -18,6 +18,7 @@ from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_ticket import Ticket
 from managers.rental.costs import BudgetForm, Costs
 from managers.rental.ledger import Ledger
+from managers.rental.traffic import TrafficCounters
 from managers.report.advice_records import Advice
 from managers.report.curves import Curves
 from managers.report.model_rows import ModelRow
@@ -79,6 +80,7 @@ class Route:
     aliased: bool = False  # also served on node.metrics_port and node.health_port
     forwarded: bool = False  # handled by the leader; other nodes forward the request to it
     body_bytes_max: int = BODY_BYTES_MAX
+    guests: bool = True  # False: refused if a guest has signed the request
 
 
 def get(
@@ -93,6 +95,11 @@ def get(
 ) -> Route:
     """A GET route."""
     return Route("GET", pattern, principals, summary, answer, queries=queries, aliased=aliased, forwarded=forwarded)
+
+
+def without_guests(route: Route) -> Route:
+    """The route, closed to guests: their owners are strangers, and may be the ones who are paid."""
+    return replace(route, guests=False, summary=f"{route.summary}; not for guests")
 
 
 def post(
@@ -263,7 +270,7 @@ ROUTES = (
     get("/models/{sha256}/lineage", "a net and its ancestors, and what each was trained on", answers.LineageAnswer),
     # ratings and the node itself
     get("/elo", "ratings", answers.EloAnswer, queries=GAME),
-    get("/config", "settings, and where each of them was set", answers.ConfigAnswer, READERS),
+    without_guests(get("/config", "settings, and where each of them was set", answers.ConfigAnswer, READERS)),
     get("/openapi.json", "all routes, as OpenAPI 3.1", answers.OpenApiAnswer),
     get("/", "redirects browsers to the dashboard", None, EVERYBODY),
     get("/dashboard", "the dashboard, a page for browsers", None, EVERYBODY),
@@ -324,7 +331,7 @@ ROUTES = (
     post("/admin/tokens", "create tokens that each let one guest machine join, or, with `look`, view-only dashboard "
         "tokens; to revoke one, remove its node", TokenForm, TokensAnswer),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
-    get("/costs", "rented machines, their cost, and their output per dollar", Costs),
+    without_guests(get("/costs", "rented machines, their cost, and their output per dollar", Costs)),
     post("/admin/budget", "set the budget for rented machines, and which ones to rent; `end_all` destroys them all",
          BudgetForm, Costs, forwarded=False),
     get("/admin/daemons", "the services running on this node", answers.DaemonsAnswer, WATCHERS),
@@ -373,7 +380,9 @@ ROUTES = (
     get("/cluster/standing", "whether this node is a voter, and its view of the other voters", VoterReport, NODES),
     get("/cluster/digests", "digests of this node's replicated state at selected versions, which nodes compare to "
         "detect differences", StateDigests, NODES),
-    get("/cluster/rental", "the ledger of rented machines, for other nodes that have provider API keys", Ledger, NODES),
+    without_guests(get("/cluster/rental", "the ledger of rented machines, for other nodes that have provider API keys",
+                       Ledger, NODES)),
+    without_guests(get("/cluster/traffic", "this machine's network counters, for the renter", TrafficCounters, NODES)),
     get("/cluster/watch", "changes to the replicated state, for non-voting nodes; msgpack", None, NODES, WATCH),
     Route("GET", "/cluster/relay", NODES, "keep this connection open (`Upgrade: tcp`) so that calls can "
     "be relayed to the node that opened it", None, status=101),

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from config.loading import Loaded
     from managers.rental.costs import Costs
     from managers.rental.ledger import Ledger
+    from p2p.rental.ledger_file import LedgerFile
 
 POLL_S = 5.0
 EVERYWHERE = "0.0.0.0"  # noqa: S104 - rented machines join from outside
@@ -27,6 +28,9 @@ EndOption = Annotated[
         "--end-all", help="Destroy all rented machines, and wait until the providers confirm that none is left."
     ),
 ]
+DryRunOption = Annotated[
+    bool, typer.Option("--dry-run", help="Only show the expected cost, duration and load of the plan in FILE.")
+]
 
 
 def rent(
@@ -35,15 +39,24 @@ def rent(
     url: UrlOption = None,
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
+    dry_run: DryRunOption = False,
 ) -> None:
     """Rent machines for the cluster as set in a file, or show what is rented.
 
-    If no node is running here, the command starts one with the settings in the file, until Ctrl-C. Rented machines keep
-    running until the work or the budget runs out, or for half an hour after losing contact with your nodes.
+    The command first shows the expected cost, duration and load. If no node is running here, it starts one with the
+    settings in the file and keeps this machine awake, until Ctrl-C. Rented machines keep running until the work or the
+    budget runs out, or for half an hour after losing contact with your nodes.
     """
     from p2p.net.node_errors import NodeUnreachable
 
+    if dry_run and (file is None or end_all):
+        raise typer.BadParameter("--dry-run needs a FILE, and cannot be combined with --end-all")
     loaded, target = settings_of(file, data_dir), choose_node(url, data_dir)
+    if file is not None and not end_all:
+        spent = read_spent(loaded, target, is_remote=url is not None)
+        show_forecast(loaded, spent, as_json=as_json and dry_run, to_stderr=not dry_run)
+    if dry_run:
+        return
     try:
         if end_all:
             costs = end_running(target)
@@ -52,6 +65,7 @@ def rent(
         else:
             plan = loaded.settings.rental.plan.model_dump(mode="json")
             costs = read_costs(target, "/admin/budget", "POST", plan)
+            warn_of_sleep(loaded, "the node was already running, so this command does not prevent sleep")
     except NodeUnreachable:
         if url is not None or (file is None and not end_all):
             raise
@@ -90,22 +104,76 @@ def read_costs(
     return read(Costs, answer(target, path, method, body))
 
 
+def read_spent(loaded: "Loaded", target: NodeTarget, *, is_remote: bool) -> float:
+    """The dollars that the cluster has spent so far, from its running node or else from the ledger on this disk."""
+    import asyncio
+
+    from p2p.net.node_errors import NodeUnreachable
+    from ringrift_core.errors import StorageError
+
+    try:
+        return read_costs(target).dollars
+    except NodeUnreachable:
+        if is_remote:
+            raise
+    try:
+        ledger = asyncio.run(ledger_file(loaded).read())
+    except StorageError as error:  # the node must still start, to end the machines
+        typer.echo(f"warning: the forecast leaves out earlier spending: {error}", err=True)
+        return 0.0
+    return 0.0 if ledger is None else ledger.dollars
+
+
+def ledger_file(loaded: "Loaded") -> "LedgerFile":
+    """The ledger of the node with these settings."""
+    from managers.runtime.node_folder import NodeFolder
+    from p2p.rental.ledger_file import LedgerFile
+
+    return LedgerFile(NodeFolder(loaded.settings.node.data_dir.absolute()).rental)
+
+
+def show_forecast(loaded: "Loaded", spent: float, *, as_json: bool, to_stderr: bool) -> None:
+    """Print what the plan in the settings is expected to cost."""
+    import asyncio
+
+    from config.environment import process_environment
+    from p2p.cli.rent_view import forecast_lines
+    from p2p.rental.forecast import fetch_forecast
+    from p2p.rental.keys import keys_of
+
+    settings = loaded.settings
+    forecast = asyncio.run(fetch_forecast(settings.rental, len(settings.games), keys_of(process_environment()), spent))
+    typer.echo(forecast.model_dump_json() if as_json else "\n".join(forecast_lines(forecast)), err=to_stderr)
+
+
+def warn_of_sleep(loaded: "Loaded", why: str) -> None:
+    """Tell the user to keep the node's machine awake."""
+    typer.echo(
+        f"warning: {why}. Keep the node's machine awake: while it sleeps, rented machines are still billed, and they "
+        f"shut down after {loaded.settings.rental.lost_minutes} minutes.",
+        err=True,
+    )
+
+
 def start(loaded: "Loaded", *, as_json: bool) -> int:
     """Run a node that rents, in the foreground; returns the exit code."""
     import asyncio
 
-    from managers.runtime.node_folder import NodeFolder
     from p2p.cli.loop import run
     from p2p.node.running import NodeWish
-    from p2p.rental.ledger_file import LedgerFile
+    from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
     from p2p.rental.without_node import give_plan
 
-    file = LedgerFile(NodeFolder(loaded.settings.node.data_dir.absolute()).rental)
-    asyncio.run(give_plan(file, loaded.settings.rental.plan))
+    asyncio.run(give_plan(ledger_file(loaded), loaded.settings.rental.plan))
     token = loaded.settings.node.admin_token_file
     if token is not None and not token.exists():
         make_token(token)
-    return run(loaded, NodeWish(must_listen=True), plain=True, as_json=as_json)
+    with inhibit_sleep(inhibitor_command()) as problem:
+        if problem:
+            warn_of_sleep(loaded, f"cannot prevent sleep ({problem})")
+        else:
+            typer.echo("keeping this machine awake; leave a laptop plugged in with its lid open", err=True)
+        return run(loaded, NodeWish(must_listen=True), plain=True, as_json=as_json)
 
 
 def make_token(path: Path) -> None:
@@ -141,9 +209,7 @@ def end_alone(loaded: "Loaded") -> int:
     import asyncio
 
     from config.environment import process_environment
-    from managers.runtime.node_folder import NodeFolder
     from p2p.rental.keys import keys_of
-    from p2p.rental.ledger_file import LedgerFile
     from p2p.rental.without_node import end_all
 
     settings = loaded.settings
@@ -151,7 +217,6 @@ def end_alone(loaded: "Loaded") -> int:
     def show(ledger: "Ledger") -> None:
         typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed destroyed", err=True)
 
-    file = LedgerFile(NodeFolder(settings.node.data_dir.absolute()).rental)
-    asyncio.run(end_all(file, settings.rental, keys_of(process_environment()), show))
+    asyncio.run(end_all(ledger_file(loaded), settings.rental, keys_of(process_environment()), show))
     typer.echo("no rented machines are left")
     return 0

@@ -1,11 +1,18 @@
 """Renders the costs of rented machines for a terminal."""
 
+from collections import Counter
+from math import ceil
+from typing import TYPE_CHECKING
+
 from rich.console import Group, RenderableType
 from rich.text import Text
 
 from managers.rental.costs import Costs
 from managers.state.line import one_line
 from p2p.cli.table import Table
+
+if TYPE_CHECKING:
+    from p2p.rental.forecast import Forecast
 
 
 def costs_view(costs: Costs) -> RenderableType:
@@ -37,10 +44,39 @@ def lines_of(costs: Costs) -> list[str]:
         f"{costs.dollars_per_hour:.3f} dollars per hour now, {costs.dollars_per_day:.2f} per day; "
         f"{len(costs.machines)} of at most {plan.max_nodes} machines",
     ]
+    if costs.traffic_dollars:
+        lines.append(
+            f"traffic: {costs.traffic_dollars:.2f} of the dollars spent; it adds about "
+            f"{costs.traffic_dollars_per_hour:.3f} dollars per hour now"
+        )
     if costs.nothing_left:
         lines.append("the providers confirm that no machines are left")
     if costs.waits:
         lines.append(f"not renting more machines: {costs.waits}")
-    lines += [f"would rent: {it}" for it in costs.would_rent]
+    lines += [f"would rent: {count} x {offer}" for offer, count in Counter(costs.would_rent).items()]
     lines += [f"trouble: {it}" for it in costs.troubles]
     return [one_line(it) for it in lines]
+
+
+def forecast_lines(forecast: "Forecast") -> list[str]:
+    """The expected machines, cost, duration and load."""
+    owner, notes = forecast.owner, [f"note:      {one_line(note)}" for note in forecast.notes]
+    if not forecast.machines:
+        return ["machines:  none will be rented now", *notes]
+    duration = "nothing is rented until rental.budget_dollars is set"
+    if forecast.hours is not None:
+        duration = (
+            f"about {forecast.hours:.1f} hours, for {forecast.dollars:.2f} of the {forecast.remaining_dollars:.2f} "
+            "dollars left in the budget"
+        )
+    return [
+        f"machines:  {forecast.machines} of at most {forecast.max_nodes}, ordered in about "
+        f"{ceil(forecast.ordering_minutes)} min",
+        f"cost:      {forecast.dollars_per_hour:.2f} dollars per hour, plus about "
+        f"{forecast.traffic_dollars_per_hour:.2f} for traffic",
+        f"duration:  {duration}",
+        f"your node: up to about {owner.cores:.1f} cores, {owner.download_mbit_per_s:.1f} Mbit/s down "
+        f"({owner.download_gb_per_hour:.1f} GB per hour) and {owner.upload_mbit_per_s:.1f} Mbit/s up, besides its "
+        "own jobs",
+        *notes,
+    ]

@@ -204,7 +204,8 @@ class Node:
         self._kept_contacts: tuple[Contact, ...] = ()
 
         # rented machines and backups
-        self.renting = Renting(local, self.orders, keys_of(process_environment()) if duty == EVERYTHING else {}, calls)
+        keys = keys_of(process_environment()) if duty == EVERYTHING else {}
+        self.renting = Renting(local, self.orders, keys, calls, exchange.withdrawn)
         role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
         targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
         self._backups = tuple(ExternalSync(folder.root, it, hours, role, run.clock) for it in targets)

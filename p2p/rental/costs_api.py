@@ -3,9 +3,11 @@
 GET  /costs
 POST /admin/budget         {"budget_dollars": 20, "max_nodes": 12}
 GET  /cluster/rental       the ledger, for other nodes with keys
+GET  /cluster/traffic      this machine's network counters, for the node that rents
 GET  /package/{digest}     the RingRift that rented machines install; only their orders have the digest
 """
 
+import asyncio
 import hmac
 
 from aiohttp import web
@@ -16,6 +18,7 @@ from p2p.api.elsewhere import Elsewhere
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer
 from p2p.rental.renting import Renting
+from p2p.rental.traffic_poller import read_own_counters
 
 NO_KEY = (
     "this node has no provider API key: start a node with VAST_API_KEY or RUNPOD_API_KEY, and send the request there"
@@ -53,6 +56,9 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
     async def ledger(_request: web.Request) -> web.Response:
         return json_answer(renting.ledger)
 
+    async def traffic(_request: web.Request) -> web.Response:
+        return json_answer(await asyncio.to_thread(read_own_counters))
+
     async def package(request: web.Request) -> web.Response:
         own = renting.package
         if own is None or not hmac.compare_digest(own.digest, request.match_info["digest"]):
@@ -63,5 +69,6 @@ def costs_handlers(renting: Renting, elsewhere: Elsewhere) -> Handlers:
         "GET /costs": show,
         "POST /admin/budget": order,
         "GET /cluster/rental": ledger,
+        "GET /cluster/traffic": traffic,
         "GET /package/{digest}": package,
     }

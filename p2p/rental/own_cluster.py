@@ -4,17 +4,14 @@ Rented machines join as guests, each with its own token: they compute, and never
 everything on them, so the cluster token never goes there.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 
-from managers.deciders.dispatcher import FILLERS
-from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.local_node import LocalNode
-from managers.rental.cluster_view import ClusterView, RentedNode
-from managers.state.cluster_state import ClusterState
+from managers.rental.cluster_view import ClusterView
+from managers.rental.view_builder import Observations, build_cluster_view
 from managers.state.commands import Body, Drain
-from managers.state.jobs import JobStatus
-from managers.state.members import RENTER, Member, is_guest, is_invitation
+from managers.state.members import RENTER
 from p2p.membership.admission import contacts_in
 from p2p.membership.bootstrap import Contact
 from p2p.membership.invitation import invite
@@ -25,9 +22,7 @@ from p2p.rental.reachability import is_reached
 from ringrift_core.errors import RingriftError
 
 ORDER_S = 180.0  # 120 s for an order (provider_calls.py), and 60 s by which the clocks of two nodes may differ
-WAITED_S = 60.0  # after which a job in the queue needs another machine
 CONTACTS_MAX = 3  # that a token names
-FIRST_ELO = 1200.0  # of what plays before there is a champion
 ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its public address"
 NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
 
@@ -35,13 +30,20 @@ NO_SOURCE = "rented machines could not download RingRift from this node: {why}; 
 class OwnCluster:
     """The cluster of one node; a `RentingCluster`."""
 
-    def __init__(self, node: LocalNode, orders: MemberOrders, apis: Collection[str], package: Package | None) -> None:
+    def __init__(
+        self,
+        node: LocalNode,
+        orders: MemberOrders,
+        apis: Collection[str],
+        package: Package | None,
+        observe: Callable[[], Observations] | None = None,
+    ) -> None:
         """`apis`: the URLs of the providers that this node has keys for; `package`: the one that it serves."""
         self._node = node
         self._orders = orders
         self._apis = apis
         self._package = package
-        self._training = TrainingCoordinator(node.settings)
+        self._observe = observe or (lambda: Observations(silent=node.silent))
 
     def may_rent(self) -> bool:
         """Whether this node has the role, and will have it while an order is carried out."""
@@ -50,15 +52,7 @@ class OwnCluster:
 
     def view(self) -> ClusterView:
         """The nodes of rented machines, and whether there is work for more."""
-        state, silent = self._node.state, self._node.silent
-        guests = (it for it in state.members.values() if is_guest(it.node) and not is_invitation(it))
-        reigns = (it.reigns[-1] for it in state.learners.values() if it.reigns)
-        return ClusterView(
-            nodes={it.node: _rented(state, it, is_heard=it.node not in silent) for it in guests},
-            work=self._work(state),
-            elo=sum((it.elo or FIRST_ELO) - FIRST_ELO for it in reigns),
-            obstacle=self._obstacle(),
-        )
+        return build_cluster_view(self._node.state, self._node.settings, self._observe(), self._obstacle())
 
     async def invite(self, for_s: float) -> tuple[str, str]:
         """The name of a new node, and the token with which it can join."""
@@ -109,27 +103,3 @@ class OwnCluster:
         answer = await self._node.write(body)
         if not answer.accepted:
             raise RingriftError(f"{body.kind} was refused: {answer.reason}")
-
-    def _work(self, state: ClusterState) -> str:
-        """What more machines would do; "" if there is nothing for them."""
-        if state.halt is not None:
-            return ""
-        jobs = state.jobs.active.values()
-        queued = [it for it in jobs if it.status is JobStatus.QUEUED and it.kind not in FILLERS]
-        waiting = sum(state.now - max(it.queued_at, it.not_before) > WAITED_S for it in queued)
-        if waiting:
-            return f"{waiting} jobs are waiting for a free machine"
-        for game in self._node.settings.games:
-            least, since = self._training.games_wanted(state.learner(game))
-            if since < least:
-                return f"the next {game} training run is waiting for {least - since} more games"
-        return ""
-
-
-def _rented(state: ClusterState, member: Member, *, is_heard: bool) -> RentedNode:
-    counts = (it.data.get(member.node) for it in state.learners.values())
-    return RentedNode(
-        is_heard=is_heard,
-        is_busy=any(it.kind != "selfplay" for it in state.jobs.on(member.node)),
-        games=sum(it.games for it in counts if it is not None),
-    )

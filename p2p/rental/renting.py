@@ -7,7 +7,7 @@ until lists have all of them.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Container, Coroutine, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any, Self
@@ -20,6 +20,8 @@ from managers.rental.costs import BudgetForm, Costs, costs_of, is_proven_empty, 
 from managers.rental.ledger import Ledger
 from managers.rental.life_cycle import RoleGrant, taken_over
 from managers.rental.provider import MachineOrder, Provider
+from managers.rental.traffic import READING_S
+from managers.rental.view_builder import Observations
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ClusterRole
@@ -31,9 +33,10 @@ from p2p.net.node_calls import CallError
 from p2p.rental.accounts import URLS, open_account
 from p2p.rental.ledger_file import BYTES_MAX, LedgerFile
 from p2p.rental.order import machine_order
-from p2p.rental.own_cluster import OwnCluster
+from p2p.rental.own_cluster import ORDER_S, OwnCluster
 from p2p.rental.own_package import Package, own_package
-from p2p.rental.renter import LOOK_S, Renter
+from p2p.rental.renter import Renter, poll_interval_s
+from p2p.rental.traffic_poller import TrafficPoller
 from ringrift_core.errors import StorageError
 
 ROLE_S = 20.0  # between two looks at the role, and two copies of the ledger
@@ -48,14 +51,23 @@ Action = Callable[[], Awaitable[None]]
 class Renting:
     """The renting of one node; `async with` opens its accounts."""
 
-    def __init__(self, node: LocalNode, orders: MemberOrders, keys: Mapping[str, Token], calls: Calls) -> None:
-        """`keys`: by provider; without one this node never rents."""
+    def __init__(
+        self,
+        node: LocalNode,
+        orders: MemberOrders,
+        keys: Mapping[str, Token],
+        calls: Calls,
+        withdrawn: Container[str] = (),
+    ) -> None:
+        """`keys`: by provider; without one this node never rents. `withdrawn`: guests that failed verification."""
         self._node = node
         self._orders = orders
         self._role = ClusterRole(RENTER, node.name, node.session, node, node.write, node.clock)
         self._keys = keys
         self._file = LedgerFile(node.folder.rental)
         self._calls = calls
+        self._withdrawn = withdrawn
+        self._traffic = TrafficPoller(calls, node.clock)
         self._settings: RentalSettings = node.settings.rental
         self._stack = AsyncExitStack()
         self._providers: dict[str, Provider] = {}
@@ -84,12 +96,17 @@ class Renting:
     @property
     def services(self) -> tuple[Service, ...]:
         """The services under their public names; none without keys."""
-        look_s = min(LOOK_S, self._settings.proof_seconds / 2)
+        look_s = poll_interval_s(self._settings)
         services = (
             Service(name="RENTER", run=self._every(min(ROLE_S, look_s), self.keep_role), progress_s=STEP_S),
-            Service(name="AUTO_SCALING", run=self._every(self._settings.check_seconds, self._check), progress_s=STEP_S),
+            Service(
+                name="AUTO_SCALING",
+                run=self._every(self._settings.check_seconds, self._check),
+                progress_s=STEP_S + self._settings.check_seconds,
+            ),
             Service(name="IDLE_SHUTDOWN", run=self._every(look_s, self._look), progress_s=STEP_S),
             Service(name="RENTAL_DRAIN", run=self._every(look_s, self._drain), progress_s=STEP_S),
+            Service(name="RENTAL_TRAFFIC", run=self._every(READING_S, self._poll_traffic), progress_s=STEP_S),
         )
         return services if self._keys else ()
 
@@ -115,6 +132,16 @@ class Renting:
     async def _drain(self) -> None:
         if self.renter is not None:
             await self.renter.drain()
+
+    async def _poll_traffic(self) -> None:
+        if self.renter is not None:
+            await self._traffic.poll(self.renter.ledger)
+
+    def _observe(self) -> Observations:
+        node = self._node
+        return Observations(
+            node.silent, self._withdrawn, node.reports, self._traffic.readings, node.status.gpu_efficiency
+        )
 
     # ---- who rents ----
 
@@ -142,12 +169,16 @@ class Renting:
             self.renter = self._renter(role, before)
             logger.info("this node is now renting machines for the cluster")
             self._wake()
+        elif before is not None and before.until - self._node.clock() <= ORDER_S < role.until - self._node.clock():
+            self._wake()  # the services have been skipping their turns, as after a sleep
 
     def _renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
         """What rents with the role that this node has just got; `before`: as it was until then."""
         grant = RoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
         ledger = taken_over(self._kept, grant, self._settings.plan, self._node.clock(), self._settings.lag_seconds)
-        cluster = OwnCluster(self._node, self._orders, [self._url(name) for name in self._keys], self.package)
+        cluster = OwnCluster(
+            self._node, self._orders, [self._url(name) for name in self._keys], self.package, self._observe
+        )
         order = partial(self._order, cluster)
         return Renter(self._settings, self._providers, cluster, order, self._keep, self._node.clock, ledger)
 
@@ -164,7 +195,7 @@ class Renting:
         )
 
     def _url(self, provider: str) -> str:
-        return {"vast": self._settings.vast_url, "runpod": self._settings.runpod_url}[provider]
+        return self._settings.urls[provider]
 
     # ---- the ledger ----
 
@@ -229,4 +260,5 @@ class Renting:
         waits, would_rent = (
             ("no node is renting machines right now", ()) if renter is None else (renter.waits, renter.would_rent)
         )
-        return costs_of(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)
+        costs = costs_of(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)
+        return costs if renter is None else costs.model_copy(update={"useful_nodes": renter.useful})

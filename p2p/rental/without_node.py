@@ -64,10 +64,9 @@ async def end_all(
         raise RingriftError(
             "no node is running in this folder, and no machines were rented from it: use --data-dir or --url"
         )
-    urls = {"vast": settings.vast_url, "runpod": settings.runpod_url}
     async with AsyncExitStack() as stack:
         providers = {
-            name: await stack.enter_async_context(open_account(name, key, clock, urls[name]))
+            name: await stack.enter_async_context(open_account(name, key, clock, settings.urls[name]))
             for name, key in keys.items()
         }
         if missing := {it.provider for it in ledger.rentals.values()} - providers.keys():

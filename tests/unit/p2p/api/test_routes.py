@@ -68,7 +68,7 @@ PATHS = (
     | {("GET", path): {V, W} for path in ("/cluster/relay", "/cluster/relay/n")}
     | {("POST", "/cluster/pause"): {V}, ("GET", "/cluster/gossip"): {V, W}, ("POST", "/cluster/event"): {V, W}}
     | {("POST", f"/cluster/games/{'a' * 64}"): {V, W}, ("POST", "/cluster/shards"): {V, W}}
-    | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "audit-policy")}
+    | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "audit-policy")}
     | {("POST", f"/cluster/{what}"): {V, W} for what in ("handover", "audits")}
     | {(method, "/cluster/runs/training-1"): {V, W} for method in ("GET", "POST")}
     | {("POST", f"/cluster/runs/training-1/{what}"): {V, W} for what in ("helpers", "rounds", "team")}

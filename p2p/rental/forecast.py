@@ -1,0 +1,140 @@
+"""Forecast: what a plan will cost, how long it will run, and what it demands of the owner's machine.
+
+The machines are chosen by the autoscaler's own rules, and the load comes from the budgets that the leader enforces.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+from config.rental import MachineRequest, RentalSettings
+from managers.deciders.audit_schedule import OWN_DUTY
+from managers.deciders.net_traffic import LEADER_BYTES_S, PLAYER_BYTES_S
+from managers.promotion.verification_budget import DUTY
+from managers.rental.auto_scaling import AutoScaling, Choice
+from managers.rental.ledger import HOUR_S, Account, Ledger
+from managers.rental.limits import MINUTE_S, ending_reserve_s
+from managers.rental.provider import MachineOffer, ProviderError
+from managers.rental.traffic import FREE, GB, TrafficPrice
+from managers.runtime.steady_clock import SteadyClock
+from managers.state.record import StateRecord
+from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
+from p2p.net.credentials import Token
+from p2p.rental import runpod, vast
+from p2p.rental.accounts import open_account
+from p2p.rental.renter import fetch_choices
+
+OFFERS_S = 20.0  # for the offers of one entry
+ORDER_S = {vast.NAME: vast.PAUSE_S + 1, runpod.NAME: runpod.PAUSE_S + 1}  # with a second for the response
+ASSUMED_TRAFFIC = {vast.NAME: TrafficPrice(download=0.01, upload=0.01), runpod.NAME: FREE}
+# Heartbeats and the state, as measured by tests/soak/many_guests.py and rounded up
+BASE_CORES, MACHINE_CORES = 0.1, 0.0004
+BASE_BYTES_S, MACHINE_BYTES_S = 100_000, 500  # each way
+NET_READING_CORES = 0.15  # three CPU seconds every net_traffic.LEADER_NET_S
+AUDITORS_MIN = 3  # with fewer machines, the owner audits too
+MBIT_BYTES = 125_000
+
+
+class OwnerLoad(StateRecord):
+    """The leader's average load when all its budgets are used up, without jobs of its own."""
+
+    cores: float
+    download_mbit_per_s: float
+    upload_mbit_per_s: float
+    download_gb_per_hour: float
+
+
+class Forecast(StateRecord):
+    """What a plan is expected to do with the rest of its budget."""
+
+    machines: int
+    max_nodes: int
+    ordering_minutes: float
+    dollars_per_hour: float  # without traffic
+    traffic_dollars_per_hour: float
+    remaining_dollars: float
+    dollars: float  # expected to be spent, with traffic
+    hours: float | None  # that the average machine runs; null: nothing will be rented
+    owner: OwnerLoad
+    notes: tuple[str, ...]  # assumptions, and what limits the plan
+
+
+async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str, Token], spent: float) -> Forecast:
+    """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
+    choices, notes, urls = list[Choice](), list[str](), settings.urls
+    for name in dict.fromkeys(request.provider for request in settings.machines):
+        pending, why = [request for request in settings.machines if request.provider == name], "no API key is set"
+        if name in keys:
+            try:
+                async with open_account(name, keys[name], SteadyClock(), urls[name]) as provider:
+                    while pending:
+                        choices += await asyncio.wait_for(fetch_choices(provider, pending[0]), OFFERS_S)
+                        pending.pop(0)
+            except (ProviderError, TimeoutError) as error:
+                why = str(error) or f"no response within {OFFERS_S:g} s"
+        if pending:
+            choices += map(_assume_choice, pending)
+            notes.append(f"cannot read the offers of {name} ({why}); assuming your maximum prices")
+    listed = Counter(choice.request for choice in choices if choice.request.provider == vast.NAME)
+    if cut := [request for request, count in listed.items() if vast.OFFERS_MAX <= count < settings.max_nodes]:
+        choices += map(_assume_choice, cut)
+        notes.append(f"only the cheapest {vast.OFFERS_MAX} offers were read; assuming your maximum price for the rest")
+    return build_forecast(settings, games, choices, spent, notes)
+
+
+def build_forecast(
+    settings: RentalSettings, games: int, choices: Sequence[Choice], spent: float = 0.0, notes: Sequence[str] = ()
+) -> Forecast:
+    """The forecast for a cluster that trains this many games and has `spent` dollars so far. Pure."""
+    plan, accounts = settings.plan, dict.fromkeys(ORDER_S, Account())
+    ledger = Ledger(cluster="0" * 8, node="forecast", plan=plan, past_dollars=spent, accounts=accounts)
+    selected, why = AutoScaling(settings).select(ledger, choices, plan.max_nodes, now=0.0)
+    offers, remaining = [choice.offer for choice in selected], max(0.0, plan.budget_dollars - spent)
+    rate = sum(choice.price for choice in selected)
+    traffic_rate = sum(offer.traffic_price.expected_dollars_per_hour for offer in offers)
+    dollars, hours = 0.0, None
+    if offers and remaining:
+        reserve_s = ending_reserve_s(settings, len(offers)) + MINUTE_S * settings.drain_minutes
+        dollars = remaining - (rate + traffic_rate) * reserve_s / HOUR_S
+        hours = (dollars - sum(offer.traffic_price.install_dollars for offer in offers)) / (rate + traffic_rate)
+    if not plan.machines:
+        notes = (*notes, "rental.machines has no entries")
+    elif why:
+        notes = (*notes, f"only {len(offers)} of {plan.max_nodes} machines can be rented: {why}")
+    if (wanted := sum(request.max_nodes or 0 for request in plan.machines)) > plan.max_nodes:
+        notes = (*notes, f"the entries allow {wanted} machines, but rental.max_nodes is {plan.max_nodes}")
+    checks_s = (len(offers) - 1) // settings.nodes_per_check * settings.check_seconds
+    return Forecast(
+        machines=len(offers),
+        max_nodes=plan.max_nodes,
+        ordering_minutes=max(checks_s, sum(ORDER_S[offer.provider] for offer in offers)) / MINUTE_S,
+        dollars_per_hour=rate,
+        traffic_dollars_per_hour=traffic_rate,
+        remaining_dollars=remaining,
+        dollars=dollars,
+        hours=hours,
+        owner=estimate_owner_load(len(offers), games),
+        notes=tuple(notes),
+    )
+
+
+def estimate_owner_load(machines: int, games: int) -> OwnerLoad:
+    """The load of a leader with this many rented machines, which train this many games."""
+    control_bytes_s = BASE_BYTES_S + MACHINE_BYTES_S * machines
+    download_bytes_s = control_bytes_s + ARCHIVE_BYTES_S + min(LEADER_BYTES_S, games * PLAYER_BYTES_S)
+    verification = DUTY + NET_READING_CORES + (OWN_DUTY if machines < AUDITORS_MIN else 0.0)
+    return OwnerLoad(
+        cores=BASE_CORES + MACHINE_CORES * machines + verification,
+        download_mbit_per_s=download_bytes_s / MBIT_BYTES,
+        upload_mbit_per_s=control_bytes_s / MBIT_BYTES,
+        download_gb_per_hour=download_bytes_s * HOUR_S / GB,
+    )
+
+
+def _assume_choice(request: MachineRequest) -> Choice:
+    offer = MachineOffer(
+        provider=request.provider, offer_id="", gpu=request.gpu, gpus=request.gpus, cores=1, spot=request.spot,
+        dollars_per_hour=request.max_dollars_per_hour, host="", traffic_price=ASSUMED_TRAFFIC[request.provider],
+        is_pool=True,
+    )  # fmt: skip
+    return Choice(request, offer)
