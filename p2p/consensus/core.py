@@ -67,6 +67,11 @@ class Core(SyncObj):  # type: ignore[misc]  # the library has no types
             self._check_loaded()
             self.follow_configuration()
 
+    def set_timeouts(self, timing: RaftTiming) -> None:
+        """Change the timeouts, which PySyncObj reads at each use."""
+        self.conf.raftMinTimeout, self.conf.raftMaxTimeout = timing.timeout_min_s, timing.timeout_max_s
+        self.conf.leaderFallbackTimeout = timing.fallback_s
+
     @property
     def role(self) -> RaftRole:
         """The current role of this voter."""

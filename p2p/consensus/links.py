@@ -14,6 +14,7 @@ from typing import Protocol, Self
 
 from p2p.consensus.channel import Channel, ChannelError, LocalIdentity, RandomBytes
 from p2p.consensus.pipe import RaftPeer
+from p2p.consensus.round_trip import read_round_trip_s
 from p2p.net.refusal_log import Bucket
 from p2p.net.segments import safe_connection
 
@@ -42,7 +43,7 @@ class LinkTiming:
 
 
 LAN_LINKS = LinkTiming()
-WAN_LINKS = LinkTiming(handshake_s=6.0, idle_s=8.0)  # no released node uses it
+WAN_LINKS = LinkTiming(handshake_s=6.0, idle_s=8.0)
 
 
 class LinkEvents(Protocol):
@@ -87,6 +88,11 @@ class Link(asyncio.Protocol):
     def dialler(self) -> str | None:
         """The id of the node that dialled."""
         return self._links.node if self.dialled is not None else self.peer
+
+    @property
+    def round_trip_s(self) -> float | None:
+        """The round-trip time of the connection; None if it is not known."""
+        return None if self._transport is None else read_round_trip_s(self._transport)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the handshake."""
@@ -170,11 +176,18 @@ class Links:
         self._accepting: set[asyncio.Task[None]] = set()
         self._lines = Bucket(LINES_BURST, LINES_PER_S, LINES_BURST, 0.0)
         self._unwritten = 0
+        self._round_trips: dict[str, float] = {}  # seconds, by peer
 
     @property
     def connected(self) -> tuple[str, ...]:
         """The peers that are connected, sorted."""
         return tuple(sorted(self._live))
+
+    def measure_round_trip_s(self) -> float:
+        """The longest round trip to a peer; a disconnected one counts with its last value. 0 if none is known."""
+        known = self._round_trips | {peer: time_s for peer, link in self._live.items() if (time_s := link.round_trip_s)}
+        self._round_trips = {peer: time_s for peer, time_s in known.items() if peer in self._peers}
+        return max(self._round_trips.values(), default=0.0)
 
     async def __aenter__(self) -> Self:
         await self._tasks.__aenter__()

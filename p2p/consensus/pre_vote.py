@@ -41,7 +41,7 @@ class PreElection:
         self._node = node
         self._number = first_round
         self._leader_at = now
-        self._timeout_s = timeout_s
+        self.timeout_s = timeout_s
         self._round: _Round | None = None
 
     def note_leader(self, now: float) -> None:
@@ -57,7 +57,7 @@ class PreElection:
 
     def answer(self, request: PreVote, end: LogEnd, term: int, *, leads: bool, now: float) -> PreVoteAnswer:
         """Answer another voter's request; `end`, `term` and `leads` describe this node."""
-        patient = leads or now - self._leader_at < self._timeout_s
+        patient = leads or now - self._leader_at < self.timeout_s
         granted = not patient and LogEnd(request.last_term, request.last_index).reaches(end)
         return PreVoteAnswer(request.round, term, granted)
 

@@ -57,7 +57,7 @@ from p2p.consensus.pipe import (
 from p2p.consensus.raft import Raft
 from p2p.consensus.store import RaftStore
 from p2p.consensus.substitutes import install
-from p2p.consensus.timing import LAN, WAN
+from p2p.consensus.timing import LAN, WAN, choose_timing
 from p2p.consensus.wire import WireError
 from p2p.net.node_key import FILE_BYTES_MAX, NodeKey, decode_key
 from p2p.net.private_file import read_private
@@ -66,6 +66,7 @@ from ringrift_core.errors import RingriftError, RulesError, StorageError
 TICK_S = 0.05  # at least, between ticks when nothing arrives
 ALIVE_S = 0.5  # between two `RaftAlive`, which the control process answers
 UNANSWERED_MAX = 10  # in a row; then another voter should lead (docs/design/consensus.md)
+ADAPT_S = 2.0  # between two measurements of the round trips
 READ_BYTES = 1 << 18
 # By the control process. Beyond this it gets no updates; once it has read everything, the state is sent again.
 UNREAD_BYTES_MAX = 64 << 20
@@ -127,6 +128,7 @@ class VoterRunner:
         self.links: Links
         self._raft = raft
         self._pipe = pipe
+        self._timing = LAN
         self._due = asyncio.Event()
         self._dump = SnapshotJoiner()
         self._status: VoterStatus | None = None
@@ -223,6 +225,17 @@ class VoterRunner:
             await asyncio.sleep(ALIVE_S)
             self.look_for_control()
             self._send_alive()
+
+    async def adapt_timing(self) -> None:
+        """Switch between the LAN and WAN timeouts as round trips to the other voters call for, until cancelled."""
+        while True:
+            round_trip_s = self.links.measure_round_trip_s()
+            if (timing := choose_timing(self._timing, round_trip_s)) is not self._timing:
+                name, self.links.timing = ("wan", WAN_LINKS) if timing is WAN else ("lan", LAN_LINKS)
+                self._timing = timing
+                self._raft.set_timeouts(timing)
+                logger.info("round trips to voters take up to %.0f ms: using %s timeouts", 1e3 * round_trip_s, name)
+            await asyncio.sleep(ADAPT_S)
 
     def look_for_control(self) -> None:
         """Count a beat without an answer of the control process; after too many another voter should lead.
@@ -323,6 +336,8 @@ async def _serve(pipe: ControlPipe, messages: AsyncGenerator[ToRaft, None], dial
         async with Links(me, shell, secrets.token_bytes, link_timing) as shell.links, asyncio.TaskGroup() as tasks:
             asyncio.get_running_loop().add_reader(dialled, _take_connection, dialled, shell.links)
             work = [tasks.create_task(shell.tick()), tasks.create_task(shell.beat())]
+            if timing is LAN:
+                work.append(tasks.create_task(shell.adapt_timing()))
             async for message in messages:
                 if isinstance(message, StopRaft):
                     break

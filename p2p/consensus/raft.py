@@ -104,9 +104,7 @@ class Raft:
         callbacks = LibraryCallbacks(self._send, self._apply)
         self._core = Core(node, voters, store, self._dumps, timing, callbacks)
         now = substitutes.now()
-        # A node grants no pre-vote for the shortest election timeout, less two heartbeats, after contact with a leader.
-        patience = timing.timeout_min_s - 2 * timing.period_s
-        self._election = PreElection(node, int(substitutes.chance() * ROUNDS), now, patience)
+        self._election = PreElection(node, int(substitutes.chance() * ROUNDS), now, timing.leader_lease_s)
         drawn = self._core.take_deadline()
         self._due = now if drawn is None or self._core.voters == (node,) else drawn  # a single voter need not wait
         self._leadership_offered = False  # the leader is transferring the leadership to this node
@@ -119,6 +117,12 @@ class Raft:
             self._doubt.end()
         if store.base is not None:
             self._note_base(takes_back=store.must_not_vote)
+
+    def set_timeouts(self, timing: RaftTiming) -> None:
+        """Use other timeouts from the next deadline on; heartbeats keep their pace."""
+        self._timing = timing
+        self._election.timeout_s = timing.leader_lease_s
+        self._core.set_timeouts(timing)
 
     def connected(self, peer: str, *, is_old: bool = False) -> None:
         """Register a connection to a peer; an old one does not know the messages of an idle group."""

@@ -79,7 +79,7 @@ class Voter:
     key_path: Path
     store: Path  # the folder of its log
     voters: tuple[str, ...]  # this one included; ignored when its store has them
-    profile: str = "lan"  # or wan
+    profile: str = "lan"  # changes to wan while round trips are long; wan: always
 
 
 @dataclass(slots=True)

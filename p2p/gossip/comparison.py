@@ -13,17 +13,16 @@ class Comparison:
 
     def __init__(self, links: Links) -> None:
         self._links, self._view, self._table = links, links.view, links.table
-        self._interval_s = links.profile.sync_interval_s
 
     def digest(self, peer: str, link: Link, digest: int) -> None:
         """Send the summary to a neighbour whose digest differs, at most once per `sync_interval_s`."""
-        if digest != self._view.digest and self._table.now - link.compared_at >= self._interval_s:
+        if digest != self._view.digest and self._table.now - link.compared_at >= self._links.profile.sync_interval_s:
             link.compared_at = self._table.now
             self._links.send(peer, encode_summary(self._view.summary))
 
     def summary(self, peer: str, link: Link, summary: Summary) -> None:
         """Answer a summary with the versions in the parts that differ; rarely, because the answer can be large."""
-        if self._table.now - link.listed_at < self._interval_s / 2:
+        if self._table.now - link.listed_at < self._links.profile.sync_interval_s / 2:
             return
         link.listed_at = self._table.now
         for low, high in self._view.differences(summary.buckets):

@@ -80,8 +80,11 @@ class Gossip:
     def __init__(
         self, own: Record, keys: Keys, now: float, rng: Random, profile: Profile = LAN, known: View | None = None
     ) -> None:
-        """`own` is the first record of this run; `known` holds members of an earlier run or from the admission."""
-        self._own, self._keys, self._profile = own, keys, profile
+        """`own` is the first record of this run; `known` holds members of an earlier run or from the admission.
+
+        A node that starts with the profile LAN uses INTERNET while its round trips are long.
+        """
+        self._own, self._keys, self._is_adaptive = own, keys, profile is LAN
         self._out: list[Effect] = []
         self._table = Timetable(now, profile.lag_s)
         self._view = View() if known is None else known
@@ -108,6 +111,11 @@ class Gossip:
     def neighbours(self) -> tuple[str, ...]:
         """The members that this node observes."""
         return tuple(self._links.neighbours)
+
+    @property
+    def profile(self) -> Profile:
+        """The parameters in use."""
+        return self._links.profile
 
     @property
     def isolated(self) -> bool:
@@ -273,16 +281,16 @@ class Gossip:
                 suspicion.began = self._table.now  # this node could not hear a refutation before
         if new or suspicion.ends_at != before:
             # Not at once: after a standstill old news wait to be read, and a refutation may be among them.
-            pause_s = max(self._profile.gossip_interval_s, suspicion.ends_at - self._table.now)
+            pause_s = max(self.profile.gossip_interval_s, suspicion.ends_at - self._table.now)
             self._table.after(pause_s, self._judge, suspicion, suspicion.ends_at, node)
         if new:
             self._links.spread(node, with_record=False, but=but)
 
     def _suspicion(self, member: Member) -> Suspicion:
-        shortest_s = self._profile.suspicion_s(len(self._view.rings))
+        shortest_s = self.profile.suspicion_s(len(self._view.rings))
         observers = self._view.rings.neighbours(member.record.node, member.record.about.reach)
-        expected = max(0, min(self._profile.confirmations, len(observers) - 1))
-        return Suspicion(self._table.now, shortest_s, shortest_s * self._profile.suspicion_max_factor, expected)
+        expected = max(0, min(self.profile.confirmations, len(observers) - 1))
+        return Suspicion(self._table.now, shortest_s, shortest_s * self.profile.suspicion_max_factor, expected)
 
     def _remind(self, suspicion: Suspicion, node: str, pause_s: float) -> None:
         """Tell neighbours again whom this node suspects: a broken connection may have lost the news, or the refutation.
@@ -331,7 +339,9 @@ class Gossip:
 
     def _round(self) -> None:
         """Once per probe interval."""
-        self._table.after(self._profile.probe_interval_s * self._rng.uniform(0.9, 1.1), self._round)
+        if self._is_adaptive:
+            self._links.adapt_profile()
+        self._table.after(self.profile.probe_interval_s * self._rng.uniform(0.9, 1.1), self._round)
         self._check_isolation()
         if self._isolation.present:
             self._links.renew()
@@ -349,7 +359,7 @@ class Gossip:
 
     def _look_back(self) -> None:
         """Once per reconnect interval: forget long-gone members, and try to reach one of the others."""
-        self._table.after(self._profile.reconnect_interval_s, self._look_back)
+        self._table.after(self.profile.reconnect_interval_s, self._look_back)
         now, gone = self._table.driver_now, [it for it in self._view.members.values() if not it.present]
         for member in gone:
             node = member.record.node

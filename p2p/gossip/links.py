@@ -12,7 +12,7 @@ from random import Random  # noqa: TID251 - as a type; the driver gives a seeded
 from p2p.gossip.events import Dial, Effect, HangUp, Send
 from p2p.gossip.frame import encode_rumours
 from p2p.gossip.member import Reach
-from p2p.gossip.profile import Profile
+from p2p.gossip.profile import Profile, choose_profile
 from p2p.gossip.timetable import Timetable
 from p2p.gossip.view import View
 
@@ -21,6 +21,7 @@ SECOND_S = 1.0  # of two nodes that can dial each other, one waits this long for
 RETRY_MAX_S = 8.0  # between attempts to reach a neighbour
 MISSED_MAX = 2  # probes without an answer over a connection before it counts as broken
 OTHERS_MAX = 8  # connections to members that are not neighbours, while this node is isolated
+SAMPLES = 5  # latest round trips of a connection, whose minimum tells a distant peer from a busy one
 MARGIN_S = 0.2  # that an answer may take longer than ever before
 
 
@@ -34,9 +35,11 @@ class Link:
     listed_at: float = -inf  # when this node answered the peer's summary
     round_trip_s: float | None = None  # mean
     deviation_s: float = 0.0  # mean, of the round trips
+    samples_s: tuple[float, ...] = ()  # the latest round trips
 
     def measure(self, round_trip_s: float) -> None:
         """Add the time of a round trip to the mean and the deviation, as TCP does (RFC 6298)."""
+        self.samples_s = (*self.samples_s, round_trip_s)[-SAMPLES:]
         if self.round_trip_s is None:
             self.round_trip_s, self.deviation_s = round_trip_s, round_trip_s / 2
         else:
@@ -66,6 +69,12 @@ class Links:
         self._dialling: set[str] = set()
         self._flushing = False
         self.refresh()
+
+    def adapt_profile(self) -> None:
+        """Choose the profile by the most distant peer; it stays while no connection has enough samples."""
+        round_trips_s = [min(link.samples_s) for link in self.open.values() if len(link.samples_s) == SAMPLES]
+        if round_trips_s:
+            self.profile = choose_profile(self.profile, max(round_trips_s))
 
     def refresh(self) -> None:
         """Choose the neighbours again after the members have changed."""

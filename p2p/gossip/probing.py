@@ -28,7 +28,7 @@ class Prober:
 
     def __init__(self, links: Links, suspect: Callable[[str, list[str]], None]) -> None:
         self._links, self._suspect = links, suspect
-        self._view, self._table, self._profile, self._rng = links.view, links.table, links.profile, links.rng
+        self._view, self._table, self._rng = links.view, links.table, links.rng
         self._probes: dict[int, Probe] = {}
         self._own: set[str] = set()  # targets of this node's own probes
         self._number = 0  # of the latest probe; 0 in greetings
@@ -37,7 +37,7 @@ class Prober:
 
     def change_score(self, points: int) -> None:
         """Change the health score; it is higher the more this node itself seems to be the slow one."""
-        self.score = max(0, min(self._profile.score_max, self.score + points))
+        self.score = max(0, min(self._links.profile.score_max, self.score + points))
 
     def round(self) -> None:
         """Probe the neighbour that has been silent for longest; skips `score` rounds between two probes."""
@@ -65,7 +65,7 @@ class Prober:
         elif not self._links.dial(target):
             self._failed(number)
             return
-        pause_s = self._links.timeout_s(target) if asker is None else REFUSAL_SHARE * self._profile.indirect_s
+        pause_s = self._links.timeout_s(target) if asker is None else REFUSAL_SHARE * self._links.profile.indirect_s
         self._table.after(pause_s, self._failed, number)
 
     def _ping(self, number: int, probe: Probe) -> None:
@@ -89,7 +89,7 @@ class Prober:
                 self._links.send(helper, encode(Ask(number, probe.target)))
             else:
                 self._links.dial(helper)
-        self._table.after(self._profile.indirect_s * (self.score + 1), self._judge, number)
+        self._table.after(self._links.profile.indirect_s * (self.score + 1), self._judge, number)
 
     def _helpers(self, target: str) -> list[str]:
         """Choose helpers among the member's neighbours, first those that are connected to this node."""
@@ -99,7 +99,7 @@ class Prober:
         others = self._view.rings.neighbours(target, member.record.about.reach)
         able = [it for it in others if it != self._links.own and it not in self._view.suspicions]
         self._rng.shuffle(able)
-        return sorted(able, key=lambda it: it not in self._links.open)[: self._profile.helpers]
+        return sorted(able, key=lambda it: it not in self._links.open)[: self._links.profile.helpers]
 
     def _judge(self, number: int) -> None:
         """End a probe that neither this node nor a helper got an answer to, and report the target as suspect."""

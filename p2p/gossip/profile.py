@@ -9,7 +9,7 @@ from math import log10
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """One set of parameters; all nodes of a cluster should use the same."""
+    """One set of parameters; each node chooses its own (`choose_profile`)."""
 
     probe_interval_s: float
     """A node probes one neighbour per interval (times its health score + 1): the one that was silent for longest.
@@ -124,3 +124,10 @@ INTERNET = Profile(
     isolation_s=120.0,
     idle_s=60.0,
 )
+
+INTERNET_ROUND_TRIP_S = 0.04  # five of them and one resent packet use up nearly all of LAN's `indirect_s`
+
+
+def choose_profile(current: Profile, round_trip_s: float) -> Profile:
+    """The profile for the longest round trip to a neighbour; back to LAN only at half the threshold."""
+    return INTERNET if round_trip_s >= INTERNET_ROUND_TRIP_S / (2 if current is INTERNET else 1) else LAN

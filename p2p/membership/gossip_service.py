@@ -189,8 +189,11 @@ class GossipService:
         """Pass an event to the protocol, do what it wants, and set the timer."""
         if self._core is None:
             return
+        before = self._core.profile
         for effect in self._core.step(boot_time(), event):
             self._carry_out(effect)
+        if self._core.profile is not before:
+            logger.info("gossip is now using its %s timings", "internet" if before is LAN else "lan")
         if self._timer is not None:
             self._timer.cancel()
         due_s = max(0.0, self._core.due_at - boot_time())

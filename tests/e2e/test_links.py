@@ -91,6 +91,11 @@ def test_two_voters_connect_whichever_can_dial():
             await until(lambda: (A, b"there") in b.told.heard)
             assert b.links.send(A, b"x" * 3_000_000)
             await until(lambda: (B, b"x" * 3_000_000) in a.told.heard)
+            assert a.links.measure_round_trip_s() > 0
+            a.links.drop(B, "")
+            assert a.links.measure_round_trip_s() > 0, "timeouts must not shrink when a distant voter is lost"
+            a.links.set_peers([])
+            assert a.links.measure_round_trip_s() == 0
 
     for dials in ((True, True), (True, False), (False, True)):
         asyncio.run(run(*dials))

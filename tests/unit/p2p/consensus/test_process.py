@@ -35,6 +35,7 @@ from p2p.consensus.pipe import (
     ToControl,
 )
 from p2p.consensus.process import VoterRunner, first_of
+from p2p.consensus.timing import LAN, WAN
 from p2p.consensus.wire import WireError
 from ringrift_core.errors import RulesError
 
@@ -226,3 +227,12 @@ def test_a_voter_whose_control_process_does_not_answer_should_not_lead():
 def test_of_groups_of_errors_the_first_is_told():
     inner = ValueError("x")
     assert first_of(ExceptionGroup("", [ExceptionGroup("", [inner]), OSError()])) is inner
+
+
+def test_timeouts_follow_the_round_trips_without_flapping(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(process, "ADAPT_S", 0)
+    parts, round_trips_s = Parts(), [0.001, 0.03, 0.1, 0.03, 0.05, 0.001]
+    parts.links.measure_round_trip_s = lambda: round_trips_s.pop(0)
+    with pytest.raises(IndexError):
+        asyncio.run(parts.shell.adapt_timing())
+    assert parts.raft.done == [("set_timeouts", WAN), ("set_timeouts", LAN)]

@@ -1,0 +1,31 @@
+"""Gossip and Raft use their internet timings while round trips are long."""
+
+import pytest
+
+from benchmarks.gossip_world import World
+from p2p.consensus import timing
+from p2p.consensus.wire import PreVote
+from p2p.gossip.member import Status
+from p2p.gossip.profile import INTERNET, LAN
+from tests.unit.p2p.consensus.hand import Hand
+
+
+@pytest.mark.parametrize("nodes", [2, 12])
+def test_gossip_changes_its_profile_with_the_round_trips(nodes: int):
+    world = World(seed=1)
+    world.settled([f"n{number}" for number in range(nodes)])
+    for delay_s, profile in ((0.001, LAN), (0.05, INTERNET), (0.015, INTERNET), (0.001, LAN)):
+        world.delay_s = (delay_s, delay_s)
+        world.run(120)
+        assert {node.core.profile for node in world.alive()} == {profile}
+        assert {member.status for node in world.alive() for member in node.core.members.values()} == {Status.ALIVE}
+
+
+@pytest.mark.parametrize(("chosen", "campaigns"), [(timing.LAN, True), (timing.WAN, False)])
+def test_a_follower_with_wan_timeouts_waits_longer_for_its_leader(chosen: timing.RaftTiming, *, campaigns: bool):
+    voter = Hand()
+    voter.raft.set_timeouts(chosen)
+    voter.append(1, (3, 0))
+    voter.effects.clear()
+    voter.tick(timing.LAN.timeout_max_s)
+    assert any(isinstance(message, PreVote) for message in voter.sent()) == campaigns
