@@ -12,7 +12,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test check kernels tools bench learn soak hosts fmt clean
+.PHONY: demo test check kernels tools bench learn soak hosts night night-sim fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -109,6 +109,15 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	$(BIN)/python -m tests.soak.rented_from_node $(OUT)/hosts/rented
 	$(BIN)/python -m tests.soak.slurm_shared_disk $(OUT)/hosts/slurm
 	$(BIN)/python -m tests.killer cluster $(OUT)/hosts/killed --hosts --kills 100
+
+night: $(VENV)/dev.stamp kernels  ## as root: an owner rents three real nodes over slow links, loses one, sleeps, and gets two champions
+	@sh tests/get_network_tools.sh
+	@command -v wirefilter >/dev/null || { apt-get -q update && apt-get install -q -y --no-install-recommends vde-switch vde-wirefilter; }
+	rm -rf $(OUT)/night
+	$(BIN)/python -m tests.soak.rented_night $(OUT)/night
+
+night-sim: $(VENV)/dev.stamp  ## simulated nights on 10, 100 and 1,000 rented GPUs
+	$(BIN)/python -m tests.sim.night --all
 
 fmt: $(VENV)/dev.stamp  ## format and fix what can be fixed
 	$(BIN)/ruff format .

@@ -7,11 +7,12 @@ from http.client import HTTPConnection
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from tests.certificates import write_certificate
 from tests.clouds.market import Fault, Host
 from tests.soak.rented_machines import Owner, RentedMachines, joined
 
 
-def test_one_command_rents_a_cluster_and_another_one_ends_it(tmp_path: Path):
+def test_one_command_rents_a_cluster_with_tls_and_another_one_ends_it(tmp_path: Path):
     asyncio.run(rent_and_end(tmp_path))
 
 
@@ -19,6 +20,8 @@ async def rent_and_end(folder: Path) -> None:
     async with RentedMachines(folder, [Host(f"h{at}") for at in range(4)], "runpod") as cloud:
         cloud.market.script("rent", Fault.LOST)
         owner = Owner(folder / "owner", cloud, budget_dollars=5.0, max_nodes=2)
+        certificate, key = write_certificate(folder)
+        owner.settings["node"] |= {"tls_cert": str(certificate), "tls_key": str(key)}
         process = owner.start()
         try:
             await owner.until(lambda costs: joined(costs) == 2, seconds=120)

@@ -18,6 +18,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
+import psutil
+
 from config.environment import process_environment
 from managers.rental.costs import Costs
 from managers.rental.ledger import Phase
@@ -36,6 +38,8 @@ FIXED = ("node.disable_local_tasks=true", "node.disk_floor_gb=0", "node.metrics_
 
 class RentedMachines:
     """An account whose machines run."""
+
+    program, settings = PROGRAM, FIXED  # of their nodes
 
     def __init__(self, folder: Path, hosts: Sequence[Host], provider: str = "vast", places: Places = LOOPBACK) -> None:
         self.folder = folder
@@ -88,13 +92,15 @@ class RentedMachines:
             if not folder.exists():
                 token = machine.order.environment["RENTAL_TOKEN"]
                 subprocess.run([*PROGRAM, "tokens", "use", token, "--data-dir", str(folder)], check=True, stdout=log)
-            sets = [word for it in FIXED for word in ("--set", it)]
-            command = [*within, *PROGRAM, "--data-dir", str(folder), *options, *sets]
+            sets = [word for it in self.settings for word in ("--set", it)]
+            command = [*within, *self.program, "--data-dir", str(folder), *options, *sets]
             self._processes[machine.machine_id] = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
 
     def _end(self, name: str) -> None:
         process = self._processes.pop(name)
-        process.kill()
+        for member in process_tree(process.pid) if process.poll() is None else ():
+            with suppress(psutil.NoSuchProcess):
+                member.kill()
         process.wait()
 
 
@@ -116,13 +122,14 @@ class Owner:
         }  # fmt: skip
         node = {**cloud.places.owner, "metrics_port": 0, "health_port": 0, "disable_local_tasks": True}
         node |= {"advertise": advertise} if advertise else {}
-        self._file.write_text(json.dumps({"node": {**node, "disk_floor_gb": 0}, "rental": values}))
+        self.settings = {"node": {**node, "disk_floor_gb": 0}, "rental": values}
 
-    def start(self) -> subprocess.Popen[bytes]:
-        """The one command; it brings up the node in this folder."""
+    def start(self, **variables: str) -> subprocess.Popen[bytes]:
+        """The one command; it brings up the node in this folder, or gives the running one the plan."""
+        self._file.write_text(json.dumps(self.settings))
         with self.folder.with_suffix(".log").open("ab") as log:
             words = self._at_home([*PROGRAM, "rent", str(self._file), "--data-dir", str(self.folder)])
-            return subprocess.Popen(words, env=self._environment, stdout=log, stderr=log)
+            return subprocess.Popen(words, env=self._environment | variables, stdout=log, stderr=log)
 
     async def costs(self) -> Costs | None:
         """What `rent` prints; None while no node runs."""
@@ -152,6 +159,12 @@ class Owner:
                 return costs
             await asyncio.sleep(1.0)
         raise AssertionError(f"after {seconds:.0f} s: {costs}")
+
+
+def process_tree(pid: int) -> list[psutil.Process]:
+    """A child of this process, and its descendants."""
+    root = psutil.Process(pid)
+    return [root, *root.children(recursive=True)]
 
 
 def joined(costs: Costs) -> int:

@@ -65,7 +65,9 @@ class OwnHosts:
     provider_address = "198.51.100.11"
     owner: Mapping[str, object] = {"host": "0.0.0.0", "advertise": f"{provider_address}:{PORT}"}
 
-    def __init__(self, names: Sequence[str], provider: str) -> None:
+    def __init__(self, names: Sequence[str], provider: str, home_link: str = "", rented_link: str = "") -> None:
+        """Links are shaped as in tests/hosts, such as `/20mbit/50ms`."""
+        self._home_link, self._rented_link = home_link, rented_link
         self.net = f"rented-{os.getpid()}"
         self.environment = {"HOSTS_NET": self.net}
         self._provider = provider
@@ -74,8 +76,8 @@ class OwnHosts:
         self._started: set[str] = set()
 
     def __enter__(self) -> "OwnHosts":
-        kinds = (f"{name}/mapped:{PORT}={port}" for name, (_, port) in self._doors.items())
-        hosts(self.net, "up", "--nameless", f"{HOME}/public", *kinds)
+        kinds = (f"{name}/mapped:{PORT}={port}{self._rented_link}" for name, (_, port) in self._doors.items())
+        hosts(self.net, "up", "--nameless", f"{HOME}/public{self._home_link}", *kinds)
         return self
 
     def __exit__(self, *_: object) -> None:
