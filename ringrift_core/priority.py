@@ -9,12 +9,13 @@ import os
 import time
 from pathlib import Path
 
+NICE = 10  # jobs give way to everything else on the machine
 AUTOGROUP = Path("/proc/self/autogroup")
 RETRY_S = 0.1  # the kernel allows ordinary users one change in this time, on the whole machine
 ATTEMPTS = 30
 
 
-def lower_priority(nice: int) -> None:
+def lower_priority(nice: int = NICE) -> None:
     """Raise the nice value of this process to at least `nice`, and that of its session if it leads one."""
     nice = os.nice(max(0, nice - os.nice(0)))
     for _ in range(ATTEMPTS if os.getsid(0) == os.getpid() else 0):

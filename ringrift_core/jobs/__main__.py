@@ -7,7 +7,6 @@ reports, or the one that started it, exits.
 """
 
 import argparse
-import os
 import signal
 import sys
 from pathlib import Path
@@ -23,8 +22,8 @@ from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import AnySpec, CanarySpec, EvidenceSpec, GauntletSpec, PartSpec, SelfplaySpec, read_spec
 from ringrift_core.jobs.torchrun import processes_for, run_ranks
 from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled, progress
+from ringrift_core.priority import lower_priority
 
-NICE = 10  # jobs give way to everything else on the machine
 WITHOUT_NET = frozenset({"heuristic", "random"})  # models that are not nets
 NO_MEMORY = out_of_memory("choose fewer slots or a smaller batch")
 GPU_ERRORS = ("CUDA error", "CUDA out of memory", "CUDA driver error", "cuDNN error", "CUBLAS_STATUS_", "NCCL error")
@@ -37,7 +36,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, stop.request_stop)
     signal.signal(signal.SIGINT, stop.request_stop)
     end_with_parent(stop.request_stop)
-    os.nice(max(0, NICE - os.nice(0)))  # a process of a training run inherits it from its job
+    lower_priority()
     let_waiting_threads_sleep()
     numba.set_num_threads(1)
     asked = arguments()

@@ -11,6 +11,7 @@ from pathlib import Path
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import Run
+from ringrift_core.priority import lower_priority
 from ringrift_core.storage import TEMPORARY, sync_folder
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.run_copy import unpack_run
@@ -35,6 +36,7 @@ def take_over(spec: TrainingSpec, copy: Path) -> None:
 
 def main() -> int:
     """Return the exit code: 0, or 2 with one line on standard error when the run cannot continue here."""
+    lower_priority()
     try:
         take_over(TrainingSpec.model_validate_json(sys.argv[1]), Path(sys.argv[2]))
     except RingriftError as error:

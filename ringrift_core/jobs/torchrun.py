@@ -76,7 +76,7 @@ def run_ranks(spec: Path, processes: int, stop: JobControl) -> int:
         text=True,
         errors="replace",
         env=rank_environment(),
-        start_new_session=True,  # a signal for the job's group is passed on once, to those that can save
+        process_group=0,  # a signal for the job's group is passed on once, to those that can save
     )
     assert launcher.stderr is not None
     errors = ErrorLines(launcher.stderr)

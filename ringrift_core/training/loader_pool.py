@@ -97,7 +97,7 @@ class LoaderProcess:
     """One loader, as the process that trains sees it."""
 
     def __init__(self, order: LoaderOrder, ring: tuple[int, int]) -> None:
-        """Start it, in its own session: a signal to the job's group asks the job to save, which needs batches."""
+        """Start it, in its own group: a signal to the job's group asks the job to save, which needs batches."""
         self._descriptor = os.memfd_create("ringrift-batches")
         self._errors = os.memfd_create("ringrift-errors")
         try:
@@ -111,7 +111,7 @@ class LoaderProcess:
                 stderr=self._errors,
                 bufsize=0,
                 pass_fds=descriptors,
-                start_new_session=True,
+                process_group=0,
             )
         except BaseException:
             os.close(self._descriptor)
