@@ -167,12 +167,13 @@ class LocalNode:
     @property
     def silent(self) -> Mapping[str, str]:
         """Other nodes that have been silent for a full lease period, each with a message saying for how long."""
-        return self.membership.silent(self.state, time.monotonic())
+        return self.membership.silent(self.state, self.membership.known_until(time.monotonic()))
 
     @property
     def unfit(self) -> Mapping[str, str]:
         """Nodes that get no jobs now, and why."""
-        found, own = self.membership.unfit(self.state, time.monotonic()), self.machine.unfit
+        at = self.membership.known_until(time.monotonic())
+        found, own = self.membership.unfit(self.state, at), self.machine.unfit
         return found | {self.name: own} if own else found
 
     @property

@@ -25,7 +25,7 @@ from managers.state.record import StateRecord
 TARGET_SHARE = 0.8  # below it the bottleneck is named
 PERIOD_S = 1800.0
 POLL_S = 15.0
-GAP_MAX_S = 120.0  # between two polls; of a longer pause, as when the leader slept, nothing is known
+GAP_MAX_S = 125.0  # between two polls; of a longer pause, as when the leader slept, nothing is known
 START_S = 900.0  # in which a new machine boots, installs, compiles and gets its first net
 WARN_AFTER_S = 300.0  # of each machine's time, beyond its start, before a low share is a problem
 COUNTED_S = 240.0  # for a finished game to be written and copied; the pause between a node's counts is added
@@ -83,7 +83,7 @@ class EfficiencyMeter:
         """
         if self._polled_at is not None and at - self._polled_at < POLL_S:
             return
-        passed_s = 0.0 if self._polled_at is None else min(GAP_MAX_S, at - self._polled_at)
+        passed_s = 0.0 if self._polled_at is None or at - self._polled_at > GAP_MAX_S else at - self._polled_at
         self._intervals.append(_Interval(self._elapsed_s))
         self._polled_at, self._elapsed_s = at, self._elapsed_s + passed_s
         while self._intervals[0].began < self._elapsed_s - PERIOD_S:

@@ -74,6 +74,10 @@ class Membership:
 
     # ---- who is online ----
 
+    def known_until(self, at: float) -> float:
+        """The time for queries between updates; just after a pause of this node, all others would seem silent."""
+        return self._silence.known_until(at)
+
     def silent_s(self, state: ClusterState, at: float) -> dict[str, float]:
         """Other nodes that were not heard for a whole lease, and for how long."""
         return self._silent_for(self._lease_s, state, at)

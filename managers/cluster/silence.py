@@ -66,6 +66,10 @@ class Silence:
             if found.is_heard and (node, found.session) in self._heard_at:
                 self._heard_at[node, found.session] = at
 
+    def known_until(self, at: float) -> float:
+        """`at`, or the time of the last update if this node has been stalled since and has yet to excuse that."""
+        return self._looked_at if self._looked_at is not None and at - self._looked_at > self._standstill_s else at
+
     def listening_time(self, at: float) -> float:
         """A time without the periods in which this node was stalled or cut off; for deadlines of other nodes."""
         return at - self._excused_s

@@ -102,10 +102,13 @@ def test_the_rare_counts_of_a_thousand_machines_are_not_waste():
     assert small.run(50)[-1].bottleneck == "uncounted"
 
 
-def test_a_pause_of_the_leader_makes_no_games_overdue():
+def test_a_pause_of_the_leader_is_not_charged_to_the_machines():
     fleet = Fleet().start_all()
     fleet.run(10.5)
     fleet.at += 7200
+    fleet.silent = set(fleet.nodes)
+    fleet.run(0.25)
+    fleet.silent = set()
     assert fleet.run(5)[-1].share == 1
 
 

@@ -1,5 +1,6 @@
 """What nodes know of each other where they do not lead, and what the leader tells them."""
 
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -135,3 +136,10 @@ def test_summaries_for_guests_take_little_of_the_leaders_uplink_at_any_size():
         trimmed = trim_summary(whole, guests[-1], members)
         assert guests[-1] in trimmed.silent_s.keys() & trimmed.unfit.keys()
         assert 8 * len(trimmed.model_dump_json()) * members / 7.5 < 2e6
+
+
+def test_a_node_that_has_just_resumed_takes_nobody_for_silent(tmp_path: Path):
+    cluster = led_by("b")
+    node = pipeline_of(cluster, tmp_path).node
+    node.membership.update(cluster.state, time.monotonic() - 300)
+    assert node.silent == node.unfit == {}
