@@ -16,7 +16,7 @@ from managers.rental.provider import MachineStatus
 
 SILENT_LAGS = 2  # times `lag_seconds` for which a node may be silent while its machine runs or may come back
 MINUTE_S = 60.0
-TRAFFIC_PRICES_MAX = 10  # times its own price that a machine's traffic may cost; no job needs that much
+TRAFFIC_GB_PER_HOUR_MAX = 500  # three times that of a trainer with seven helpers and the largest net
 FAULT_FAILURES = 2  # failed starts that a faulty machine counts as, so that its host is avoided for a day
 DEAD = frozenset({MachineStatus.FAILED, MachineStatus.STOPPED})  # no machine that starts is in these
 
@@ -96,7 +96,8 @@ def _release_if_faulty(rental: Rental, node: RentedNode | None, settings: Rental
     """The rental on its way out if its host is at fault; None otherwise."""
     if node is not None and node.is_withdrawn:  # it has nothing worth handing over
         return moved(rental, Phase.ENDING, now, "its games failed verification")
-    if (rate := rental.traffic_rate) > TRAFFIC_PRICES_MAX * rental.full_rate and rental.traffic.reading is not None:
+    rate, price = rental.traffic_rate, rental.traffic.price
+    if rate > max(rental.full_rate, TRAFFIC_GB_PER_HOUR_MAX * max(price.download, price.upload)):
         meter = rental.traffic.model_copy(update={"dollars_per_hour": rental.full_rate})  # or it ends the others too
         ending = moved(rental, Phase.ENDING, now, f"its traffic costs {rate:.2f} dollars per hour")
         return ending.model_copy(update={"traffic": meter})

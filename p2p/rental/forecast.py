@@ -25,7 +25,8 @@ from p2p.rental.accounts import open_account
 from p2p.rental.renter import fetch_choices
 
 OFFERS_S = 20.0  # for the offers of one entry
-ORDER_S = {vast.NAME: vast.PAUSE_S + 1, runpod.NAME: runpod.PAUSE_S + 1}  # with a second for the response
+# A response takes a second; at Runpod each machine needs two more calls under the same limit
+ORDER_S = {vast.NAME: vast.PAUSE_S + 1, runpod.NAME: 3 * runpod.PAUSE_S + 1}
 ASSUMED_TRAFFIC = {vast.NAME: TrafficPrice(download=0.01, upload=0.01), runpod.NAME: FREE}
 # Heartbeats and the state, as measured by tests/soak/many_guests.py and rounded up
 BASE_CORES, MACHINE_CORES = 0.1, 0.0004
@@ -68,7 +69,8 @@ async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str
             try:
                 async with open_account(name, keys[name], SteadyClock(), urls[name]) as provider:
                     while pending:
-                        choices += await asyncio.wait_for(fetch_choices(provider, pending[0]), OFFERS_S)
+                        async with asyncio.timeout(OFFERS_S):
+                            choices += await fetch_choices(provider, pending[0])
                         pending.pop(0)
             except (ProviderError, TimeoutError) as error:
                 why = str(error) or f"no response within {OFFERS_S:g} s"

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -20,6 +21,7 @@ from managers.rental.provider import (
     ProviderClosedError,
     ProviderError,
 )
+from managers.rental.traffic import TrafficPrice
 from p2p.net.credentials import Token
 from p2p.rental import own_machine
 from p2p.rental.order import machine_order
@@ -27,7 +29,7 @@ from p2p.rental.provider_calls import ProviderCalls
 from p2p.rental.renter import Renter
 from p2p.rental.runpod import Runpod
 from p2p.rental.vast import Vast
-from tests.clouds.market import Fault, Habits, Host, Market
+from tests.clouds.market import MODERN, Fault, Habits, Host, Market
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
@@ -297,3 +299,48 @@ def test_ten_offers_near_the_price_cap_cause_no_loop(dearer: float, rented: int,
 
     cloud.use(work)
     assert (len(cloud.market.every), len(cloud.market.existing())) == (rented, kept)
+
+
+@pytest.mark.parametrize(
+    ("gpu", "hardware", "providers"),
+    [
+        ("Tesla V100-SXM2-16GB", {"compute_capability": 7.0}, SERVERS),
+        ("GTX 1080 Ti", {"compute_capability": 6.1}, SERVERS),
+        ("RTX A2000", {"gpu_memory_gb": 6}, SERVERS),
+        ("RTX A4000", {"memory_gb": 4}, SERVERS),
+        ("RTX A4000", {"disk_gb": 15}, ["vast"]),
+        ("RTX A4000", {"download_mbit": 40}, ["vast"]),
+        ("RTX A4000", {"upload_mbit": 40}, ["vast"]),
+    ],
+)
+def test_unsuitable_hardware_is_not_rented(gpu, hardware, providers):
+    async def rent_all(provider: Provider) -> None:
+        for offer in await provider.offers(OfferSearch()):
+            with suppress(OfferGoneError):
+                await provider.rent(offer, ORDER)
+
+    for cloud in map(Cloud, providers):
+        cloud.market.hosts["h1"] = Host("h1", gpu=gpu, hardware=replace(MODERN, **hardware))
+        cloud.use(rent_all)
+        assert [machine.host.host for machine in cloud.market.existing()] == ["h2"]
+
+
+def test_a_machine_without_a_gpu_is_offered_and_listed_with_its_traffic_price():
+    cloud, price = Cloud("vast"), TrafficPrice(download=0.01, upload=0.03)
+    hardware = replace(MODERN, compute_capability=0, gpu_memory_gb=0, memory_gb=4)
+    cloud.market.hosts["h1"] = Host("h1", gpu="", gpus=0, hardware=hardware, traffic_price=price)
+
+    async def work(provider: Provider) -> None:
+        [offer] = await provider.offers(OfferSearch(gpus=0))
+        await provider.rent(offer, ORDER)
+        [machine] = await provider.machines()
+        assert offer.traffic_price == machine.traffic_price == price
+
+    cloud.use(work)
+
+
+def test_a_hundred_machines_are_destroyed_with_two_calls():
+    cloud = Cloud("vast", hosts=101)
+    kept, *others = (cloud.market.rent(host, ORDER) for host in cloud.market.hosts)
+    cloud.use(lambda provider: provider.destroy_many([machine.machine_id for machine in others]))
+    assert (cloud.market.existing(), len(cloud.server.calls)) == ([kept], 2)

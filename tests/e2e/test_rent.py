@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import subprocess
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -9,7 +10,7 @@ from urllib.parse import urlsplit
 
 from tests.certificates import write_certificate
 from tests.clouds.market import Fault, Host
-from tests.soak.rented_machines import Owner, RentedMachines, joined
+from tests.soak.rented_machines import PROGRAM, Owner, RentedMachines, joined
 
 
 def test_one_command_rents_a_cluster_with_tls_and_another_one_ends_it(tmp_path: Path):
@@ -26,6 +27,12 @@ async def rent_and_end(folder: Path) -> None:
         try:
             await owner.until(lambda costs: joined(costs) == 2, seconds=120)
             assert len(cloud.market.existing()) == 2
+            log = owner.folder.with_suffix(".log").read_text()
+            assert log.startswith("machines:  2 of at most 2")
+            assert "machine awake" in log
+            guest = [*PROGRAM, "rent", "--data-dir", str(folder / cloud.market.existing()[0].order.name)]
+            refused = await asyncio.to_thread(subprocess.run, guest, capture_output=True, text=True, timeout=60)
+            assert "guests may not GET /costs" in refused.stderr
             ordered = cloud.market.existing()[0].order.environment
             assert await asyncio.to_thread(download, ordered["RENTAL_SOURCE"]) == (200, ordered["RENTAL_SHA256"])
             assert (await asyncio.to_thread(download, f"{ordered['RENTAL_SOURCE']}0"))[0] == 404

@@ -64,6 +64,9 @@ class Renting:
         nodes = {
             f"guest.{it}": RentedNode(True, is_busy=it in busy.split(), games=count) for it, count in games.items()
         }
+        self.watch(nodes, work)
+
+    def watch(self, nodes: dict[str, RentedNode], work: str = "games") -> None:
         ledger = watched(charged(self.ledger, self.now), ClusterView(nodes, work), self.settings, self.now)
         self.ledger = limited(ledger, self.settings, self.now)
 

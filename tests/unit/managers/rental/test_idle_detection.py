@@ -3,10 +3,10 @@
 import pytest
 
 from managers.rental.auto_scaling import AutoScaling
-from managers.rental.cluster_view import ClusterView
+from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.ledger import Phase
 from managers.rental.provider import MachineStatus
-from tests.unit.managers.rental.renting import Renting
+from tests.unit.managers.rental.renting import HOUR, WISH, Renting
 
 
 def test_a_machine_has_a_limited_time_to_start_and_its_host_is_blamed():
@@ -79,3 +79,33 @@ def test_a_node_that_is_heard_is_not_given_up_because_a_list_is_without_it():
         it.list()
         it.look(aa=games)
     assert it.phase(name) is Phase.JOINED
+
+
+@pytest.mark.parametrize(
+    ("gpus", "samples", "stays"),
+    [
+        (1, [False], False),
+        (1, [False, None], False),
+        (1, [False] * 9 + [True], True),
+        (1, [None], True),
+        (0, [False], True),
+    ],
+)
+def test_a_machine_that_plays_without_its_gpu_is_released(gpus, samples, stays):
+    it = Renting()
+    name = it.join("aa")
+    it.ledger = it.ledger.having(it.rental(name).model_copy(update={"gpus": gpus}))
+    for minute in range(35):
+        it.later(60)
+        it.watch({"guest.aa": RentedNode(True, games=minute, gpu_computes=samples[minute % len(samples)])})
+    assert (it.phase(name) is Phase.JOINED) == (not it.ledger.bad_hosts) == stays
+
+
+def test_a_machine_that_fails_verification_ends_at_once_and_its_host_is_avoided():
+    it = Renting()
+    name = it.join("aa")
+    it.watch({"guest.aa": RentedNode(True, is_withdrawn=True)})
+    assert it.phase(name) is Phase.ENDING
+    it.later(10 * HOUR)
+    it.list()
+    assert "were faulty" in AutoScaling(it.settings).obstacle(it.ledger, WISH, it.offer(), it.now)

@@ -38,13 +38,15 @@ class Provider:
         self.now += seconds
         await asyncio.sleep(0)
 
-    def use(self, work):
+    def use(self, work, **options):
         async def run():
             app = web.Application()
             app.router.add_route("*", "/{path:.*}", self.answer)
             async with TestServer(app) as server:
                 url = f"http://127.0.0.1:{server.port}/v2/"
-                calls = ProviderCalls("cloud", url, Token(KEY, "test"), monotonic=lambda: self.now, sleep=self.sleep)
+                calls = ProviderCalls(
+                    "cloud", url, Token(KEY, "test"), monotonic=lambda: self.now, sleep=self.sleep, **options
+                )
                 async with calls:
                     return await work(calls)
 
@@ -145,3 +147,13 @@ def test_the_key_is_in_no_message_answer_or_log(caplog):
 
     with pytest.raises(ProviderError, match=r"cloud: PUT /asks/.*: Connection refused"):
         asyncio.run(nowhere())
+
+
+def test_an_account_wide_limit_spaces_the_calls_of_different_endpoints():
+    async def work(calls):
+        await calls.ask(LIST, "a")
+        await calls.ask(Endpoint("DELETE", "/machines/{}/", 3.0), "a")
+
+    provider = Provider(status(200))
+    provider.use(work, spacing_s=1.0)
+    assert provider.times() == [0, 1]

@@ -25,7 +25,9 @@ from tests.commanded import Commanded
 from tests.lone_node import StandIn
 
 KEYS = {"vast": Token("account-key-0123456789", "test")}
-RENTAL = RentalSettings(vast_url="http://127.0.0.1:1", runpod_url="http://127.0.0.1:1", lag_seconds=300.0)
+RENTAL = RentalSettings(
+    source="http://127.0.0.1:1/a.tar", vast_url="http://127.0.0.1:1", runpod_url="http://127.0.0.1:1", lag_seconds=300.0
+)
 
 
 class Nodes:
@@ -90,6 +92,19 @@ def test_a_node_that_returns_does_not_trust_its_old_ledger(tmp_path):
         a = await nodes.start("a")
         await a.obey(BudgetForm())
         assert a.renter.ledger.trusted_from == nodes.cluster.now + 300
+        await nodes.stop("a")
+
+    asyncio.run(run())
+
+
+def test_a_node_that_slept_past_its_lease_continues_without_waiting_for_lists(tmp_path):
+    async def run():
+        nodes = Nodes(tmp_path, "a")
+        a = await nodes.start("a")
+        await a.obey(BudgetForm(machines=(MachineRequest(provider="vast"),)))
+        nodes.cluster.now += 3 * LEASE_S
+        await a.keep_role()
+        assert a.ledger.trusted_from < nodes.cluster.now == nodes.cluster.state.roles[RENTER].until - LEASE_S
         await nodes.stop("a")
 
     asyncio.run(run())

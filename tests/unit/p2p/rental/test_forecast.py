@@ -1,0 +1,29 @@
+"""What `rent` says before it rents; test_renter.py compares the figures with a run."""
+
+import asyncio
+
+import pytest
+
+from config.rental import MachineRequest, RentalSettings
+from p2p.cli.rent_view import forecast_lines
+from p2p.rental.forecast import fetch_forecast
+
+REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=100)
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, "about 9.6 hours, for 385.57 of the 400.00 dollars"),
+        ({}, "(no API key is set); assuming your maximum prices"),
+        ({"max_dollars_per_hour": 5}, "only 12 of 100 machines can be rented: the total cost would be 5.20"),
+        ({"max_nodes": 8}, "the entries allow 100 machines, but rental.max_nodes is 8"),
+        ({"nodes_per_check": 2}, "ordered in about 98 min"),
+        ({"budget_dollars": 50}, "the remaining budget is too small"),
+        ({"budget_dollars": 0}, "nothing is rented until"),
+        ({"machines": ()}, "rental.machines has no entries"),
+    ],
+)
+def test_the_forecast_names_its_assumptions_and_what_limits_the_plan(changes, expected):
+    settings = RentalSettings(**{"machines": (REQUEST,), "max_nodes": 100, "budget_dollars": 450, **changes})
+    assert expected in "\n".join(forecast_lines(asyncio.run(fetch_forecast(settings, 1, {}, spent=50))))
