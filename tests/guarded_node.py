@@ -32,6 +32,7 @@ from p2p.net.sessions import Sessions
 ADMIN_TOKEN = "admin-token-of-a-test"
 CLUSTER_TOKEN = "cluster-token-of-a-test"
 CLUSTER, NODE, WORKER, VOTER = "c-1", "node-1", "worker-7", "voter-2"
+GUEST = "guest.aa000001"
 WALL, EPOCH = 1_700_000_000.0, 5
 BODY_BYTES_MAX = 4096
 TIMEOUT_S = 20.0
@@ -48,7 +49,7 @@ class Members:
     """Who is known."""
 
     def known(self, node_id: str) -> MemberIdentity | None:
-        principal = {WORKER: Principal.WORKER, VOTER: Principal.VOTER}.get(node_id)
+        principal = {WORKER: Principal.WORKER, GUEST: Principal.WORKER, VOTER: Principal.VOTER}.get(node_id)
         return None if principal is None else MemberIdentity(key_of(node_id).public, principal)
 
 
@@ -102,6 +103,7 @@ class Node:
     def app(self, gate: Gate) -> web.Application:
         app = web.Application(middlewares=[errors_as_answers, guard(gate)], client_max_size=BODY_BYTES_MAX)
         questions = ("/health", "/health/", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
+        questions += ("/costs", "/config", "/cluster/rental")
         app.add_routes([web.get(path, self.handle) for path in questions])
         orders = ("/admin/halt", "/admin/promote", "/admin/{anything}", "/secrets")
         app.add_routes([web.post(path, self.handle) for path in orders])
