@@ -13,7 +13,7 @@ from config.environment import let_waiting_threads_sleep
 TESTS = Path(__file__).parent
 WAITING = ("e2e/", "deploy/", "browser/", "conformance/test_documents.py")  # for real processes, much of their time
 LONGEST = ("test_train_command.py", "test_gpu_trial.py", "test_documents.py", "test_bootstrap.py")  # minutes each
-JOB_NICE = 10  # as in ringrift_core/jobs/__main__.py, which is not imported before the variables below are set
+JOB_NICE = 10  # as in ringrift_core/priority.py, which is not imported before the variables below are set
 SHORT = ("unit/config/", "unit/managers/", "unit/p2p/")
 
 for key in ("VAST_API_KEY", "RUNPOD_API_KEY"):  # no test may spend the money of who runs it

@@ -1,15 +1,17 @@
 """What guests cost a leader that is the only own node and voter: a real node, and all guests in this process.
 
-python -m tests.soak.many_guests FOLDER GUESTS [--seconds 60]
+python -m tests.soak.many_guests FOLDER GUESTS [--seconds 60] [--pause SECONDS]
 
 The guests run the shipped heartbeat and follower over signed HTTP on loopback. Each has 16 cores and a GPU, starts its
 jobs, ends each after 40 minutes on average, and counts games. They have no files, gossip or TLS. Prints a line of JSON;
-traffic includes the headers of TCP and IP. Linux only.
+traffic includes the headers of TCP and IP. With `--pause` the leader is then suspended for that long, and measured again
+after all guests have had time to reconnect. Linux only; it needs one free core.
 """
 
 import argparse
 import asyncio
 import json
+import logging
 import random
 import re
 import resource
@@ -194,7 +196,7 @@ async def measure(node: NodeProcess, fleet: Fleet, seconds: float) -> dict[str, 
     }
 
 
-async def run(node: NodeProcess, count: int, seconds: float) -> dict[str, object]:
+async def run(node: NodeProcess, count: int, seconds: float, pause_s: float) -> None:
     fleet, guests = Fleet(node), list[Guest]()
     async with aiohttp.ClientSession(fleet.url) as admin, asyncio.TaskGroup() as group:
         while len(guests) < count:
@@ -209,11 +211,17 @@ async def run(node: NodeProcess, count: int, seconds: float) -> dict[str, object
             await asyncio.sleep(LEASE_S / count)
         await asyncio.sleep(SETTLE_S)
         joining = {"state_bytes_per_join": fleet.response_bytes["/cluster/watch"] // count}
-        figures = await measure(node, fleet, seconds)
+        print(json.dumps({"guests": count, **await measure(node, fleet, seconds), **joining}), flush=True)
+        if pause_s:
+            node.process.suspend()
+            await asyncio.sleep(pause_s)
+            node.process.resume()
+            await asyncio.sleep(SETTLE_S)
+            lost = sum(job.losses for job in (fleet.state.jobs.active | fleet.state.jobs.finished).values())
+            print(json.dumps({"jobs_lost": lost, **await measure(node, fleet, seconds)}))
         for task in tasks:
             task.cancel()
     await asyncio.gather(*(guest.http.close() for guest in guests))
-    return {"guests": count, **figures, **joining}
 
 
 def main() -> None:
@@ -222,11 +230,13 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("guests", type=int)
     parser.add_argument("--seconds", type=float, default=60.0)
+    parser.add_argument("--pause", type=float, default=0.0)
+    logging.disable(logging.WARNING)  # failed calls are counted
     options = parser.parse_args()
     options.folder.mkdir(parents=True)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with running_node(options.folder, SETTINGS) as node:
-        print(json.dumps(asyncio.run(run(node, options.guests, options.seconds))))
+        asyncio.run(run(node, options.guests, options.seconds, options.pause))
 
 
 if __name__ == "__main__":
