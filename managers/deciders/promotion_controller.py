@@ -83,6 +83,13 @@ class PromotionController:
         decision = self._promotion_of(learner, net, now)
         if net.gauntlet is not None and any(wait.is_trouble for wait in decision.waits):
             self.refused[net.gauntlet] = decision.waits[0].why
+        if not decision.bodies and not requested:
+            # Verification may take longer than a gauntlet, and then the newest net would always be waiting for it.
+            verified = (older for older in reversed(passed[:-1]) if self._objection(learner, older) is None)
+            if (older := next(verified, None)) is not None and (
+                earlier := self._promotion_of(learner, older, now)
+            ).bodies:
+                return earlier
         return decision
 
     def is_requested(self, state: ClusterState, net: NetRecord) -> bool:

@@ -5,6 +5,9 @@ A net trained by a guest must be on this node before it becomes champion, which 
 process (ringrift_core/jobs/evidence.py), whether the net has passed or not. Nets and games from the cluster's own
 machines need neither check. On every node, the matches of withdrawn guests and of refuted gauntlets are taken out of
 the ratings.
+
+Checks share a time budget (verification_budget.py). Configurations take turns, and a gauntlet that is still waiting
+gives its place to a newer one with the same verdict.
 """
 
 import asyncio
@@ -22,6 +25,7 @@ from managers.deciders.witnesses import Withdrawn
 from managers.jobs.job_manager import OWN
 from managers.jobs.job_spec import spec_of
 from managers.promotion.unrated_matches import list_unrated
+from managers.promotion.verification_budget import new_budget, search_limit_s
 from managers.runtime.every import every
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
@@ -68,8 +72,9 @@ class Evidence:
         self._clock = clock
         self._withdrawn = withdrawn
         self._listed: tuple[object, ...] = ()  # what the lists of unrated matches were last made from
-        self._wanted: dict[str, Job] = {}  # by the stem of the result
-        self._found: dict[str, str] = {}  # the same; what is wrong, "" if it passes
+        self._budget = new_budget()
+        self._wanted: dict[tuple[str, str], tuple[str, Job]] = {}  # result stems and jobs, by game and verdict
+        self._found: dict[str, str] = {}  # by the stem of the result: what is wrong, "" if it passes
         self._asked_at: dict[str, float] = {}
 
     @property
@@ -114,16 +119,31 @@ class Evidence:
         if not any(blocks_of_others(self._source.state, job)):
             return ""
         if (stem := job.outcome.result) not in self._found:
-            self._wanted[stem] = job
+            key = job.game, job.outcome.verdict
+            _, waiting = self._wanted.setdefault(key, (stem, job))
+            if (waiting.ended_at or 0.0) < (job.ended_at or 0.0):
+                self._wanted[key] = stem, job
         return self._found.get(stem)
 
     async def _run(self, beat: Beat) -> None:
         async def look() -> None:
-            for stem, job in tuple(self._wanted.items()):
-                await self._examine(stem, job)
+            for key in tuple(self._wanted):
+                (stem, job), began = self._wanted[key], self._clock()
+                if not self._is_settled(stem, job) and self._budget.level(began) > 0:
+                    await self._examine(stem, job)
+                    self._budget.spend(self._clock() - began, began)
+                if self._is_settled(stem, job):
+                    del self._wanted[key]  # a newer gauntlet is requested again, and then waits at the end
+            waiting = {stem for stem, _ in tuple(self._wanted.values())}
+            self._asked_at = {stem: at for stem, at in self._asked_at.items() if stem in waiting}
             await self._list_unrated()
 
         await every(LOOK_S, look, timeout_s=LOOKS_S, beat=beat)
+
+    def _is_settled(self, stem: str, job: Job) -> bool:
+        """Whether a gauntlet has been checked, or was played against a former champion and so decides nothing."""
+        assert isinstance(job.task, GauntletTask), "it is a gauntlet"
+        return stem in self._found or job.task.champion != self._source.state.learner(job.game).champion
 
     async def _list_unrated(self) -> None:
         state, guests = self._source.state, frozenset(self._withdrawn())
@@ -150,6 +170,9 @@ class Evidence:
             if now - asked_at > MISSING_S:
                 self._conclude(stem, job, "its games are only on nodes that are not responding", {job.node})
             return
+        assert isinstance(job.task, GauntletTask), "it is a gauntlet"
+        if not await asyncio.to_thread(self._folder.net(job.task.candidate).exists):
+            return  # a slow download is not the fault of the machine that played
         try:
             async with asyncio.timeout(CHECK_S):
                 fault = await self._check(stem, job, blocks_of_others(self._source.state, job))
@@ -173,8 +196,6 @@ class Evidence:
         self._found[stem] = fault
         for old in list(self._found)[:-KNOWN_MAX]:
             del self._found[old]
-        self._wanted.pop(stem, None)
-        self._asked_at.pop(stem, None)
         if not fault:
             logger.info("the gauntlet %s of %s was verified", stem, job.game)
             return
@@ -183,12 +204,11 @@ class Evidence:
                 self._doubts.note(node, f"the gauntlet {job.id} failed verification: {fault}", self._clock())
 
     def _is_complete(self, stem: str, job: Job) -> bool:
-        """Whether a result, its matches and the candidate are here; works on the disk."""
-        assert isinstance(job.task, GauntletTask), "it is a gauntlet"
+        """Whether a result and its matches are here; works on the disk."""
         with suppress(StorageError):
             rows = self.result(job.game, stem).rows
             matches = (self._folder.results(job.game) / f"{row.match}.json" for row in rows)
-            return self._folder.net(job.task.candidate).exists() and all(path.exists() for path in matches)
+            return all(path.exists() for path in matches)
         return False
 
     async def _check(self, stem: str, job: Job, blocks: Iterable[Blocks]) -> str:
@@ -197,7 +217,8 @@ class Evidence:
         assert isinstance(asked, GauntletSpec), "it is a gauntlet"
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
         verdict = SprtOutcome(job.outcome.verdict)
-        spec = EvidenceSpec(gauntlet=asked, result=stem, verdict=verdict, blocks=tuple(blocks))
+        search_s = search_limit_s(len(self._source.state.learners))
+        spec = EvidenceSpec(gauntlet=asked, result=stem, verdict=verdict, blocks=tuple(blocks), search_s=search_s)
         name = f"{OWN}evidence-{stem}"
         folder = self._folder.job(name)
         child = await self._launcher.start(

@@ -27,7 +27,8 @@ from ringrift_core.players.names import BUILT_IN_PLAYERS
 
 EXAMINED = 0.1  # share of the games of a row
 GAMES_LEAST = 8  # games of a row that are examined, if it has that many
-ROW_S = 120.0  # for examining a row; large nets on slow machines get through fewer decisions
+SEARCH_S = 120.0  # for examining all matches; large nets on slow machines get through fewer decisions
+CHAMPION_ROW, CHAMPION_WEIGHT = 2, 4  # the match against the champion decides a promotion, so it gets more of that time
 ODD_FEW, ODD_SHARE = 4, 0.006  # odd decisions that rounding may explain: a fixed number, plus a share of all
 
 Blocks = tuple[int, int, int]  # index of a row, its first block, and the one after the last
@@ -109,9 +110,11 @@ def check_players(
     blocks: Sequence[Blocks],
     examiners: Callable[[StoredMatch], Mapping[int, Examiner]],
     rng: np.random.Generator,
+    limit_s: float = SEARCH_S,
 ) -> int:
     """Examine some games of some blocks, and return how many decisions; StorageError if others have made them."""
-    examined = 0
+    examined, odd = 0, 0
+    weights = {row: CHAMPION_WEIGHT if row == CHAMPION_ROW else 1 for row, _, _ in blocks if row < len(matches)}
     for number, match in enumerate(matches):
         own = [(first * match.players, last * match.players) for row, first, last in blocks if row == number]
         games = [game for i, game in enumerate(match.games) if any(first <= i < last for first, last in own)]
@@ -119,11 +122,15 @@ def check_players(
         chosen = [games[i] for i in rng.permutation(len(games))[:count]]
         if not chosen:
             continue
-        found = look_again(book, chosen, examiners(match), rng, ROW_S)
+        found = look_again(book, chosen, examiners(match), rng, limit_s * weights[number] / sum(weights.values()))
         if found.odd > ODD_FEW + ODD_SHARE * found.decisions:
             raise StorageError(
                 f"suspicious result: {found.odd} of {found.decisions} checked decisions in games against "
                 f"{match.agents[1].name} differ from what the named players would choose"
             )
-        examined += found.decisions
+        examined, odd = examined + found.decisions, odd + found.odd
+    if odd > ODD_FEW + ODD_SHARE * examined:  # a slow net may have too few decisions in any one match
+        raise StorageError(
+            f"suspicious result: {odd} of {examined} checked decisions differ from what the named players would choose"
+        )
     return examined

@@ -25,6 +25,7 @@ from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 
 NEAR = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
 SLOTS_MAX = 128  # positions searched at once
+SLOTS_FIRST = 2  # under a time limit, until their speed is known: a huge net needs seconds for each
 SEED = 1  # any: without noise it does not change the best decision
 
 Odd = npt.NDArray[np.bool_]
@@ -54,15 +55,16 @@ def look_again(
     board, variant = (start := GameBatch.start(str(book.key), 1)).board, start.variant
     decisions, odd, began = 0, 0, monotonic()
     order = rng.permutation(len(made))
-    for first in range(0, len(order), SLOTS_MAX):
-        if monotonic() - began > seconds_max:
-            break
+    done, count = 0, SLOTS_MAX if math.isinf(seconds_max) else SLOTS_FIRST
+    while done < len(order) and count > 0 and monotonic() - began <= seconds_max:
+        batch = order[done : done + count]
         for player, examine in examiners.items():
-            some = order[first : first + SLOTS_MAX]
-            some = some[players[some] == player]
+            some = batch[players[batch] == player]
             if len(some):
                 decisions += len(some)
                 odd += int(examine(GameBatch(board, variant, states[some]), made[some]).sum())
+        done, spent_s = done + len(batch), max(monotonic() - began, 1e-9)
+        count = math.ceil(min(SLOTS_MAX, 2 * done, done * (seconds_max - spent_s) / spent_s))
     return SecondLook(decisions, odd)
 
 

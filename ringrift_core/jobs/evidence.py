@@ -37,7 +37,9 @@ def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) ->
     try:
         matches = check_evidence(wanted, asked.out, spec.result)
         examiners = Examiners(key, nets, asked.sims, stop_check(stopped))
-        examined = check_players(Book.of(key), matches, spec.blocks, examiners.of, np.random.default_rng())
+        examined = check_players(
+            Book.of(key), matches, spec.blocks, examiners.of, np.random.default_rng(), spec.search_s
+        )
     except Stopped:
         emit({"event": "stopped"})
         return
@@ -51,8 +53,10 @@ def by_net(net: Net, sims: int) -> Examiner:
 
     bf16 is near enough to fp32. int8 is not, but it rounds in the same way on every machine.
     """
-    exact = make_evaluator(net, choose_device("auto"), deterministic=True)
-    return by_both(by_search(exact, sims), by_search(NetEvaluator(net, dtype=torch.int8), sims))
+    device = choose_device("auto")
+    exact = by_search(make_evaluator(net, device, deterministic=True), sims)
+    rounded = by_search(NetEvaluator(net, dtype=torch.int8), sims)
+    return by_both(rounded, exact) if device.type == "cpu" else by_both(exact, rounded)  # the faster one first
 
 
 class Examiners:

@@ -206,6 +206,7 @@ class EvidenceSpec(Spec):
     result: Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
     verdict: SprtOutcome  # as it was submitted
     blocks: tuple[tuple[int, int, int], ...]  # that others have played: row, first block, and the one after the last
+    search_s: Annotated[float, Field(gt=0)] = 120.0  # for recomputing decisions
 
 
 class CanarySpec(Spec):

@@ -1,5 +1,6 @@
 """Gauntlets that others hand in: what was asked for holds up, whatever else they say does not."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -8,6 +9,7 @@ import pytest
 
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation import gauntlet as gauntlets
+from ringrift_core.evaluation import second_look
 from ringrift_core.evaluation.evidence import WantedGauntlet, check_evidence, check_players
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, opponents_of
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet, write_gauntlet
@@ -137,3 +139,18 @@ def test_a_search_is_recognised_by_its_decisions(tmp_path: Path):
     assert check_players(Book.of(KEY), matches[:1], ((0, 0, 4),), lambda _: examiners, rng) > 0
     with pytest.raises(StorageError, match="differ from what the named players would choose"):
         check_players(Book.of(KEY), matches[:1], ((0, 0, 4),), lambda _: {1: examiners[0]}, rng)
+
+
+@pytest.mark.parametrize("odd_every", [1000, 6])
+def test_a_slow_net_is_examined_within_the_limit_and_all_matches_count_together(folder, stem, monkeypatch, odd_every):
+    searched = []
+    monkeypatch.setattr(second_look, "monotonic", lambda: 3.0 * len(searched))
+
+    def examine(_batch, made):
+        searched.extend(made)
+        return (len(searched) - np.arange(len(made))) % odd_every == 0
+
+    matches, blocks = read_all(folder, stem)[1], [(row, 0, 1000) for row in range(4)]
+    with pytest.raises(StorageError, match="checked decisions differ") if odd_every == 6 else nullcontext():
+        check_players(Book.of(KEY), matches, blocks, lambda _: {0: examine, 1: examine}, np.random.default_rng(1), 120)
+    assert 40 <= len(searched) <= 44

@@ -13,6 +13,7 @@ from managers.deciders.promotion_controller import PromotionController
 from managers.promotion import evidence
 from managers.promotion.evidence import AGAIN_S, MISSING_S, Evidence
 from managers.promotion.unrated_matches import list_unrated
+from managers.promotion.verification_budget import BURST_S, DUTY
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Complete, Judge, Release
 from managers.state.tasks import GauntletOutcome, PartOutcome
@@ -214,3 +215,55 @@ def test_matches_of_a_refuted_gauntlet_leave_the_ratings_for_good(tmp_path: Path
     desk.run(story)
     list_unrated(desk.folder, desk.cluster.state, (), ())  # as after a restart
     assert desk.rated == 0
+
+
+def test_a_net_that_downloads_slowly_is_awaited_and_blames_nobody(tmp_path: Path):
+    desk = Desk(tmp_path, GUEST)
+    desk.bring_files()
+    desk.folder.net(A).unlink()
+
+    async def story() -> None:
+        assert "verifying" in desk.decided
+        await until(lambda: bool(desk.evidence._asked_at))
+        desk.cluster.later(MISSING_S + 1)
+        await asyncio.sleep(0.1)
+        assert "verifying" in desk.decided
+        assert not desk.doubts.present(desk.cluster.now)
+
+    desk.run(story)
+
+
+def pass_newer_net(desk: Desk, net: str) -> str:
+    """The guest reports that another net has passed; returns the stem of the result."""
+    cluster = desk.cluster
+    cluster.later(1)
+    job = cluster.job(cluster.candidate(net))
+    result = played(job.task, STRONG)
+    desk.path = write_gauntlet(desk.folder.results(GAME), result)
+    cluster.do(Complete(job=job.id, fence=cluster.running(job.id, GUEST), outcome=told(result, desk.path.stem)))
+    desk.bring_files()
+    desk.folder.net(net).write_bytes(b"")
+    assert "verifying" in desk.decided
+    return desk.path.stem
+
+
+def test_a_slow_check_promotes_although_newer_nets_have_passed_and_then_waits_for_its_budget(tmp_path: Path):
+    desk = Desk(tmp_path, GUEST)
+    desk.bring_files()
+    children = desk.launcher.children
+
+    async def story() -> None:
+        assert "verifying" in desk.decided
+        await until(lambda: bool(children))
+        *_, newest = (pass_newer_net(desk, letter * 64) for letter in "ef")
+        desk.cluster.later(3 * BURST_S)
+        children[0].say({"event": "done", "fault": ""})
+        children[0].end()
+        await until(lambda: desk.decided == "promote")
+        await asyncio.sleep(0.1)
+        assert len(children) == 1
+        desk.cluster.later(3 * BURST_S / DUTY)
+        await until(lambda: len(children) == 2)
+        assert json.loads(children[1].order.spec)["result"] == newest
+
+    desk.run(story)
