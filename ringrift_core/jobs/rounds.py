@@ -5,6 +5,7 @@ its own, counts their steps as made, and writes the weights for the next round.
 """
 
 import shutil
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from math import ceil
 from pathlib import Path
@@ -15,6 +16,7 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ranks import of_first_rank
 from ringrift_core.storage import make_folder, read_bounded
+from ringrift_core.training.change_validator import ChangeValidator
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.round_files import CLOSED, CLOSED_BYTES_MAX, ROUNDS, START, ClosedRound, RoundHead
 from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
@@ -23,7 +25,6 @@ from ringrift_core.training.trainer import Trainer
 STEPS_LEAST = 12  # of a round; with five, the loss rises instead of falling
 TIMED_STEPS = 10  # before the run reports its pace
 PATIENCE = 1.5  # a helper may take this many times as long as this machine
-LENGTH_MAX = 4.0  # of a helper's change, as a multiple of this machine's
 TAKEN = "taken.json"
 
 
@@ -35,6 +36,7 @@ class Rounds:
         self._folder = folder / trainer.net.arch.name  # a contest trains two sizes
         self._trainer, self._rank, self._report = trainer, rank, report
         self._merger = ChangeMerger()
+        self._validators = defaultdict[str, ChangeValidator](ChangeValidator)  # by helper
         self._open: RoundHead | None = None
         self._start = torch.zeros(0)  # the weights from which the open round began
         self._made, self._timed_from = 0, 0.0
@@ -80,7 +82,8 @@ class Rounds:
         """The changes that can be used; reports each helper."""
         for helper, path in closed.changes.items():
             try:
-                change = _checked(path, asked, own)
+                change = _read_change(path, asked, own)
+                self._validators[helper].validate(change, own)
             except StorageError as error:
                 self._report("rejected", helper=helper, reason=str(error))
             else:
@@ -98,11 +101,9 @@ class Rounds:
         self._report("round", machines=machines)
 
 
-def _checked(path: Path, asked: RoundHead, own: Change) -> Change:
-    """Read a helper's change; StorageError unless the steps that it was asked for can have made it."""
+def _read_change(path: Path, asked: RoundHead, own: Change) -> Change:
+    """Read a helper's change; StorageError unless it belongs to this round and net."""
     head, weights = read_weights(path, len(own.weights))
     if head.step != asked.step or head.steps > asked.steps:
         raise StorageError("the change belongs to a different round")
-    if weights.float().norm() > LENGTH_MAX * max(1.0, head.steps / own.steps) * own.weights.norm():
-        raise StorageError("the change is far larger than the one made on this machine")
     return Change(weights, head.steps)

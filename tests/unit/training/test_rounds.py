@@ -72,7 +72,7 @@ def test_on_a_steady_slope_a_round_goes_as_far_as_the_steps_of_all_machines(step
 
 
 def test_the_steps_of_a_helper_count_and_its_change_is_in_the_net(data, tmp_path):
-    still, moved = (helped(data, tmp_path / str(it), answer(it)) for it in (0.0, 2e-4))
+    still, moved = (helped(data, tmp_path / str(it), answer(it)) for it in (1e-4, 3e-4))
     assert [it["step"] for it in moved if it["event"] == "saved"] == [5, 10, 17, 20]
     assert float((net_of(moved) - net_of(still)).median()) == pytest.approx(2e-4, rel=0.1)
 
@@ -85,6 +85,7 @@ def test_a_run_whose_helpers_never_answer_ends_as_if_alone(data, tmp_path, alone
     ("given", "reason"),
     [
         (answer(float("nan")), "NaN or infinite"),
+        (answer(0.0), "far smaller"),
         (answer(1.0), "far larger"),
         (answer(1e38), "far larger"),
         (answer(count=COUNT - 1), "a different net"),
