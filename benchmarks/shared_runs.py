@@ -20,11 +20,11 @@ import torch
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.helper import WARMUP_STEPS
-from ringrift_core.jobs.rounds import ROUNDS
 from ringrift_core.nn.net import Net
 from ringrift_core.training.batches import Batch, BatchBuilder
 from ringrift_core.training.feed import feed
 from ringrift_core.training.rank import Rank
+from ringrift_core.training.round_files import ROUNDS
 from ringrift_core.training.round_weights import Change, ChangeMerger
 from ringrift_core.training.stream import SampleStream
 from ringrift_core.training.trainer import Trainer, TrainerSettings
@@ -42,7 +42,13 @@ def trained(net: Net, batches: Iterator[Batch], steps: int, rate: float = RATE) 
     return trainer.average
 
 
-def shared(net: Net, batches: Iterator[Batch], steps: int, machines: int) -> Net:
+def shared(
+    net: Net,
+    batches: Iterator[Batch],
+    steps: int,
+    machines: int,
+    on_round: Callable[[list[Change]], None] = lambda _: None,
+) -> Net:
     """The net of a run in which each machine makes `steps`."""
     settings, each = TrainerSettings(steps=machines * steps, learning_rate=RATE), steps // ROUNDS
     first, *helpers = (Trainer(deepcopy(net).requires_grad_(), settings, CPU) for _ in range(machines))
@@ -57,6 +63,7 @@ def shared(net: Net, batches: Iterator[Batch], steps: int, machines: int) -> Net
             for _ in range(each):
                 helper.step(*next(batches), rate=rate * min(1.0, (helper.step_number + 1) / WARMUP_STEPS))
             changes.append(Change((helper.weights() - start.bfloat16()).bfloat16(), each))
+        on_round(changes)
         first.load_weights(start + merger.merge(changes))
         first.step_number += len(helpers) * each
         first.gain = merger.gain

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Iterator, Mapping
 
 from config.schema import Settings
+from managers.deciders.net_traffic import installs_champions
 from managers.deciders.rollback_manager import get_rollback_history, utc
 from managers.runtime.finding import Finding
 from managers.runtime.node_folder import NodeFolder
@@ -51,7 +52,8 @@ class ModelInstaller:
     def install(self, state: ClusterState, now: float) -> tuple[Finding, ...]:
         """Install the champions that are not installed yet, and enter the state's blocked nets into the registry."""
         found: list[Finding] = []
-        for learner in state.learners.values():
+        is_installing = installs_champions(state, self._settings.node.node_id)
+        for learner in state.learners.values() if is_installing else ():
             try:
                 found += self._install(learner, now, is_alone=len(nodes_in(state.members)) < 2)
             except RingriftError as error:

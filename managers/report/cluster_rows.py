@@ -7,6 +7,7 @@ from managers.cluster.machine_records import Versions
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import NOTHING, Seen
+from managers.deciders.net_traffic import installs_champions
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.training_coordinator import gate_form
 from managers.promotion.promotion_result import last_evaluation
@@ -95,10 +96,10 @@ def distributions(state: ClusterState, nets: NetReports) -> dict[str, Distributi
 
 
 def distribution(state: ClusterState, learner: Learner, champion: str, nets: NetReports) -> Distribution:
-    """Which nodes have installed a champion; it is missing on all others."""
+    """Which nodes have installed a champion; it is missing on all others that should."""
     members = {it.node for it in state.members.values() if not is_invitation(it)} | nets.installed.keys()
     has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
-    missing = tuple(sorted(members - has))
+    missing = tuple(sorted(node for node in members - has if installs_champions(state, node)))
     awaited = {node: found for node in missing if (found := nets.awaited.get(node, {}).get(champion)) is not None}
     awaited |= {node: AwaitedNet(problem=nets.silent[node]) for node in missing if node in nets.silent}
     return Distribution(nodes=tuple(sorted(has)), missing=missing, awaited=awaited)

@@ -1,13 +1,15 @@
 """HTTP handlers of the exchange: files by digest, whole or in ranges, the digests of their chunks, and the manifest.
 
 Files are read in threads, piece by piece; the limits of the connection end a client that does not read. Of a file that
-is still being fetched, only clients that say `Prefer: wait=SECONDS` (RFC 7240) get chunks.
+is still being fetched, only clients that say `Prefer: wait=SECONDS` (RFC 7240) get chunks. Clients that accept byte
+planes (byte_planes.py) get them; a range always refers to the file itself.
 """
 
 import asyncio
 import os
 import re
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from time import monotonic
 
@@ -16,6 +18,7 @@ from aiohttp import web
 from managers.cluster.net_reports import AwaitedNet
 from managers.files.ref import KINDS, Kind
 from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
+from p2p.exchange.byte_planes import ENCODING, encode_frame
 from p2p.exchange.byte_range import Unsatisfiable, range_of
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.refs import CHUNK_LEAST, ChunkList, ManifestPage, Withdrawal, page_of
@@ -110,10 +113,12 @@ async def _sent(request: web.Request, path: Path, sha256: str, speed: SendSpeed)
         if asked is not None:
             headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
         answer = web.StreamResponse(status=200 if asked is None else 206, headers=headers)
-        answer.content_length = len(part)
+        read = _negotiate_encoding(request, answer)
+        if "Content-Encoding" not in answer.headers:
+            answer.content_length = len(part)
         await answer.prepare(request)
         if request.method != "HEAD":
-            await _streamed(answer, handle, part, speed)
+            await _streamed(answer, partial(read, handle), part, speed)
         return answer
     finally:
         await asyncio.to_thread(os.close, handle)
@@ -137,13 +142,14 @@ async def _passed_on(request: web.Request, file: ArrivingFile, wait_s: float, sp
             raise RequestError("this node does not have that chunk yet", 503, code=NOT_HERE_YET)
         answer = web.StreamResponse(status=206, headers={"Content-Type": "application/octet-stream"})
         answer.headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
+        read = _negotiate_encoding(request, answer)
         answer.enable_chunked_encoding()
         await answer.prepare(request)
         sent, writing_s = 0, 0.0
         for start in range(part.start, part.stop, chunk_bytes):
             if not await file.wait_for(start // chunk_bytes, wait_s):
                 break
-            chunk = await asyncio.to_thread(os.pread, handle, min(chunk_bytes, part.stop - start), start)
+            chunk = await asyncio.to_thread(read, handle, min(chunk_bytes, part.stop - start), start)
             begun = monotonic()
             await answer.write(chunk)
             sent, writing_s = sent + len(chunk), writing_s + monotonic() - begun
@@ -154,17 +160,34 @@ async def _passed_on(request: web.Request, file: ArrivingFile, wait_s: float, sp
         await asyncio.to_thread(os.close, handle)
 
 
-async def _streamed(answer: web.StreamResponse, handle: int, part: range, speed: SendSpeed) -> None:
-    at, writing_s = part.start, 0.0
-    while at < part.stop:
-        piece = await asyncio.to_thread(os.pread, handle, min(PIECE_BYTES, part.stop - at), at)
+def _negotiate_encoding(request: web.Request, response: web.StreamResponse) -> Callable[[int, int, int], bytes]:
+    """Set the encoding of a response; return a function like `os.pread` that reads in that encoding."""
+    is_encoded = request.headers.get("Accept-Encoding") == ENCODING
+    if is_encoded:
+        response.headers.update({"Content-Encoding": ENCODING, "Vary": "Accept-Encoding"})
+
+    def read(handle: int, size: int, offset: int) -> bytes:
+        piece = os.pread(handle, size, offset)
+        if len(piece) < size:
+            return b""
+        return encode_frame(piece) if is_encoded else piece
+
+    return read
+
+
+async def _streamed(
+    answer: web.StreamResponse, read: Callable[[int, int], bytes], part: range, speed: SendSpeed
+) -> None:
+    sent, writing_s = 0, 0.0
+    for at in part[::PIECE_BYTES]:
+        piece = await asyncio.to_thread(read, min(PIECE_BYTES, part.stop - at), at)
         if not piece:  # the file has become shorter
             answer.force_close()
             return
         begun = monotonic()
         await answer.write(piece)
-        at, writing_s = at + len(piece), writing_s + monotonic() - begun
-    speed.note(len(part), writing_s)
+        sent, writing_s = sent + len(piece), writing_s + monotonic() - begun
+    speed.note(sent, writing_s)
     await answer.write_eof()
 
 

@@ -11,11 +11,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
 from p2p.exchange.arriving import ArrivingFile
+from p2p.exchange.byte_planes import ENCODING, EncodingError, decode_frames
 from p2p.exchange.chunk_queue import ChunkQueue
-from p2p.net.node_calls import CallError, NodeCalls
+from p2p.net.node_calls import CallError, ContentEncoding, NodeCalls
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import RingriftError
 
+BYTE_PLANES = ContentEncoding(ENCODING, decode_frames)
 HOLDERS_AT_ONCE = 4  # holders that are asked at once
 
 logger = logging.getLogger(__name__)
@@ -95,7 +97,7 @@ class Download:
             holder = waiting.pop(0)
             try:
                 await self._ask(holder)
-            except (CallError, WrongChunk) as error:
+            except (CallError, EncodingError, WrongChunk) as error:
                 self.failed[holder] = str(error)
                 logger.warning("blob %s: no longer asking %s: %s", self._sha256[:16], holder, error)
             finally:
@@ -125,7 +127,7 @@ class Download:
         limit_s = self._limits.run_s(stop - first)
         path = f"/blobs/{self._sha256}"
         async with self._calls.fetch_range(
-            holder, path, first, stop, timeout_s=limit_s, silence_s=self._limits.silence_s
+            holder, path, first, stop, timeout_s=limit_s, silence_s=self._limits.silence_s, encoding=BYTE_PLANES
         ) as parts:
             count = 0
             async for index in stored_chunks(parts, run.start, self._arriving, self._throttle):

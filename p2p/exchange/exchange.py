@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Set
 
 from managers.cluster.net_reports import AwaitedNet
+from managers.deciders.net_traffic import installs_champions
 from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode
 from managers.runtime.finding import Finding
@@ -82,6 +83,8 @@ class Exchange(NodeFiles):
 
     def awaited(self) -> dict[str, AwaitedNet]:
         """The champions that are not installed here yet, by digest."""
+        if not installs_champions(self.node.state, self.node.name):
+            return {}
         installed, champions = self.node.installer.installed, champions_of(self.node.state)
         return {
             sha256: self.models.awaited(sha256) for game, sha256 in champions.items() if installed.get(game) != sha256

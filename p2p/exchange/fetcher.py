@@ -20,6 +20,7 @@ import logging
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from weakref import WeakValueDictionary
 
@@ -35,7 +36,7 @@ from p2p.exchange.refs import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkList
 from p2p.exchange.spread_download import SpreadDownload
 from p2p.exchange.spread_plans import SpreadPlans
 from p2p.exchange.transfer_slots import TransferSlots
-from p2p.net.node_calls import CallError, NodeCalls
+from p2p.net.node_calls import CallError, CallRefused, NodeCalls
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.selfplay.manifest import MANIFEST_BYTES_MAX
 
@@ -200,6 +201,8 @@ class Fetcher:
             content = await asyncio.to_thread(ChunkList.model_validate_json, answer)
         except CallError as error:
             problems[holder] = str(error)
+            if isinstance(error, CallRefused) and error.status == HTTPStatus.NOT_FOUND:  # callers guess at holders
+                return None
         except ValidationError:
             problems[holder] = f"{holder}: sent no chunk list"
         else:

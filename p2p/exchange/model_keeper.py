@@ -1,7 +1,8 @@
 """MODEL_SYNC: fetches the nets and results that every node needs: champions, and gauntlets that a leader decides by.
 
 The leader also fetches the current nets, the next champions, and the matches of their gauntlets, so it knows that these
-files exist. A net that no node can send for LOST_S is lost, and the leader continues without it.
+files exist. A net that no node can send for LOST_S is lost, and the leader continues without it; a download
+that makes progress, or waits for its turn, does not count. Rented machines skip large champions (net_traffic.py).
 
 The strategy is HYBRID by pull: a node that lacks a champion asks its maker, then any node that reports holding it, so
 it works without a leader. The daemon MODEL_DISTRIBUTION (managers/promotion/model_installer.py) installs the files, and
@@ -12,12 +13,13 @@ import asyncio
 import logging
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 from time import monotonic
 
 from managers.cluster.net_reports import AwaitedNet
 from managers.cluster.size import is_large
+from managers.deciders.net_traffic import installs_champions
 from managers.deciders.promotion_controller import promotable
 from managers.deciders.trust import maker_of
 from managers.files.ref import Kind
@@ -36,6 +38,7 @@ from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 
 PASS_S = 1.0
 STEP_S = 900.0  # for one pass, its fetches included
+TURN_S = 30.0  # after which a pass starts no further fetch, so that the next one sees what is missing by then
 LOST_S = 60.0  # how long the leader waits for a net that no node sends, before it continues without it
 PAUSE_PASSES = 10  # passes that leave a file out after its fetch has failed
 REST_PASSES = 10  # passes of which one looks at the disk, while nothing is missing and the state does not change
@@ -53,6 +56,15 @@ class MissingFile:
     maker: str | None
 
 
+@dataclass(frozen=True, slots=True)
+class FailedFetches:
+    """The failed attempts to fetch a net since the last one that made progress; times are monotonic seconds."""
+
+    first_at: float
+    last_at: float
+    share: float  # of the file that had arrived
+
+
 class ModelKeeper:
     """Fetches champions and gauntlets."""
 
@@ -64,7 +76,8 @@ class ModelKeeper:
         self._problems: dict[MissingFile, str] = {}  # why the latest attempt to fetch a file failed
         self._here: frozenset[str] = frozenset()  # the champions' nets that are here, as of the latest pass
         self._complete: ClusterState | None = None  # the state of which every file is here
-        self._refused_since: dict[str, float] = {}  # when nodes first failed to send a net, in monotonic seconds
+        self._failures: dict[str, FailedFetches] = {}  # by net
+        self._served_at: dict[str, float] = {}  # when a net of each configuration was last requested
         self.passes = PassTracker()
         self.service = periodic(
             "MODEL_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S, wake=self.passes.wake, min_interval_s=0.2
@@ -82,24 +95,31 @@ class ModelKeeper:
         others = self._files.others()
         missing = await asyncio.to_thread(self._missing, state)
         nets = {it.name for it in missing if it.kind == "net"}
-        self._refused_since = {net: at for net, at in self._refused_since.items() if net in nets}
-        if not others:
-            self._refused_since = dict.fromkeys(nets, monotonic()) | self._refused_since
+        self._failures = {net: failures for net, failures in self._failures.items() if net in nets}
+        for net in () if others else nets:
+            self._note_failure(net)
         self._complete = None if missing else state
         self._paused = {file: looks - 1 for file, looks in self._paused.items() if file in missing and looks > 1}
         self._problems = {file: problem for file, problem in self._problems.items() if file in missing}
         self._here = frozenset(champions_of(state).values()) - {file.name for file in missing}
-        fetched = 0
-        for file in missing:
-            if others and file not in self._paused:
+        fetched, deadline = 0, monotonic() + TURN_S
+        for file in sorted(missing, key=lambda file: (file.kind == "net", self._served_at.get(file.game, 0.0))):
+            if others and file not in self._paused and monotonic() < deadline:
                 fetched += await self._fetch(file, others)
         return fetched
 
     @property
     def lost(self) -> frozenset[str]:
         """The nets that this node has tried to fetch for LOST_S in vain."""
-        now = monotonic()
-        return frozenset(sha256 for sha256, since in self._refused_since.items() if now - since > LOST_S)
+        return frozenset(net for net, failed in self._failures.items() if failed.last_at - failed.first_at >= LOST_S)
+
+    def _note_failure(self, sha256: str) -> None:
+        now, before, file = monotonic(), self._failures.get(sha256), self._files.fetcher.arriving.get(sha256)
+        share = 0.0 if file is None else file.share
+        failed = (
+            FailedFetches(now, now, share) if before is None or share > before.share else replace(before, last_at=now)
+        )
+        self._failures = {**self._failures, sha256: failed}  # a new dict, because deciders read it in a thread
 
     def planned(self) -> Iterator[PlannedFile]:
         """Yield the files that the next passes will fetch; works on the disk."""
@@ -118,6 +138,8 @@ class ModelKeeper:
         wanted = missing_files(state)
         if leader_of(state) == self._node.name:
             wanted = chain(wanted, files_of_leader(state, self._node.folder))
+        elif not installs_champions(state, self._node.name):
+            return []
         elif is_large(state) and self._node.name not in state.voters:  # it cannot be the next leader
             wanted = (file for file in wanted if file.kind == "net")
         return [
@@ -136,7 +158,7 @@ class ModelKeeper:
             self._paused[file] = PAUSE_PASSES
             self._problems[file] = str(error)
             if file.kind == "net" and isinstance(error, FetchError):  # else the fault is this node's
-                self._refused_since.setdefault(file.name, monotonic())
+                self._note_failure(file.name)
             self.passes.note(str(error))
             logger.warning("MODEL_SYNC: %s", error)
             return False
@@ -145,8 +167,11 @@ class ModelKeeper:
 
     async def _net(self, file: MissingFile) -> None:
         """Fetch a net; after a failure the leader asks all nodes who has it, so that others can get it from there."""
+        self._served_at[file.game] = monotonic()
         if file in self._problems and leader_of(self._node.state) == self._node.name:
-            await self._files.peers.refresh()
+            alive = self._files.alive()
+            # A fleet's lists would fill the leader's link; `fetch_net` tries the players among them anyway.
+            await self._files.peers.refresh(alive.without_audited.nodes - {alive.me})
         await self._files.fetch_net(file.game, file.name)
 
     async def _result(self, file: MissingFile, others: frozenset[str]) -> None:

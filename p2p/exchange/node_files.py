@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable, Iterable
 
 from managers.cluster.size import is_large
+from managers.deciders.net_traffic import is_rented
 from managers.deciders.trust import maker_of
 from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
 from managers.files.ref import Ref
@@ -14,8 +15,10 @@ from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, is_guest, is_invitation
 from p2p.exchange.audits.policy import AuditPolicySync
 from p2p.exchange.catalogue import Catalogue
+from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import Admit, local_path
 from p2p.exchange.fetcher import Fetcher
+from p2p.exchange.net_sources import rented_sources
 from p2p.exchange.peer_manifests import PeerManifests
 from p2p.exchange.rate_limiter import MBIT_BYTES, RateLimiter
 from p2p.exchange.replicas import LivingNodes
@@ -78,11 +81,19 @@ class NodeFiles:
 
         First `holder` is asked, by default the maker; then the leader, which has the nets that people submit and
         fetches the current ones; then those that report holding it. In a small cluster all others follow.
+        A net that a rented machine has trained is requested from rented machines first, to spare the owner's uplink.
         """
         if await asyncio.to_thread(local_path, self.node.folder, sha256, "net", game) is not None:
             return
         state, others = self.node.state, self.others()
         likely = [holder or maker_of(state, game, sha256), leader_of(state), *self.peers.holders(sha256)]
+        if is_rented(likely[0] or self.node.name) and (rented := rented_sources(state, game, likely, others)):
+            try:
+                await self.fetcher.fetch(sha256, "net", game, rented)
+            except FetchError as error:
+                logger.info("trying all nodes, because no rented machine has sent the net: %s", error)
+            else:
+                return
         asked = dict.fromkeys([*likely, *(() if is_large(state) else sorted(others))])
         await self.fetcher.fetch(sha256, "net", game, [node for node in asked if node is not None and node in others])
 

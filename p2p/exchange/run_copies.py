@@ -1,30 +1,30 @@
 """RUN_COPIES: has another node keep a copy of each training that runs here, so that a lost machine costs few steps.
 
 After a saved state, the second node that rendezvous hashing chooses for the job downloads the run as one file. Each run
-is copied at COPIED_BYTES_S on average, so that large states do not fill the network. A node that is about to start a
-training asks the others for such a copy (run_mover.py).
+is copied within a traffic budget (net_traffic.py), that of an audited guest to the next guest on their ring. A node
+that is about to start a training asks the others for such a copy (run_mover.py).
 """
 
 import asyncio
 import logging
 from dataclasses import replace
 
+from managers.deciders.net_traffic import is_rented, run_copy_interval_s
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.jobs import Job
 from managers.state.ports import Report
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.refs import RunRef
-from p2p.exchange.replicas import keepers
+from p2p.exchange.replicas import LivingNodes, keepers
 from p2p.exchange.run_store import RunStore
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import discard_unfinished
-from ringrift_core.training.run_copy import read_run_copy
+from ringrift_core.training.run_copy import copied_bytes, read_run_copy
 
 LOOK_S = 5.0
 STEP_S = 3600.0  # for all runs that wait
 OFFER_S = 1200.0  # for one copy to be downloaded
-COPIED_BYTES_S = 1_000_000  # a nano net is copied after each saved state, one with a state of 400 MB every 7 minutes
 ASKED_MAX = 3  # nodes, until one takes a copy
 
 logger = logging.getLogger(__name__)
@@ -57,11 +57,11 @@ class RunCopies:
         async with self._offering:
             active = self._trainings()
             for name in [*self._saved]:
-                job, now = active.get(name), asyncio.get_running_loop().time()
+                job = active.get(name)
                 if job is None:
                     self._saved.discard(name)
                     self._next_at.pop(name, None)
-                elif at_once or job.node != self._files.alive().me or now >= self._next_at.get(name, 0.0):
+                elif at_once or job.node != self._files.alive().me or await self._is_due(job):
                     await self._offer(job)
 
     async def newest(self, name: str) -> RunRef | None:
@@ -103,6 +103,18 @@ class RunCopies:
         self._assignees = {name: job.node or self._assignees.get(name, "") for name, job in found.items()}
         return found
 
+    async def _is_due(self, job: Job) -> bool:
+        """Whether the budget allows a copy; most runs of large nets on rented machines end before their first one."""
+        node = self._node
+        if job.id in self._next_at or not is_rented(node.name):
+            return asyncio.get_running_loop().time() >= self._next_at.get(job.id, 0.0)
+        try:
+            size_bytes = await asyncio.to_thread(copied_bytes, node.folder.run(job.id))
+        except StorageError:  # a contest has no state to copy; `_offer` reports real faults
+            return True
+        running_s = node.state.now - (job.started_at or node.state.now)
+        return running_s >= run_copy_interval_s(node.state, node.name, size_bytes)
+
     async def _offer(self, job: Job) -> None:
         alive = self._files.alive()
         if alive.nodes == {alive.me}:
@@ -115,10 +127,18 @@ class RunCopies:
             return
         if ref is None:
             return
-        self._next_at[job.id] = asyncio.get_running_loop().time() + ref.size_bytes / COPIED_BYTES_S
+        interval_s = run_copy_interval_s(self._node.state, alive.me, ref.size_bytes)
+        self._next_at[job.id] = asyncio.get_running_loop().time() + interval_s
         path, body = f"/cluster/runs/{job.id}", ref.model_dump_json().encode()
         for _ in range(ASKED_MAX):
-            node = next((it for it in keepers(job.id, [alive.me], alive) if it != alive.me), None)
+            node = choose_copy_holder(job.id, alive)
             if node is None or await self._files.offer(f"the run of {job.id}", [node], path, body, OFFER_S):
                 return
-            alive = replace(alive, nodes=alive.nodes - {node})
+            alive = replace(alive, nodes=alive.nodes - {node}, audited=alive.audited - {node})
+
+
+def choose_copy_holder(job: str, alive: LivingNodes) -> str | None:
+    """The node that should hold the copy of a run on this one; None if there is no other. Pure."""
+    if alive.me in alive.audited and (guests := alive.guest_ring.keepers_of([alive.me])):
+        return min(guests)
+    return next((node for node in keepers(job, [alive.me], alive) if node != alive.me), None)

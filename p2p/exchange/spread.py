@@ -8,6 +8,7 @@ to two others, and the chain is a tree.
 
 from collections.abc import Collection, Iterator, Sequence
 
+CHAIN_MAX = 200  # nodes; over the internet, the end of a longer chain would give up before its first chunk arrives
 ORDINARY_MBIT = 100  # speed assumed of nodes that do not know how fast they can send
 
 
@@ -63,7 +64,7 @@ class Spread:
             yield self._senders[at]
         else:
             return
-        is_chain = len(self._senders) <= self._chunks
+        is_chain = len(self._senders) <= min(CHAIN_MAX, self._chunks)
         while at:
             at = at - 1 if is_chain else (at - 1) // 2
             yield self._senders[at]

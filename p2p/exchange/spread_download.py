@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from p2p.exchange.arriving import ArrivingFile
 from p2p.exchange.blob_api import NOT_HERE_YET
-from p2p.exchange.download import HolderLimits, WrongChunk, stored_chunks, unpaced
+from p2p.exchange.byte_planes import EncodingError
+from p2p.exchange.download import BYTE_PLANES, HolderLimits, WrongChunk, stored_chunks, unpaced
 from p2p.exchange.transfer_slots import TransferSlots
 from p2p.net.node_calls import CallError, CallRefused, NodeCalls
 
@@ -46,7 +47,7 @@ class SpreadDownload:
                 break
             try:
                 await self._fetch(parent, run)
-            except (CallError, WrongChunk) as error:
+            except (CallError, EncodingError, WrongChunk) as error:
                 if not (isinstance(error, CallRefused) and error.code == NOT_HERE_YET):
                     logger.info("blob %s: switching from %s to another node: %s", self._sha256[:16], parent, error)
                     lost.append(parent)
@@ -71,6 +72,7 @@ class SpreadDownload:
             timeout_s=self._limits.run_s(stop - first),
             silence_s=WAIT_S + self._limits.silence_s,
             wait_s=WAIT_S,
+            encoding=BYTE_PLANES,
         ) as parts:
             with self._slots.prioritize("net"):
                 async for _ in stored_chunks(parts, run.start, self._arriving, unpaced):

@@ -2,6 +2,8 @@
 
 The leader is asked, because all nodes know it. If it does not respond, a node that has the file is asked instead. Any
 node can do it: a plan consists of nothing but the nodes that have asked for it.
+
+Rented machines form a chain of their own. The owner's link may be slow, and would hold up every machine behind it.
 """
 
 from collections import OrderedDict
@@ -10,6 +12,7 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
+from managers.deciders.net_traffic import is_rented
 from managers.files.ref import PeerMessage
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
@@ -23,7 +26,7 @@ ASK_S = 2.0
 ANSWER_BYTES_MAX = 10_000
 SOURCES_MAX = 8
 LOST_MAX = 64
-PLANS_MAX = 64  # the least recently used ones are forgotten
+PLANS_MAX = 256  # the least recently used ones are forgotten
 
 
 class ParentForm(PeerMessage):
@@ -49,12 +52,13 @@ class SpreadPlans:
         self._calls = calls
         self._state = state
         self._speed = speed
-        self._plans: OrderedDict[str, Spread] = OrderedDict()  # by digest
+        self._plans: OrderedDict[tuple[str, bool], Spread] = OrderedDict()  # by digest, and whether for rented machines
 
     def parent(self, sha256: str, node: str, form: ParentForm) -> ParentAnswer:
         """Answer a node."""
-        plan = self._plans.setdefault(sha256, Spread(form.chunks))
-        self._plans.move_to_end(sha256)
+        key = sha256, is_rented(node)
+        plan = self._plans.setdefault(key, Spread(form.chunks))
+        self._plans.move_to_end(key)
         while len(self._plans) > PLANS_MAX:
             self._plans.popitem(last=False)
         member = self._state().members.get(node)

@@ -52,6 +52,7 @@ CONNECT_S = 4.0  # to one address
 RELAYED_S = 60.0
 UNPROVEN_S = 3.0
 ERROR_BYTES_MAX = 64 << 10
+FRAMING_BYTES_MAX = 1 << 20  # that a content encoding may add to a response
 OFFSET_LEAST_S = 0.01  # smallest change to retry with; this small, as a node refuses calls dated before its start
 OFFSET_MAX_S = 900.0  # so that a lying node gets no signature that is valid much later
 NODES_MAX = 1024  # whose offsets and addresses are remembered
@@ -130,6 +131,14 @@ class NodeRequest:
     silence_s: float | None = None  # longest pause between two parts of the response
 
 
+@dataclass(frozen=True, slots=True)
+class ContentEncoding:
+    """An encoding that a download accepts."""
+
+    name: str
+    decode: Callable[[AsyncIterator[bytes], int], AsyncIterator[bytes]]  # takes the limit of decoded bytes
+
+
 class NodeCalls:
     """Calls other nodes; `async with` opens and closes the client session."""
 
@@ -192,7 +201,16 @@ class NodeCalls:
 
     @asynccontextmanager
     async def fetch_range(
-        self, node: str, path: str, first: int, stop: int, *, timeout_s: float, silence_s: float, wait_s: int = 0
+        self,
+        node: str,
+        path: str,
+        first: int,
+        stop: int,
+        *,
+        timeout_s: float,
+        silence_s: float,
+        wait_s: int = 0,
+        encoding: ContentEncoding | None = None,
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Download the bytes first..stop-1 of a file, in parts as they arrive; CallError also while they are read.
 
@@ -200,10 +218,14 @@ class NodeCalls:
         bytes arrive if the file is shorter or the node stops early: the caller has to count them.
         """
         headers = {"Range": f"bytes={first}-{stop - 1}"} | ({"Prefer": f"wait={wait_s}"} if wait_s else {})
+        headers |= {} if encoding is None else {"Accept-Encoding": encoding.name}
         async with self.open(NodeRequest(node, "GET", path, b"", headers, timeout_s, silence_s)) as answer:
             if answer.status != 206:
                 raise CallRefused(node, answer.status, "no_range", "its response is missing the requested range", {})
-            yield _bounded(node, answer, stop - first)
+            if encoding is not None and answer.headers.get("Content-Encoding") == encoding.name:
+                yield encoding.decode(_bounded(node, answer, stop - first + FRAMING_BYTES_MAX), stop - first)
+            else:
+                yield _bounded(node, answer, stop - first)
 
     async def connect(
         self, node: str, target: str, *, timeout_s: float, bytes_max: int

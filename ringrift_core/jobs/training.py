@@ -32,6 +32,8 @@ from ringrift_core.nn.checkpoint_head import CheckpointHead
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.growth import grown
 from ringrift_core.nn.net import Net
+from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, weights_of
+from ringrift_core.nn.rounding import round_to_bfloat16
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import discard_unfinished, make_folder, read_bounded, sync_folder, write_whole
 from ringrift_core.training.batches import Batch, BatchBuilder
@@ -195,6 +197,8 @@ class Run:
     def _finish(self, journal: Journal | None) -> None:
         if not self._rank.writes:
             return
+        if weights_of(self._spec.game, self._net.arch.name) >= ROUNDED_WEIGHTS_MIN:
+            round_to_bfloat16(self.trainer.average)
         validation = self._validate()
         self._refuse_infinite(validation)
         assert journal is not None

@@ -2,12 +2,14 @@
 
 import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from config.sections import ExchangeSettings
 from managers.state.commands import TakeRole
 from p2p.exchange import model_keeper
+from p2p.exchange.download import FetchError
 from tests.e2e.test_exchange import World
 from tests.exchange_files import GAME, content_of
 
@@ -41,5 +43,31 @@ def test_a_net_that_nobody_can_send_is_lost_until_its_machine_is_back(world: Wor
                 await leader.models.fetch_missing()
             assert not leader.lost
             assert world["n1"].folder.net(sha256).read_bytes() == content
+
+    asyncio.run(story())
+
+
+def test_a_net_is_not_lost_while_its_download_makes_progress(world: World, monkeypatch):
+    download = SimpleNamespace(share=0.0, at=0.0)
+    monkeypatch.setattr(model_keeper, "LOST_S", 60.0)
+    monkeypatch.setattr(model_keeper, "PAUSE_PASSES", 0)
+    monkeypatch.setattr(model_keeper, "monotonic", lambda: download.at)
+
+    async def story() -> None:
+        async with world.running("n1", "n2"):
+            leader = world["n1"].exchange
+
+            async def break_off(*_: object) -> None:
+                download.at += 100
+                assert not leader.lost
+                raise FetchError("the connection was lost")
+
+            monkeypatch.setattr(leader, "fetch_net", break_off)
+            monkeypatch.setattr(leader.fetcher.arriving, "get", lambda _: download)
+            world.mesh.cluster.trained("a" * 64)
+            for share in (0.0, 0.3, 0.6, 0.6):
+                download.share = share
+                await leader.models.fetch_missing()
+            assert leader.lost == {"a" * 64}
 
     asyncio.run(story())

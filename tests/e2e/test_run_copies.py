@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from managers.deciders import net_traffic
 from managers.jobs.job_spec import spec_of
-from managers.state.commands import Cancel, Release
+from managers.state.commands import Cancel, Release, TakeRole
 from managers.state.jobs import Job
 from p2p.api.run_copies_api import run_copies_handlers
-from p2p.exchange import run_copies
 from p2p.exchange.refs import RunRef
 from p2p.net.node_calls import CallRefused
 from ringrift_core.blob import BlobRef
@@ -114,7 +114,7 @@ def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monke
 
 
 def test_large_states_are_copied_less_often(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(run_copies, "COPIED_BYTES_S", 1)
+    monkeypatch.setattr(net_traffic, "RUN_COPY_BYTES_S_MAX", 1)
 
     async def test(world: World) -> None:
         cluster, name = world.mesh.cluster, queued(world)
@@ -186,3 +186,22 @@ def test_a_training_that_cannot_continue_begins_anew_and_says_why(
         assert len(world["n2"].shards()) == (planted == "another task"), "it has what it will choose"
 
     run(tmp_path, test, ("n1", "n2"))
+
+
+def test_a_rented_machine_copies_a_long_run_to_another_one_and_a_short_run_not_at_all(tmp_path: Path):
+    trainer, other = "guest.1000000a", "guest.1000000b"
+
+    async def test(world: World) -> None:
+        cluster, name = world.mesh.cluster, queued(world)
+        cluster.do(TakeRole(role="LEADER", node="n1", session=1, lease_s=86_400))
+        shard(world[trainer].folder.shards(GAME), games(count=40, seed=3))
+        cluster.running(name, trainer)
+        trained(world[trainer], cluster.job(name), 1)
+        await world[trainer].exchange.runs.offer()
+        assert copies(world) == {}
+        cluster.later(60)
+        cluster.counted(1)
+        await world[trainer].exchange.runs.offer()
+        assert copies(world) == {trainer: 1, other: 1}
+
+    run(tmp_path, test, ("n1", trainer, other))

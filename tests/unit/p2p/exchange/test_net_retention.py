@@ -15,12 +15,13 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Enqueue
 from managers.state.tasks import SelfplayTask
 from p2p.exchange import net_eviction
-from p2p.exchange.net_eviction import unneeded_nets
+from p2p.exchange.net_eviction import choose_evicted_champions, choose_evicted_nets, unneeded_nets
 from p2p.exchange.net_retention import NetRetention
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
-from tests.commanded import GAME, Commanded, alone, digest
+from tests.commanded import GAME, Commanded, alone, digest, selfplay
 from tests.exchange_files import version_of
+from tests.large_nets import GAMES, HUGE_BYTES, RENTED, rented_cluster
 from tests.lone_node import StandIn
 
 MB = 1_000_000
@@ -70,3 +71,49 @@ def test_the_oldest_are_deleted_beyond_the_quota_and_all_when_the_disk_is_nearly
     kept = [int(path.stem, 16) for path in registry.files.blobs()]
     assert kept == [number for number in range(1, 10) if number not in (1, 3, 5)[: 8 - left]]
     assert retention.delete_unneeded() == 0
+
+
+def all_nets(cluster: Commanded) -> dict[str, int]:
+    return {net: HUGE_BYTES for learner in cluster.state.learners.values() for net in learner.nets}
+
+
+@pytest.mark.parametrize(("shortage", "count"), [(0, 12), (1 << 50, 2)])
+def test_a_rented_machine_keeps_the_nets_of_its_jobs_and_a_small_cache(shortage: int, count: int):
+    cluster = rented_cluster(GAMES, nets=8)
+    held, first = all_nets(cluster), next(iter(cluster.learner().nets))
+    cluster.running(cluster.queued(selfplay(model=first)), RENTED[1])
+    kept = held.keys() - choose_evicted_nets(cluster.state, RENTED[1], held, 10_000 * MB, shortage)
+    assert len(kept) == count
+    assert kept >= {first, cluster.learner().player}
+    assert cluster.learner().current not in choose_evicted_nets(cluster.state, RENTED[0], held, 0, shortage), (
+        "its maker"
+    )
+
+
+def test_an_own_node_keeps_fewer_of_the_newest_nets_when_they_are_large():
+    cluster = rented_cluster(GAMES, nets=8)
+    assert len(all_nets(cluster).keys() - unneeded_nets(cluster.state)) == 2 * len(GAMES)
+
+
+@pytest.mark.parametrize(("quota", "shortage", "deleted"), [(0, 0, 0), (0, 2, 2), (0, 99, 5), (4, 99, 1), (5, 99, 0)])
+def test_only_old_champions_beyond_the_quota_give_way_to_a_full_disk(quota: int, shortage: int, deleted: int):
+    cluster, held = alone(), {digest(number): 1 for number in range(1, 9)}
+    for net in held:
+        cluster.crowned(net)
+    cluster.trained(digest(9))
+    assert choose_evicted_champions(cluster.state, held, quota, shortage) == [*held][:deleted]
+
+
+def test_a_full_rented_disk_loses_ended_runs_and_idle_rivals_but_nothing_of_a_running_job(tmp_path: Path, monkeypatch):
+    cluster, folder = rented_cluster((GAME, "hex8_3p")), NodeFolder(tmp_path)
+    ended, running = next(iter(cluster.state.jobs.finished)), cluster.queued_training()
+    kept = [folder.run(running) / "state.pt", folder.run(ended) / "train.jsonl", folder.rival(GAME)]
+    deleted = [folder.run(ended) / "larger" / "state.pt", folder.rival("hex8_3p")]
+    for path in kept + deleted:
+        make_folder(path.parent)
+        path.write_bytes(b"weights")
+    monkeypatch.setattr("p2p.exchange.net_retention.ENDED_RUNS_BYTES", 5)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=0))
+    jobs = SimpleNamespace(trainings=[cluster.job(running)])
+    NetRetention(StandIn(cluster, RENTED[0], settings=Settings(), folder=folder, jobs=jobs)).delete_unneeded()
+    assert [path for path in kept + deleted if path.exists()] == kept

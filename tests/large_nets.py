@@ -1,0 +1,25 @@
+"""States in which a rented machine has trained huge nets."""
+
+from managers.state.commands import Complete
+from managers.state.members import SESSION_LEAST
+from ringrift_core.game.config_key import CONFIG_KEYS
+from tests.commanded import GAME, Commanded, alone, digest, training_outcome
+
+HUGE_BYTES = 196_000_000
+GAMES = tuple(map(str, CONFIG_KEYS))
+RENTED = tuple(f"guest.aa{number:06x}" for number in range(100))
+
+
+def train_huge(cluster: Commanded, net: str, game: str = GAME, node: str = RENTED[0]) -> None:
+    job = cluster.queued_training(game, gate=None)
+    outcome = training_outcome(net).model_copy(update={"size_bytes": HUGE_BYTES})
+    cluster.do(Complete(job=job, fence=cluster.running(job, node), outcome=outcome))
+
+
+def rented_cluster(games: tuple[str, ...] = (GAME,), nets: int = 1, machines: int = 2) -> Commanded:
+    cluster = alone()
+    for node in RENTED[:machines]:
+        cluster.join(node, session=SESSION_LEAST, raft_address="")
+    for number, game in enumerate(games * nets, 1):
+        train_huge(cluster, digest(number), game)
+    return cluster
