@@ -1,7 +1,7 @@
 """ChangeValidator: compares a helper's changes with those that the run has made from the same weights.
 
-Honest changes of a trained net are mostly gradient noise: their cosine is only about 0.1 (docs/measurements.md). So one
-round reveals only gross faults, and the direction is also followed from round to round.
+Honest changes of a trained net are mostly gradient noise: their cosine is only about 0.1 (docs/design/net-traffic.md).
+So one round reveals only gross faults, and the direction is also followed from round to round.
 """
 
 from math import sqrt
