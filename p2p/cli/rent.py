@@ -53,8 +53,8 @@ def rent(
         raise typer.BadParameter("--dry-run needs a FILE, and cannot be combined with --end-all")
     loaded, target = settings_of(file, data_dir), choose_node(url, data_dir)
     if file is not None and not end_all:
-        spent = read_spent(loaded, target, is_remote=url is not None)
-        show_forecast(loaded, spent, as_json=as_json and dry_run, to_stderr=not dry_run)
+        current = read_current_costs(loaded, target, is_remote=url is not None)
+        show_forecast(loaded, current, as_json=as_json and dry_run, to_stderr=not dry_run)
     if dry_run:
         return
     try:
@@ -104,15 +104,16 @@ def read_costs(
     return read(Costs, answer(target, path, method, body))
 
 
-def read_spent(loaded: "Loaded", target: NodeTarget, *, is_remote: bool) -> float:
-    """The dollars that the cluster has spent so far, from its running node or else from the ledger on this disk."""
+def read_current_costs(loaded: "Loaded", target: NodeTarget, *, is_remote: bool) -> "Costs":
+    """What the cluster has rented and spent, from its running node or else from the ledger on this disk."""
     import asyncio
 
+    from managers.rental.costs import Costs, costs_of
     from p2p.net.node_errors import NodeUnreachable
     from ringrift_core.errors import StorageError
 
     try:
-        return read_costs(target).dollars
+        return read_costs(target)
     except NodeUnreachable:
         if is_remote:
             raise
@@ -120,8 +121,8 @@ def read_spent(loaded: "Loaded", target: NodeTarget, *, is_remote: bool) -> floa
         ledger = asyncio.run(ledger_file(loaded).read())
     except StorageError as error:  # the node must still start, to end the machines
         typer.echo(f"warning: the forecast leaves out earlier spending: {error}", err=True)
-        return 0.0
-    return 0.0 if ledger is None else ledger.dollars
+        return Costs()
+    return Costs() if ledger is None else costs_of(ledger, "", (), ledger.charged_at, nothing_left=False)
 
 
 def ledger_file(loaded: "Loaded") -> "LedgerFile":
@@ -132,7 +133,7 @@ def ledger_file(loaded: "Loaded") -> "LedgerFile":
     return LedgerFile(NodeFolder(loaded.settings.node.data_dir.absolute()).rental)
 
 
-def show_forecast(loaded: "Loaded", spent: float, *, as_json: bool, to_stderr: bool) -> None:
+def show_forecast(loaded: "Loaded", costs: "Costs", *, as_json: bool, to_stderr: bool) -> None:
     """Print what the plan in the settings is expected to cost."""
     import asyncio
 
@@ -142,7 +143,7 @@ def show_forecast(loaded: "Loaded", spent: float, *, as_json: bool, to_stderr: b
     from p2p.rental.keys import keys_of
 
     settings = loaded.settings
-    forecast = asyncio.run(fetch_forecast(settings.rental, len(settings.games), keys_of(process_environment()), spent))
+    forecast = asyncio.run(fetch_forecast(settings.rental, len(settings.games), keys_of(process_environment()), costs))
     typer.echo(forecast.model_dump_json() if as_json else "\n".join(forecast_lines(forecast)), err=to_stderr)
 
 

@@ -5,14 +5,16 @@ The machines are chosen by the autoscaler's own rules, and the load comes from t
 
 import asyncio
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from config.rental import MachineRequest, RentalSettings
 from managers.deciders.audit_schedule import OWN_DUTY
 from managers.deciders.net_traffic import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.promotion.verification_budget import DUTY
 from managers.rental.auto_scaling import AutoScaling, Choice
-from managers.rental.ledger import HOUR_S, Account, Ledger
+from managers.rental.costs import Costs
+from managers.rental.ledger import HOUR_S, Account, Ledger, Phase
 from managers.rental.limits import MINUTE_S, ending_reserve_s
 from managers.rental.provider import MachineOffer, ProviderError
 from managers.rental.traffic import FREE, GB, TrafficPrice
@@ -60,7 +62,7 @@ class Forecast(StateRecord):
     notes: tuple[str, ...]  # assumptions, and what limits the plan
 
 
-async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str, Token], spent: float) -> Forecast:
+async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str, Token], costs: Costs) -> Forecast:
     """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
     choices, notes, urls = list[Choice](), list[str](), settings.urls
     for name in dict.fromkeys(request.provider for request in settings.machines):
@@ -81,7 +83,16 @@ async def fetch_forecast(settings: RentalSettings, games: int, keys: Mapping[str
     if cut := [request for request, count in listed.items() if vast.OFFERS_MAX <= count < settings.max_nodes]:
         choices += map(_assume_choice, cut)
         notes.append(f"only the cheapest {vast.OFFERS_MAX} offers were read; assuming your maximum price for the rest")
-    return build_forecast(settings, games, choices, spent, notes)
+    return build_forecast(settings, games, [*_rented_choices(settings, costs), *choices], costs.dollars, notes)
+
+
+def _rented_choices(settings: RentalSettings, costs: Costs) -> Iterator[Choice]:
+    """Machines that are rented already are no longer offered, but still available to the plan."""
+    for machine in costs.machines:
+        requests = [request for request in settings.machines if request.provider == machine.provider]
+        if requests and machine.phase in {Phase.STARTING, Phase.JOINED}:
+            choice = _assume_choice(max(requests, key=lambda request: request.max_dollars_per_hour))
+            yield replace(choice, offer=replace(choice.offer, dollars_per_hour=machine.dollars_per_hour, is_pool=False))
 
 
 def build_forecast(

@@ -5,8 +5,10 @@ import asyncio
 import pytest
 
 from config.rental import MachineRequest, RentalSettings
+from managers.rental.costs import Costs, costs_of
 from p2p.cli.rent_view import forecast_lines
 from p2p.rental.forecast import fetch_forecast
+from tests.unit.managers.rental.renting import WISH, Renting
 
 REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=100)
 
@@ -26,4 +28,12 @@ REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=
 )
 def test_the_forecast_names_its_assumptions_and_what_limits_the_plan(changes, expected):
     settings = RentalSettings(**{"machines": (REQUEST,), "max_nodes": 100, "budget_dollars": 450, **changes})
-    assert expected in "\n".join(forecast_lines(asyncio.run(fetch_forecast(settings, 1, {}, spent=50))))
+    assert expected in "\n".join(forecast_lines(asyncio.run(fetch_forecast(settings, 1, {}, Costs(dollars=50)))))
+
+
+def test_machines_that_are_already_rented_are_part_of_the_forecast():
+    renting = Renting()
+    renting.join("aa")
+    costs = costs_of(renting.ledger, "", (), renting.now, nothing_left=False)
+    forecast = asyncio.run(fetch_forecast(RentalSettings(machines=(WISH,), max_nodes=2), 1, {}, costs))
+    assert forecast.dollars_per_hour == 0.5 + WISH.max_dollars_per_hour
