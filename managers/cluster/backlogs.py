@@ -13,6 +13,7 @@ from managers.state.tasks import TrainingTask
 from ringrift_core.training.window_size import window_rows
 
 FIRST_GAME_S = 1200.0  # for a job to finish a game: it plays thousands in lockstep, and large boards take long
+SPARE_RUNS = 2  # for the new samples of this many runs, unused draws are carried over
 TRAINED_S = 1500.0  # for counted games to be trained on: a run of each configuration is due every 15 minutes at most
 
 
@@ -76,13 +77,18 @@ class UntrainedSamples:
     def __init__(self, learner: Learner) -> None:
         self._trained = self._resolved = learner.trained_rows
         self._totals: deque[tuple[float, int]] = deque()  # when, and the samples that were counted by then
+        self._spare_draws = 0  # of earlier runs; a short run between long ones, such as a contest, wastes nothing
 
     def update(self, at: float, state: ClusterState, game: str) -> SampleOutcomes:
         """The outcomes since the previous call."""
         learner, trained, skipped, overdue = state.learner(game), 0.0, 0.0, 0
         self._totals.append((at, learner.total.rows))
         if (new := learner.trained_rows - self._trained) > 0:
-            share, samples = min(1.0, _run_capacity(state, learner) / new), self._resolve(learner.trained_rows)
+            window = window_rows(learner.trained_rows)
+            draws = self._spare_draws + (_latest_draws(state, learner) or window)
+            used = min(new, window, draws)
+            self._spare_draws = min(window, new * SPARE_RUNS, draws - used)
+            share, samples = used / new, self._resolve(learner.trained_rows)
             trained, skipped = share * samples, (1 - share) * samples
         self._trained = learner.trained_rows
         while self._totals[0][0] < at - TRAINED_S:
@@ -94,10 +100,7 @@ class UntrainedSamples:
         return self._resolved - before
 
 
-def _run_capacity(state: ClusterState, learner: Learner) -> int:
-    """The most new samples that the latest run can have used: those in its window, and no more than it drew."""
-    window = window_rows(learner.trained_rows)
+def _latest_draws(state: ClusterState, learner: Learner) -> int:
+    """How many samples the latest run drew; 0 if unknown."""
     job = state.jobs.get(next((net.job for net in reversed(learner.nets.values()) if net.job), ""))
-    if job is None or not isinstance(job.task, TrainingTask) or not job.task.steps:
-        return window
-    return min(window, job.task.steps * job.task.batch)
+    return job.task.steps * job.task.batch if job is not None and isinstance(job.task, TrainingTask) else 0

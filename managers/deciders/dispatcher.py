@@ -21,13 +21,14 @@ from types import MappingProxyType
 
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, retry_text
+from managers.deciders.game_assignment import Assignment
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.job_memory import GB, exhausted_nodes, job_bytes, needed_bytes
 from managers.deciders.net_growth import rival_beside
 from managers.deciders.node_selector import NodeSelector, Ranked
 from managers.deciders.room import NodeCapacity, Obstacle, Room, gpus_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.selfplay_teams import processes_of
+from managers.deciders.selfplay_teams import is_open_ended, processes_of
 from managers.deciders.trust import Trust
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Cancel
@@ -72,7 +73,7 @@ class Dispatcher:
         bodies: list[Body] = list(_drained(state))
         if not (queued := _in_turn(state, now)):
             return Decision(tuple(bodies), tuple(_postponed(state, now)))
-        places = self._places(state, unfit, machines)
+        places = self._places(state, now, unfit, machines)
         for job in queued:
             bodies += places.place(job, now)
         return Decision(tuple(bodies), (*_postponed(state, now), *places.waits()))
@@ -86,16 +87,17 @@ class Dispatcher:
         machines: Mapping[str, NodeCapacity] = UNHEARD,
     ) -> dict[str, str]:
         """Why each node does not take a queued job after the jobs before it are placed; "" where it has room."""
-        places = self._places(state, unfit, machines)
+        places = self._places(state, now, unfit, machines)
         for earlier in takewhile(lambda it: it.id != job.id, _in_turn(state, now)):
             places.place(earlier, now)
         return places.obstacles(job, now)
 
     def _places(
-        self, state: ClusterState, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
+        self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
     ) -> "RoomTable":
         selector = NodeSelector(state, unfit, Trust.of(self._settings, self._doubted()))
-        return RoomTable(state, selector, self._rooms(state, selector, machines), self._settings)
+        assigned = self._scheduler.assignment(state, now, unfit) if len(self._settings.games) > 1 else {}
+        return RoomTable(state, selector, self._rooms(state, selector, machines), self._settings, assigned)
 
     def _rooms(
         self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, NodeCapacity]
@@ -139,16 +141,22 @@ class RoomTable:
     """
 
     def __init__(
-        self, state: ClusterState, selector: NodeSelector, rooms: Mapping[str, Room], settings: Settings
+        self,
+        state: ClusterState,
+        selector: NodeSelector,
+        rooms: Mapping[str, Room],
+        settings: Settings,
+        assigned: Assignment,
     ) -> None:
         self._state = state
         self._settings = settings
         self._selector = selector
         self._rooms = rooms
+        self._assigned = assigned
         self._exhausted = exhausted_nodes(state)
         self._nowhere: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
-        self._ranked: dict[tuple[str, tuple[str, ...]], list[Room]] = {}  # for selfplay, by game and nets
-        self._ways: dict[tuple[str, tuple[str, ...], int], RoomQueue] = {}  # the same, and by cores
+        self._ranked: dict[tuple[str, tuple[str, ...], bool], list[Room]] = {}  # for selfplay, by what it plays
+        self._ways: dict[tuple[str, tuple[str, ...], bool, int], RoomQueue] = {}  # the same, and by cores
         # by game and kind: the first job that found no room, and its obstacles
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
         self._largest = sorted((room.memory_max_bytes, node) for node, room in rooms.items())[-2:]
@@ -200,6 +208,8 @@ class RoomTable:
         found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
         found |= {node: room.why_not(job) for node, room in self._rooms.items()}
         found |= {node: why for node, why in self._selector.refusals(job).items() if node in self._rooms}
+        if is_open_ended(job):
+            found |= dict.fromkeys(self._assigned_elsewhere(job), "plays other configurations")
         for node, why in (
             (self._barred(job, now), "ran out of memory on this job, so another node will try first"),
             (judge_of(job, self._state), "is running that gauntlet itself"),
@@ -227,30 +237,37 @@ class RoomTable:
             return None
         given = {node: room.assigned_cores for node, room in self._rooms.items()}
         with_gpu = {node for node, room in self._rooms.items() if room.suits(job)}
-        for it in self._spread_trainings(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
+        for it in self._reorder(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
             if not it.unfit and it.node not in barred and self._rooms[it.node].fits(job):
                 return self._rooms[it.node]
         self._nowhere.add(size)
         return None
 
-    def _spread_trainings(self, job: Job, ranked: Sequence[Ranked], with_gpu: Set[str]) -> Sequence[Ranked]:
-        """For a training run, nodes whose GPUs are training already come last, but before those without a GPU."""
-        if job.kind != "training":
+    def _reorder(self, job: Job, ranked: Sequence[Ranked], with_gpu: Set[str]) -> Sequence[Ranked]:
+        """Move nodes back, but not behind those without a GPU, that would download the nets or train twice."""
+        foreign, busy, rivals = self._assigned_elsewhere(job), set[str](), set[str]()
+        if job.kind == "training":
+            busy = {node for node in with_gpu if not self._rooms[node].has_gpu_without_training}
+            beside = (rival_beside(self._state, game, self._settings) for game in self._settings.games)
+            rivals = {rival.node for rival in beside if rival is not None}
+        if not (foreign or busy or rivals):
             return ranked
-        busy = {node for node in with_gpu if not self._rooms[node].has_gpu_without_training}
-        rivals = {it.node for game in self._settings.games if (it := rival_beside(self._state, game, self._settings))}
-        if not busy and not rivals:
-            return ranked
-        return sorted(ranked, key=lambda it: (it.node not in with_gpu, it.node in busy, it.node in rivals))
+        return sorted(
+            ranked, key=lambda it: (it.node not in with_gpu, it.node in busy, it.node in foreign, it.node in rivals)
+        )
+
+    def _assigned_elsewhere(self, job: Job) -> set[str]:
+        """The rented machines that play other configurations than a job's."""
+        return {node for node, games in self._assigned.items() if job.game not in games}
 
     def _way(self, job: Job) -> RoomQueue:
         """The rooms for selfplay jobs like this one, ranked once at the start of the decision."""
-        work = (job.game, nets_of(job.task))
+        work = (job.game, nets_of(job.task), is_open_ended(job))
         key = (*work, job.cores)
         if work not in self._ranked:
-            ranked = self._selector.rank_nodes(
-                job, among=[node for node, it in self._rooms.items() if it.free_cores > 0]
-            )
+            foreign = self._assigned_elsewhere(job) if is_open_ended(job) else ()
+            free = [node for node, room in self._rooms.items() if room.free_cores > 0 and node not in foreign]
+            ranked = sorted(self._selector.rank_nodes(job, among=free), key=lambda it: it.node not in self._assigned)
             self._ranked[work] = [self._rooms[it.node] for it in ranked]
         if key not in self._ways:
             self._ways[key] = RoomQueue(

@@ -10,13 +10,15 @@ All speeds come from the latest runs in the state. Values that a user has set ar
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, takewhile
+from typing import NamedTuple
 
 from config.schema import Settings
 from managers.deciders.gpu_slots import ROWS_PER_DEVICE, devices_of
-from managers.deciders.training_machines import SHARE_S, concurrent_runs, machines_max, training_gpus
+from managers.deciders.net_traffic import net_interval_s
+from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs, machines_max, training_gpus
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, Jobs, JobStatus
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingOutcome, TrainingTask
+from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
 from ringrift_core.jobs.spec import searches_of
 from ringrift_core.nn.net_size import cost_of, size_of_net
 from ringrift_core.training.window_size import window_rows
@@ -25,7 +27,6 @@ PASSES = 2.0  # how often each new row is drawn
 SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that wants all of it would wait for ever
 BEGIN_S = 10.0  # about what a run takes to begin and to end
 NET_S = 60.0  # between the starts of two runs, at least
-RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes
 CONTEST_S = 240.0  # for the runs of two competing nets; the matches of the largest take the rest of ten minutes
 BATCH_LEAST, BATCH_MAX = 256, 4096  # larger only to use more GPUs
 STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
@@ -45,7 +46,7 @@ class Speed:
     batch: int  # with which it learned that fast
     reserve: float  # how many times as many GPUs of that machine a larger batch would get
     rows_per_s: float  # between the latest two runs; 0 after the first
-    has_grown: bool  # a smaller net made those rows, so the two speeds cannot be compared
+    growth: float  # how many times as much the net costs now as the one that made those rows
     since: float  # when the earlier of them was queued
     latest_at: float  # when the latest was queued
 
@@ -64,6 +65,7 @@ class LearningPace:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self._speeds: tuple[Jobs | None, Mapping[str, Speed]] = (None, {})  # of the jobs that were looked at last
+        self._concurrent: tuple[object, int] = (None, 1)  # runs, for the members that were seen last
 
     def speeds(self, state: ClusterState) -> Mapping[str, Speed]:
         """The speed of each configuration that has had a run."""
@@ -73,11 +75,15 @@ class LearningPace:
 
     def next_run_at(self, state: ClusterState, game: str) -> float:
         """The earliest time at which the next run of a configuration may be queued."""
-        training, speed = self.settings.training, self.speeds(state).get(game)
+        speed = self.speeds(state).get(game)
         latest_at = state.learner(game).trained_at if speed is None else speed.latest_at
         if latest_at is None:
             return 0.0
-        return latest_at + max(training.min_interval_seconds, NET_S if training.steps == "auto" else 0.0)
+        return latest_at + max(self.settings.training.min_interval_seconds, self._interval_s(state, game))
+
+    def _interval_s(self, state: ClusterState, game: str) -> float:
+        """The shortest time between two runs, where the loop chooses their steps."""
+        return max(NET_S, net_interval_s(state, game)) if self.settings.training.steps == "auto" else 0.0
 
     def run_size(self, state: ClusterState, game: str, cost: float = 1.0) -> RunSize:
         """How much the next run of a configuration learns that has a net already.
@@ -89,7 +95,8 @@ class LearningPace:
         if training.steps != "auto":
             return RunSize(training.steps, BATCH_LEAST if training.batch_size == "auto" else training.batch_size)
         speed = self.speeds(state).get(game)
-        most = STEPS_MAX * BATCH_LEAST if speed is None else RUN_S * speed.samples_per_s
+        run_s = RUN_S if cost > 1 else max(RUN_S, self._interval_s(state, game))
+        most = STEPS_MAX * BATCH_LEAST if speed is None else run_s * speed.samples_per_s
         samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained.rows)
         if cost > 1:
             # Helpers start again for each net, so two shared runs are slower than the measured one.
@@ -112,23 +119,37 @@ class LearningPace:
         sims = SIMS_LEAST if playing is None else max(SIMS_LEAST, playing.sims)
         speeds = self.speeds(state)
         speed = speeds.get(game)
-        if speed is None or not speed.rows_per_s or any(it.has_grown for it in speeds.values()):
+        if speed is None or not speed.rows_per_s:
             return sims
-        lately = takewhile(lambda it: it.until >= speed.since, _searches(state, game))
-        if any(it.sims != sims for it in lately):
-            return sims  # the present search has not been measured alone
-        is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
-        loads = {
-            name: PASSES * it.rows_per_s / it.samples_per_s / (it.reserve if is_auto else 1)
-            for name, it in speeds.items()
-        }
-        # A configuration has one run at a time, however many the cluster allows.
-        load = max(loads[game], sum(loads.values()) / concurrent_runs(state, self.settings)) / self._rows(sims)
+        lately = {search.sims for search in takewhile(lambda it: it.until >= speed.since, _searches(state, game))}
+        runs = self._runs(state)
+        competing = speeds if runs < len(speeds) else {game: speed}
+        load = max(self._load(speed), sum(map(self._load, competing.values())) / runs)
+        if net_interval_s(state, game):  # paid rows should not leave the window before a run has seen them
+            new_rows = (
+                speed.rows_per_s
+                / speed.growth
+                * min(speed.latest_at - speed.since, max(RUN_S, self._interval_s(state, game)))
+            )
+            load = max(load, BEHIND * new_rows / max(1, window_rows(state.learner(game).total.rows + int(new_rows))))
+        # With mixed searches or a net that has grown, this is a lower bound: enough to deepen, but not to go back.
+        load /= self._rows(max(SIMS_LEAST, min(lately, default=sims)))
+        is_exact = lately <= {sims} and all(other.growth == 1 for other in competing.values())
         while sims < SIMS_MAX and load * self._rows(sims) > BEHIND:
             sims *= 2
-        while sims > SIMS_LEAST and load * self._rows(sims // 2) < AHEAD:
+        while is_exact and sims > SIMS_LEAST and load * self._rows(sims // 2) < AHEAD:
             sims = max(SIMS_LEAST, sims // 2)
         return sims
+
+    def _runs(self, state: ClusterState) -> int:
+        if self._concurrent[0] is not state.members:
+            self._concurrent = (state.members, concurrent_runs(state, self.settings))
+        return self._concurrent[1]
+
+    def _load(self, speed: Speed) -> float:
+        """The share of the time that runs need to draw each new row PASSES times."""
+        is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
+        return PASSES * speed.rows_per_s / speed.growth / speed.samples_per_s / (speed.reserve if is_auto else 1)
 
     def _rows(self, sims: int) -> float:
         """Rows for each simulation; only full searches make rows."""
@@ -164,8 +185,7 @@ def _batch(samples: float, steps_max: float, trainers: int) -> int:
     return batch
 
 
-@dataclass(frozen=True, slots=True)
-class PastSearch:
+class PastSearch(NamedTuple):
     """The search of a selfplay job."""
 
     sims: int
@@ -175,8 +195,9 @@ class PastSearch:
 def _searches(state: ClusterState, game: str) -> Iterator[PastSearch]:
     """The searches of a configuration's selfplay by nets, the latest first."""
     for job in chain(reversed(state.jobs.active.values()), reversed(state.jobs.finished.values())):
-        if isinstance(job.task, SelfplayTask) and job.game == game and job.task.model not in NET_FREE_EVALUATORS:
-            yield PastSearch(job.task.sims, state.now if job.ended_at is None else job.ended_at)
+        task = job.task
+        if task.kind == "selfplay" and task.game == game and task.model not in NET_FREE_EVALUATORS:
+            yield PastSearch(task.sims, state.now if job.ended_at is None else job.ended_at)
 
 
 def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Speed]]:
@@ -200,7 +221,7 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
             batch=run.batch,
             reserve=_reserve(state, settings, job, run),
             rows_per_s=rows / between_s if between_s > 0 else 0.0,
-            has_grown=player is not None and _cost_of_file(game, player.size_bytes) < _cost_of_net(job),
+            growth=1.0 if player is None else max(1.0, _cost_of_net(job) / _cost_of_file(game, player.size_bytes)),
             since=earlier.queued_at,
             latest_at=latest.queued_at,
         )

@@ -5,19 +5,22 @@ the first net is ready, or when another job needs the core. Their node gives the
 older versions do not, so a job also ends when its first net has been outdated for a long time.
 
 In a large cluster a job has many cores (selfplay_teams.py). Such a team is sized for a machine's current free capacity;
-if that capacity is gone before the team starts, it is cancelled.
+if that capacity is gone before the team starts, it is cancelled. Rented machines have teams too, and play only the
+configurations that are assigned to them (game_assignment.py).
 """
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from math import ceil
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait, pause_after_failures
+from managers.deciders.decision import Decision
 from managers.deciders.dispatcher import NOBODY, UNHEARD
+from managers.deciders.game_assignment import Assignment
 from managers.deciders.job_memory import needed_bytes
 from managers.deciders.room import NodeCapacity, gpus_of, memory_left
-from managers.deciders.selfplay_scheduler import SelfplayScheduler, ShareBalance
-from managers.deciders.selfplay_teams import processes_of, team_size, teams_for
+from managers.deciders.selfplay_scheduler import BOOTSTRAPPED, SelfplayScheduler, ShareBalance
+from managers.deciders.selfplay_teams import TEAM_MAX, is_open_ended, processes_of, team_size, teams_for
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.jobs import QUEUED_MAX, Job, JobStatus
@@ -29,7 +32,9 @@ SURPLUS_MAX = 64  # waiting jobs that stay although no core is free for them: no
 PASS_MAX = 1000  # jobs that one pass queues, and surplus ones that it ends; the next pass follows at once
 ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for training runs, gauntlets and canaries
 TEAM_WAIT_S = 30.0  # for a team to find room
-BOOTSTRAPPED = "enough games have been played for the first training run"
+SHALLOW = 4  # a job with this many times too few simulations ends early, because most of its games would go unused
+
+Team = tuple[int, str]  # its cores and its configuration; "": whichever has its turn
 
 
 class QueuePopulator:
@@ -52,19 +57,22 @@ class QueuePopulator:
         """
         if state.halt is not None:
             return Decision()
-        waits = tuple(self._paused(state, now))
+        waits = tuple(self._scheduler.pauses(state, now))
         resting = {wait.game for wait in waits}
         turns = self._scheduler.turns(state, now)
-        ended = tuple(self._ended(state, turns, resting, now))
+        assigned = self._scheduler.assignment(state, now, unfit)
+        ended = tuple(self._ended(state, turns, resting, assigned, now))
         gone = {body.job for body in ended}
         draining = {member.node for member in state.members.values() if member.draining}
         kept = [job for job in _selfplay(state) if job.id not in gone and job.node not in draining]
-        if (size := team_size(state, len(self._settings.games))) == 1:
+        if (size := team_size(state)) == 1 and not assigned:
             missing = self.target_jobs(state) - sum(job.cores for job in kept)
-            wanted, surplus = [1] * min(missing, PASS_MAX), _surplus(kept, -missing)
+            wanted, surplus = [(1, "")] * min(missing, PASS_MAX), _surplus(kept, -missing)
         else:
-            teams = Counter(self._teams(state, size, unfit, machines))
-            teams.subtract(job.cores for job in kept if job.status is JobStatus.QUEUED)
+            teams = Counter(self._teams(state, size, unfit, machines, assigned))
+            for job in kept:
+                if job.status is JobStatus.QUEUED:
+                    teams[job.cores, job.game if teams[job.cores, job.game] > 0 else ""] -= 1
             wanted, surplus = sorted(teams.elements(), reverse=True), _surplus(kept, -teams.total())
         for name in gone:
             turns = self._without(turns, state.jobs.active[name], now)
@@ -82,38 +90,37 @@ class QueuePopulator:
         return wanted
 
     def _teams(
-        self, state: ClusterState, size: int, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
-    ) -> Iterator[int]:
-        """The cores of each job that the machines have cores and memory for now, whichever configuration it plays."""
-        tasks = [self._scheduler.selfplay_task(state, game) for game in self._settings.games]
-        needed = {gpus: max(needed_bytes(task, gpus=gpus) for task in tasks) for gpus in (False, True)}
-        running = state.jobs.by_node()
+        self,
+        state: ClusterState,
+        size: int,
+        unfit: Mapping[str, str],
+        machines: Mapping[str, NodeCapacity],
+        assigned: Assignment,
+    ) -> Iterator[Team]:
+        """The jobs that the machines have cores and memory for now, whichever configuration they play."""
+        running, tasks = state.jobs.by_node(), list[SelfplayTask]()
         for node, member in state.members.items():
             jobs, machine = running.get(node, ()), machines.get(node)
             free = member.cores - sum(job.cores for job in jobs)
-            if free > 0 and node not in unfit and member.is_real and not member.draining:
-                gpus = gpus_of(member, machine) > 0
-                yield from teams_for(int(min(free, memory_left(member, jobs, machine, gpus=gpus) / needed[gpus])), size)
-
-    def _paused(self, state: ClusterState, now: float) -> Iterator[Wait]:
-        """Configurations that get no job now, and why."""
-        for game in self._settings.games:
-            pause = pause_after_failures(state, game, "selfplay", now, self._settings.safety.max_consecutive_failures)
-            if pause is not None:
-                yield pause
-            elif self._scheduler.bootstrapped(state, game, now):
-                training = pause_after_failures(
-                    state, game, "training", now, self._settings.safety.max_consecutive_failures
-                )
-                yield Wait(game, "selfplay", BOOTSTRAPPED if training is None else f"{BOOTSTRAPPED}: {training.why}")
+            if free <= 0 or node in unfit or not member.is_real or member.draining:
+                continue
+            tasks = tasks or [self._scheduler.selfplay_task(state, game) for game in self._settings.games]
+            gpus = gpus_of(member, machine) > 0
+            needed = max(needed_bytes(task, gpus=gpus) for task in tasks)
+            free = int(min(free, memory_left(member, jobs, machine, gpus=gpus) / needed))
+            if node in assigned:
+                yield from _divide_cores(free, assigned[node], jobs)
+            else:
+                yield from ((cores, "") for cores in teams_for(free, size))
 
     def _ended(
-        self, state: ClusterState, turns: ShareBalance, resting: Collection[str], now: float
+        self, state: ClusterState, turns: ShareBalance, resting: Collection[str], assigned: Assignment, now: float
     ) -> Iterator[Cancel]:
         games, scheduler = self._settings.games, self._scheduler
         sims = {game: scheduler.sims(state, game) for game in games}
         models = {game: scheduler.model_of(state, game) for game in games}
         bootstrapped = {game for game in games if scheduler.bootstrapped(state, game, now)}
+        reassigned = _find_reassigned(state, assigned, resting) if len(games) > 1 else ()
         for job in _selfplay(state):
             assert isinstance(job.task, SelfplayTask)
             if job.game not in games:
@@ -124,7 +131,9 @@ class QueuePopulator:
                 yield Cancel(job=job.id, reason=f"selfplay uses {sims[job.game]} simulations now")
             elif job.game in bootstrapped:
                 yield Cancel(job=job.id, reason=BOOTSTRAPPED)
-            elif self._overdue(job, turns, resting, now):
+            elif job.id in reassigned:
+                yield Cancel(job=job.id, reason=f"{job.node} has been assigned other configurations")
+            elif job.node not in assigned and self._overdue(job, turns, resting, now):
                 yield Cancel(
                     job=job.id, reason="stopped at the end of its time slice, to give another configuration a turn"
                 )
@@ -141,7 +150,10 @@ class QueuePopulator:
 
     def _searches_otherwise(self, job: Job, task: SelfplayTask, sims: int, now: float) -> bool:
         """Whether the time of a job with a net is up, and the next one would search more or less deeply."""
-        return task.model not in NET_FREE_EVALUATORS and task.sims != sims and self._played_s(job, now) >= self._job_s
+        if task.sims == sims or task.model in NET_FREE_EVALUATORS:
+            return False
+        is_shallow = self._settings.selfplay.sims == "auto" and not task.games and SHALLOW * task.sims <= sims
+        return is_shallow or self._played_s(job, now) >= self._job_s
 
     @property
     def _job_s(self) -> float:
@@ -163,12 +175,12 @@ class QueuePopulator:
         return turns.with_more(job.game, -self._scheduler.core_seconds(job, now))
 
     def _queued(
-        self, state: ClusterState, turns: ShareBalance, resting: Collection[str], wanted: Iterable[int]
+        self, state: ClusterState, turns: ShareBalance, resting: Collection[str], wanted: Iterable[Team]
     ) -> Iterator[Enqueue]:
-        """Commands for jobs with this many cores each; each choice counts the jobs before it as queued."""
+        """Commands for these jobs; each choice counts the jobs before it as queued."""
         tasks: dict[str, SelfplayTask] = {}
-        for cores in wanted:
-            game = turns.next(resting)
+        for cores, assigned in wanted:
+            game = assigned or turns.next(resting)
             if game is None:
                 break
             if game not in tasks:
@@ -180,6 +192,26 @@ class QueuePopulator:
                 attempts_max=self._settings.jobs.attempts_max,
             )
             turns = turns.with_more(game, cores * self._job_s)
+
+
+def _divide_cores(free: int, games: Sequence[str], running: Sequence[Job]) -> Iterator[Team]:
+    """Teams for the free cores of a machine, so that its configurations have about equally many."""
+    playing = {game: sum(job.cores for job in running if (job.kind, job.game) == ("selfplay", game)) for game in games}
+    added = Counter[str]()
+    for _ in range(free):
+        added[min(games, key=lambda game: playing[game] + added[game])] += 1
+    return ((cores, game) for game, count in added.items() for cores in teams_for(count, TEAM_MAX))
+
+
+def _find_reassigned(state: ClusterState, assigned: Assignment, resting: Collection[str]) -> set[str]:
+    """Open-ended selfplay of other configurations than its machine's, or with cores that one of those should have."""
+    names, cores = set[str](), Counter[tuple[str, str]]()
+    for job in filter(is_open_ended, _selfplay(state)):
+        if job.node is not None and (games := assigned.get(job.node)) and job.game not in resting:
+            cores[job.node, job.game] += job.cores
+            if job.game not in games or cores[job.node, job.game] > ceil(state.members[job.node].cores / len(games)):
+                names.add(job.id)
+    return names
 
 
 def _surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:

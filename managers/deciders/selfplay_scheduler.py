@@ -6,15 +6,18 @@ shares with a floor each, and the next job goes to the configuration that is fur
 random, so the same state gives the same choice and no configuration starves.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import takewhile
 from math import ceil
 
 from config.schema import Settings
 from managers.deciders.curriculum import curriculum_weight
+from managers.deciders.decision import Wait, pause_after_failures
+from managers.deciders.game_assignment import Assignment, assign_games
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.learning_pace import LearningPace
+from managers.deciders.net_traffic import is_rented
 from managers.deciders.signal_computer import elo_velocity
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
@@ -27,6 +30,8 @@ STALE_H = 6.0  # age of the newest games at which staleness reaches 1
 VELOCITY_ELO_PER_H = 100.0  # gain at which the Elo part reaches 1
 MEMORY_S = 3600.0  # the shortest time for which past selfplay counts as received
 MEMORY_ROUNDS = 2.0  # or for as long as one core needs to give every configuration its floor this many times
+ASSIGNED_MIN = 8  # rented machines, from which they are assigned even to a single configuration, to have one job each
+BOOTSTRAPPED = "enough games have been played for the first training run"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +51,7 @@ class ShareBalance:
 
     def next(self, resting: Collection[str] = ()) -> str | None:
         """The configuration that is furthest behind its share; None when all of them are `resting`."""
-        whole = sum(self.received.values()) + 1.0
+        whole = max(0.0, sum(self.received.values())) + 1.0
         awake = [game for game in self.shares if game not in resting]
         return max(awake, key=lambda game: (self.shares[game] - self.received[game] / whole, game), default=None)
 
@@ -83,7 +88,29 @@ class SelfplayScheduler:
 
         Scans all nets and thousands of jobs, so call it once and then use `ShareBalance.with_more`.
         """
+        if len(games := self._settings.games) == 1:
+            return ShareBalance({games[0]: 1.0}, {games[0]: 0.0})
         return ShareBalance(self.shares(state, now), self.received(state, now))
+
+    def assignment(self, state: ClusterState, now: float, unfit: Collection[str]) -> Assignment:
+        """The configurations that each rented machine plays; other machines play whichever has its turn."""
+        able = (node for node, member in state.members.items() if member.cores and not member.draining)
+        nodes = [node for node in able if node not in unfit and is_rented(node)]
+        if len(nodes) < (1 if len(self._settings.games) > 1 else ASSIGNED_MIN):
+            return {}
+        resting = {wait.game for wait in self.pauses(state, now)}
+        shares = {game: share for game, share in self.shares(state, now).items() if game not in resting}
+        return assign_games(state, nodes, shares)
+
+    def pauses(self, state: ClusterState, now: float) -> Iterator[Wait]:
+        """Configurations that get no job now, and why."""
+        failures_max = self._settings.safety.max_consecutive_failures
+        for game in self._settings.games:
+            if (pause := pause_after_failures(state, game, "selfplay", now, failures_max)) is not None:
+                yield pause
+            elif self.bootstrapped(state, game, now):
+                training = pause_after_failures(state, game, "training", now, failures_max)
+                yield Wait(game, "selfplay", BOOTSTRAPPED if training is None else f"{BOOTSTRAPPED}: {training.why}")
 
     def shares(self, state: ClusterState, now: float) -> Mapping[str, float]:
         """The share of selfplay that each configuration should have; they sum to 1."""

@@ -9,6 +9,7 @@ from math import ceil
 from config.schema import Settings
 from config.sections import MACHINES_MAX
 from managers.deciders.gpu_slots import devices_of
+from managers.deciders.net_traffic import affordable_helpers, net_interval_s
 from managers.deciders.trust import Trust
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
@@ -18,6 +19,7 @@ from managers.state.members import Member, is_guest, nodes_in
 GPUS_PER_SHARE = 5  # one in this many may train: enough to draw each row twice at 32 simulations
 GPUS_PER_RUN = 2  # for each concurrent run, so that at least half of the GPUs only play
 GUEST_GPUS_MAX = 8  # that count, whatever a guest claims
+RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes
 SHARE_S = 90.0  # of work for each machine; with much less, a helper would spend most of the run starting
 
 
@@ -47,7 +49,13 @@ def machines_max(state: ClusterState, settings: Settings, devices: int = 1) -> i
 def machines_for(state: ClusterState, settings: Settings, job: Job, alone_s: float) -> int:
     """How many machines should share a run that would take its own node `alone_s`."""
     most = machines_max(state, settings, devices_of(job.task))
-    return max(1, min(most, ceil(alone_s / SHARE_S))) if settings.training.machines == "auto" else most
+    if settings.training.machines != "auto":
+        return most
+    learner, runs = state.learner(job.game), min(concurrent_runs(state, settings), len(settings.games))
+    net = learner.nets.get(learner.player or "")
+    wanted = max(1, min(most, ceil(alone_s / SHARE_S)))
+    run_s = max(net_interval_s(state, job.game), min(alone_s, RUN_S))
+    return min(wanted, 1 + affordable_helpers(state, 0 if net is None else net.size_bytes, run_s, runs))
 
 
 def helpers_for(state: ClusterState, settings: Settings, job: Job) -> list[str]:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Annotated, Literal
 
 from pydantic import Field
@@ -73,6 +74,7 @@ def remedy_for(node: str) -> str:
     return f"remove it (ringrift-p2p nodes remove {node})"
 
 
+@lru_cache(maxsize=MEMBERS_MAX)  # deciders call it for every member in every pass
 def is_guest(node: str) -> bool:
     """Whether a node joined with its own token: it computes, and never votes."""
     return GUEST.fullmatch(node) is not None

@@ -79,10 +79,10 @@ class ShardChoice:
     @cached_property
     def rows(self) -> int:
         """The number of rows that the run reads, in whole shards."""
-        return min(self._window, max(ROWS_LEAST, self.samples)) if self.samples else self._window
+        return min(self.window, max(ROWS_LEAST, self.samples)) if self.samples else self.window
 
     @cached_property
-    def _window(self) -> int:
+    def window(self) -> int:
         """The rows of the window. A small one has all rows, also those that were not counted yet."""
         return window_rows(max(self.rows_made, WINDOW_MIN))
 
@@ -93,7 +93,7 @@ class ShardChoice:
     @cached_property
     def _limit(self) -> int:
         """The part of all names that is drawn: that of the window's rows which the run reads."""
-        return (self.rows << STEM_BITS) // self._window
+        return (self.rows << STEM_BITS) // self.window
 
     def draws(self, stem: str) -> bool:
         """Whether the shard of this name is drawn; the others are taken only where the drawn ones have too few rows."""

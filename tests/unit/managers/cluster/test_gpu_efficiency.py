@@ -85,6 +85,14 @@ def test_runs_that_draw_fewer_samples_than_arrive():
     assert_waste(fleet, 11, "training_behind", 0.6)
 
 
+def test_a_short_run_between_long_ones_wastes_nothing():
+    fleet = Fleet().start_all()
+    fleet.run(10)
+    fleet.passes = 0.1
+    assert not fleet.run(5)[-1].wasted
+    assert "training_behind" in fleet.run(15)[-1].wasted
+
+
 def test_training_that_has_stopped():
     fleet = Fleet().start_all()
     fleet.run(10)

@@ -180,12 +180,29 @@ def test_the_chosen_search_is_kept_where_it_leads(cluster: Learning):
     assert pace().sims(again.state, GAME) == chosen
 
 
-def test_nothing_changes_before_the_present_search_was_measured_alone(cluster: Learning):
+@pytest.mark.parametrize(("rows", "sims"), [(1000, 256), (40_000_000, 256), (10**9, 2048)])
+def test_rows_of_mixed_searches_are_all_attributed_to_the_shallowest_and_only_deepen(cluster: Learning, rows, sims):
     busy(cluster, 16, 40_000_000)
     cluster.plays(256)
     assert pace().sims(cluster.state, GAME) == 256
-    cluster.run(rows=10**9, between_s=300, took_s=300, samples=3_000_000)
-    assert pace().sims(cluster.state, GAME) == 256
+    cluster.run(rows=rows, between_s=300, took_s=300, samples=3_000_000)
+    assert pace().sims(cluster.state, GAME) == sims
+
+
+def test_with_rented_machines_searches_deepen_until_new_rows_fit_into_the_window(cluster: Learning):
+    cluster.plays(16)
+    for _ in range(2):
+        cluster.run(rows=20_000_000, between_s=300, took_s=200, samples=40_000_000)
+    assert pace().sims(cluster.state, GAME) == 16
+    cluster.join("guest.10000000", session=SESSION_LEAST)
+    assert pace().sims(cluster.state, GAME) == 64
+
+
+def test_with_rented_machines_large_nets_are_made_less_often(cluster: Learning):
+    cluster.run(rows=500_000, between_s=100, took_s=100, samples=256_000, size="huge")
+    assert pace().next_run_at(cluster.state, GAME) < cluster.now
+    cluster.join("guest.10000000", session=SESSION_LEAST)
+    assert pace().next_run_at(cluster.state, GAME) > cluster.now + 200
 
 
 def test_the_rows_of_a_smaller_net_are_not_compared_with_the_training_of_a_larger_one(cluster: Learning):

@@ -1,0 +1,73 @@
+"""Rented machines play few configurations, stay with them, and together follow the shares."""
+
+from collections import Counter
+
+import pytest
+
+from managers.deciders.dispatcher import Dispatcher
+from managers.deciders.game_assignment import assign_games
+from managers.deciders.queue_populator import QueuePopulator
+from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.state.commands import Cancel, Leave
+from managers.state.members import SESSION_LEAST
+from ringrift_core.game.config_key import CONFIG_KEYS
+from tests.commanded import GAME, OTHER_GAME, Commanded, selfplay
+from tests.game_settings import settings_of
+
+SETTINGS = settings_of(*map(str, CONFIG_KEYS))
+
+
+def rent(cluster: Commanded, machines: int, cores: int = 16) -> list[str]:
+    nodes = [f"guest.10{cluster.state.seq + number:06x}" for number in range(machines)]
+    for node in nodes:
+        cluster.join(node, cores, gpus=1, session=SESSION_LEAST)
+    return nodes
+
+
+def settle(cluster: Commanded) -> dict[str, set[str]]:
+    """The configurations of each machine, once all cores are busy and nothing more is decided."""
+    scheduler = SelfplayScheduler(SETTINGS)
+    deciders = (QueuePopulator(SETTINGS, scheduler), Dispatcher(SETTINGS, scheduler))
+    for decider in 4 * deciders:
+        cluster.follow(decider.decide(cluster.state, cluster.later(20)))
+    assert not any(decider.decide(cluster.state, cluster.now).bodies for decider in deciders)
+    jobs = cluster.state.jobs.by_node()
+    assert all(sum(job.cores for job in jobs[node]) == member.cores for node, member in cluster.state.members.items())
+    return {node: {job.game for job in running} for node, running in jobs.items()}
+
+
+def test_every_game_is_played_while_a_fleet_grows_and_shrinks():
+    cluster, nodes = Commanded(), []
+    for change in [1] * 14 + [-1] * 13:
+        if change > 0:
+            nodes += rent(cluster, 1)
+        else:
+            cluster.do(Leave(node=nodes.pop(len(nodes) // 2)))
+        played = settle(cluster)
+        assert set().union(*played.values()) == set(SETTINGS.games), len(nodes)
+        assert max(map(len, played.values())) == -(-12 // len(nodes))
+
+
+def test_machines_keep_their_games_when_their_jobs_are_replaced():
+    cluster = Commanded()
+    rent(cluster, 24)
+    before = settle(cluster)
+    for job in list(cluster.state.jobs.active):
+        cluster.do(Cancel(job=job, reason="its net is outdated"))
+    assert settle(cluster) == before
+
+
+def test_a_machine_with_fewer_cores_than_games_takes_turns():
+    cluster = Commanded()
+    nodes = rent(cluster, 1, cores=1)
+    assert assign_games(cluster.state, nodes, {GAME: 0.5, OTHER_GAME: 0.5}) == {}
+
+
+@pytest.mark.parametrize(("share", "machines"), [(0.5, 5), (0.56, 5), (0.8, 8), (1.0, 9)])
+def test_machines_move_only_for_a_clear_change_of_shares(share, machines):
+    cluster = Commanded()
+    nodes = rent(cluster, 10)
+    for node, game in zip(nodes, 5 * (GAME, OTHER_GAME), strict=True):
+        cluster.running(cluster.queued(selfplay(game)), node)
+    assigned = assign_games(cluster.state, nodes, {GAME: share, OTHER_GAME: 1 - share})
+    assert Counter(assigned.values())[GAME,] == machines
