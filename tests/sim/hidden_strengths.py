@@ -40,6 +40,7 @@ class Strengths:
     def __init__(self, seed: int) -> None:
         self._seed = seed
         self.elo: dict[str, float] = {RANDOM: 500.0, HEURISTIC: 1200.0}
+        self.size: dict[str, str] = {}  # by net
         self.results: dict[str, GauntletResult] = {}  # by stem
 
     def _rng(self, *keys: int) -> np.random.Generator:
@@ -49,13 +50,9 @@ class Strengths:
         """Of a net's file."""
         return 1
 
-    def cost(self, _name: str) -> float:
-        """How many times as long everything takes with a net as with the smallest."""
-        return 1.0
-
-    def cost_of_size(self, _size: str) -> float:
-        """The same for a size."""
-        return 1.0
+    def net_size(self, name: str | None) -> str:
+        """The size of a net; built-in players count as the smallest."""
+        return self.size.get(name, "nano")
 
     def name_of(self, task: TrainingTask) -> str:
         """The name of the net that a training makes."""

@@ -77,7 +77,7 @@ def run(machines: int, cores: int, calm_s: float = AWAY_S) -> Findings:
     after_loss_s = seconds_until(sim, lambda: is_calm(sim))
     seconds_until(sim, lambda: all(node.up for node in lost))
     after_return_s = seconds_until(sim, lambda: is_calm(sim))
-    slowest = {name: round(1000 * cpu_s, 1) for name, cpu_s in sim.slowest_s.items()}
+    slowest = {name: round(1000 * cpu_s, 1) for name, cpu_s in sim.load.slowest_s.items()}
     return Findings(all_busy_s, jobs, training_s, after_loss_s, after_return_s, round(commands_per_s, 1), slowest)
 
 

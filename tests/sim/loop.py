@@ -1,4 +1,4 @@
-"""The loop in virtual time: the shipped deciders and the shipped reducer, fake nodes, faults drawn by seed.
+"""The cluster simulator: the shipped deciders and reducer in virtual time, fake nodes, faults drawn by seed.
 
     sim = Loop(Plan(seed=7, settings=settings, nodes={"a": 4}, faults=Faults(until_s=1800)))
     sim.run(3600)
@@ -6,21 +6,25 @@
 Commands travel as bytes, each of a client with running numbers, and are asked again until there is an answer; what was
 decided is carried out while the state goes on. After every command tests/sim/loop_checks.py looks at it. One seed
 replays everything.
+
+Its parts run the shipped rules for games (shards.py), nets (nets.py), audits (verification.py) and renting (fleet.py).
+night.py, scale.py, large_cluster.py and rental_runs.py are scenarios for it.
 """
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from heapq import heappop, heappush
-from time import process_time
 
 import numpy as np
 
 from config.schema import Settings
+from managers.cluster.reliance import Reliance
 from managers.cluster.silence import NoGossip, Silence
+from managers.cluster.size import is_large
 from managers.deciders.decision import Decision, Wait
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.job_reaper import expired_leases
+from managers.deciders.net_growth import rival_beside
 from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.rollback_manager import RollbackManager
@@ -28,19 +32,34 @@ from managers.deciders.room import NodeCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.state.cluster_state import ClusterState, Result
+from managers.pipeline import PASS_S, ROLLBACK_S
+from managers.state.apply import apply
+from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import AddNet, Body, Cancel, Command, HaltAll, Promote, ResumeAll, decode, encode
 from managers.state.learners import NetStatus
 from managers.state.machine import StateMachine
+from managers.state.members import is_guest
+from p2p.exchange.replicas import LivingNodes
+from tests.sim.leader_load import LeaderLoad
 from tests.sim.loop_checks import Checks
 from tests.sim.loop_node import FakeNode
 from tests.sim.machines import AnyMachines
+from tests.sim.nets import Nets
+from tests.sim.shards import Shards
+from tests.sim.sized_strengths import SizedStrengths
+from tests.sim.timeline import Timeline
+from tests.sim.verification import Verification
 
 BEGAN_AT = 1.7e9  # unix seconds at virtual time 0
 LOOK_S = 30.0  # between two looks of a decider that nobody wakes
 WAKE_S = 6.0  # within which a decider looks after something has changed
 REST_S = 120.0  # between two looks of the rollback at a configuration without new games: they cost milliseconds
 MEDDLED_MAX = 5  # reigns, after which people leave a configuration alone
+UNWOKEN_S = {"AUTO_PROMOTION": PASS_S, "ROLLBACK": ROLLBACK_S}  # real intervals of deciders that changes do not wake
+NEW_NET = {TransitionKind.CURRENT_CHANGED, TransitionKind.CHAMPION_PROMOTED, TransitionKind.CHAMPION_ROLLED_BACK}
+WOKEN_BY_SELFPLAY = {
+    TransitionKind.JOB_QUEUED: ("DISPATCHER",), TransitionKind.JOB_LEASED: (), TransitionKind.JOB_STARTED: (),
+}  # fmt: skip
 Decide = Callable[[ClusterState, float], Decision]
 Told = Callable[[ClusterState, ClusterState, Result], None]
 
@@ -75,12 +94,17 @@ class Plan:
     machines: AnyMachines = field(default_factory=AnyMachines)
     write_s: tuple[float, float] = (0.01, 0.3)  # the least and the most that a command takes
     wake_s: float = WAKE_S
+    polled_s: Mapping[str, float] = field(default_factory=dict)  # deciders that only run at this interval, for speed
+    round_trip_s: float = 0.0
+    coarseness: int = 1  # factor on the intervals of shards, audit polls and the efficiency meter, for speed
+    is_checked: bool = True  # False: no checks after commands and no history, for speed
 
 
-class Loop:
-    """One simulated cluster; virtual time begins at 0."""
+class Loop(Timeline):
+    """One simulated cluster; virtual time begins at 0. Its first node is the owner's, and leads."""
 
     def __init__(self, plan: Plan) -> None:
+        super().__init__()
         self.plan = plan
         self.settings = plan.settings
         self.rng = np.random.default_rng(plan.seed)
@@ -88,14 +112,17 @@ class Loop:
         self.state = self.machine.initial()
         self.world = plan.machines.world(plan.seed)
         self.checks = Checks(plan.settings, self.world)
-        self.t = 0.0
         self.waits: dict[str, tuple[Wait, ...]] = {}
-        self.slowest_s: dict[str, float] = {}  # CPU time of the slowest decision, by decider
         self.history: list[tuple[float, Command, Result]] = []
         self._ahead_s = 0.0  # of the loop's clock, after jumps
-        self._events: list[tuple[float, int, Callable[[], None]]] = []
-        self._count = 0
-        self.nodes = {name: FakeNode(self, name, cores) for name, cores in plan.nodes.items()}
+        self.nodes = {
+            name: FakeNode(self, name, cores, plan.machines, plan.gpus.get(name, 0), plan.memory_bytes.get(name, 0))
+            for name, cores in plan.nodes.items()
+        }
+        self.owner = next(iter(self.nodes.values()))
+        self.living = LivingNodes(self.owner.name, frozenset({self.owner.name}))  # as the leader last saw them
+        self.load, self.verification = LeaderLoad(self), Verification(self)
+        self.shards, self.nets = Shards(self), Nets(self)
         self.people = Client(self, "people")
         self.control = Control(self)
         for node in self.nodes.values():
@@ -109,22 +136,6 @@ class Loop:
         """The loop's clock: unix seconds that never fall."""
         return BEGAN_AT + self.t + self._ahead_s
 
-    def after(self, delay_s: float, what: Callable[[], None]) -> None:
-        """Do something later."""
-        self._count += 1
-        heappush(self._events, (self.t + delay_s, self._count, what))
-
-    def run(self, seconds: float, until: Callable[[], bool] = lambda: False) -> bool:
-        """Go on for so long, or until something holds; whether it does."""
-        end = self.t + seconds
-        while self._events and self._events[0][0] <= end:
-            self.t, _, what = heappop(self._events)
-            what()
-            if until():
-                return True
-        self.t = end
-        return until()
-
     # ---- the state ----
 
     @property
@@ -135,15 +146,44 @@ class Loop:
     def apply(self, content: bytes) -> Result:
         """Bring a command to the state, as the log does."""
         command, before = decode(content), self.state
-        self.state, result = self.machine.apply(before, content)
-        self.checks.applied(before, command, self.state, result)
-        self.history.append((self.t, command, result))
+        self.state, result = apply(before, command)
+        if self.plan.is_checked:
+            self.checks.applied(before, command, self.state, result)
+            self.history.append((self.t, command, result))
         self.plan.told(before, self.state, result)
-        if result.accepted and self.plan.wakes:
-            self.control.wake()
-            for node in self.nodes.values():
-                node.wake()
+        self.load.record_command(result)
+        self._notify(result)
         return result
+
+    def _notify(self, result: Result) -> None:
+        """Wake the deciders, and the nodes that a command concerns."""
+        if result.accepted and self.plan.wakes:
+            self.control.wake(result)
+        for change in result.transitions:
+            if change.job is not None and change.node in self.nodes:
+                self.nodes[change.node].wake(change.job)
+            if change.what in NEW_NET:
+                self.nets.distribute(change.game)
+            elif change.what in {TransitionKind.HALTED, TransitionKind.RESUMED}:
+                for node in self.nodes.values():
+                    node.wake()
+            elif change.what is TransitionKind.JOB_STARTED and change.job.startswith("training"):
+                rival = isinstance(self.world, SizedStrengths) and rival_beside(self.state, change.game, self.settings)
+                if rival:
+                    self.nodes[rival.node].train_rival(change.game)
+
+    def update_living(self, silent: Mapping[str, str]) -> None:
+        """Recompute who keeps copies, and replace those of nodes that have gone."""
+        members, before = self.state.members, self.living
+        nodes = frozenset(name for name, node in self.nodes.items() if node.joined and name in members) - set(silent)
+        nodes, draining = nodes | {self.owner.name}, frozenset(name for name in nodes if members[name].draining)
+        if (nodes, draining) != (before.nodes, before.draining):
+            guests = frozenset(filter(is_guest, nodes))
+            audited = frozenset(name for name in guests if self.nodes[name].is_audited)
+            on_ring = nodes if is_large(self.state) else frozenset()
+            self.living = LivingNodes(self.owner.name, nodes, guests, draining, guests, on_ring, audited)
+            for name in sorted(before.keeping - self.living.keeping):
+                self.shards.hand_over(self.nodes[name])
 
     def force(self, game: str, elo: float) -> str:
         """A person brings a net and makes it champion at once."""
@@ -285,14 +325,18 @@ class Control:
         scheduler = SelfplayScheduler(settings)
         populator = QueuePopulator(settings, scheduler)
         self._silence = Silence(standstill_s=2 * LOOK_S)
-        self._dispatcher = Dispatcher(settings, scheduler)
-        self._rollback = RollbackManager(settings)
+        self._dispatcher = Dispatcher(settings, scheduler, lambda: self._reliance.doubted)
+        self._reliance = Reliance(settings.jobs.lease_seconds, lambda: sim.t)
+        self.silent: dict[str, str] = {}
+        self._rollback = RollbackManager(settings, lambda: sim.verification.withdrawn)
         self._deciders: dict[str, Decide] = {
-            "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self._silent(state), self._machines),
+            "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self.silent, self._machines),
             "TRAINING_COORDINATOR": TrainingCoordinator(settings).decide,
             "FEEDBACK_LOOP": FeedbackLoopController(settings).decide,
-            "SHADOW_TOURNAMENT": ShadowTournament(settings).decide,
-            "AUTO_PROMOTION": PromotionController(settings, lambda _, stem: sim.world.results[stem]).decide,
+            "SHADOW_TOURNAMENT": ShadowTournament(settings, lambda: sim.verification.withdrawn).decide,
+            "AUTO_PROMOTION": PromotionController(
+                settings, lambda _, stem: sim.world.results[stem], sim.verification.objection
+            ).decide,
             "ROLLBACK": self._roll_back,
             "DISPATCHER": self._dispatch,
             "JOB_REAPER": self._reap,
@@ -303,11 +347,17 @@ class Control:
         for name in self._deciders:
             self._look_by(name, self._life, float(sim.rng.uniform(0, sim.plan.wake_s)))
 
-    def wake(self) -> None:
-        """Something has changed: everybody looks soon, at a pace of its own."""
+    def wake(self, result: Result) -> None:
+        """Something has changed: the deciders that it may concern run soon, each at its own pace."""
         wake_s = self._sim.plan.wake_s
-        for name in self._deciders:
-            if self._due[name] > self._sim.t + wake_s:
+        first = result.transitions[0] if len(result.transitions) == 1 else None
+        names = self._deciders
+        if first is not None and first.what is TransitionKind.DATA_COUNTED:
+            names = ("TRAINING_COORDINATOR",)
+        elif first is not None and (first.job or "").startswith("selfplay"):
+            names = WOKEN_BY_SELFPLAY.get(first.what, ("QUEUE_POPULATOR", "DISPATCHER"))
+        for name in names:
+            if self._due.get(name, 0.0) > self._sim.t + wake_s and name not in self._sim.plan.polled_s:
                 self._look_by(name, self._life, float(self._sim.rng.uniform(0.05, wake_s)))
 
     def _look_by(self, name: str, life: int, delay_s: float) -> None:
@@ -317,31 +367,35 @@ class Control:
     def _look(self, name: str, life: int, due: float) -> None:
         if life != self._life or self._due[name] != due:
             return  # another life, or another look comes sooner
-        self._look_by(name, life, LOOK_S)
+        self._look_by(name, life, self._sim.plan.polled_s.get(name, LOOK_S))
         if self._clients[name].busy:
             return
         if name in {"QUEUE_POPULATOR", "DISPATCHER"}:
             self._machines = {node.name: node.machine() for node in self._sim.nodes.values() if node.reachable}
-        began = process_time()
-        decision = self._deciders[name](self._sim.state, self._sim.now())
-        self._sim.slowest_s[name] = max(self._sim.slowest_s.get(name, 0.0), process_time() - began)
+        if name == "JOB_REAPER":
+            self._listen()
+        with self._sim.load.measure(name, UNWOKEN_S.get(name, PASS_S), wakes=name not in UNWOKEN_S):
+            decision = self._deciders[name](self._sim.state, self._sim.now())
         self._sim.waits[name] = decision.waits
         for body in decision.bodies:
             self._clients[name].propose(body)
 
     def _dispatch(self, state: ClusterState, now: float) -> Decision:
-        return self._dispatcher.decide(state, now, self._silent(state), self._machines)
+        return self._dispatcher.decide(state, now, self.silent, self._machines)
 
-    def _silent(self, state: ClusterState) -> dict[str, str]:
-        found = self._silence.longer_than(self._sim.settings.jobs.lease_seconds, state, self._sim.t)
-        return {node: f"silent for {for_s:.0f} s" for node, for_s in found.items()}
+    def _listen(self) -> None:
+        sim = self._sim
+        self._silence.update(sim.state, NoGossip(), sim.t)
+        for node in sim.nodes.values():
+            if node.reachable:
+                self._silence.heard(node.name, node.session, sim.t)
+        silent_s = self._silence.longer_than(sim.settings.jobs.lease_seconds, sim.state, sim.t)
+        self.silent = {node: f"silent for {for_s:.0f} s" for node, for_s in silent_s.items()}
+        sim.update_living(self.silent)
 
     def _reap(self, state: ClusterState, _now: float) -> Decision:
-        self._silence.update(state, NoGossip(), self._sim.t)
-        for node in self._sim.nodes.values():
-            if node.reachable:
-                self._silence.heard(node.name, node.session, self._sim.t)
-        return expired_leases(state, self._silent(state))
+        withdrawn = dict.fromkeys(self._sim.verification.withdrawn, "it failed an audit")
+        return expired_leases(state, self.silent) + self._reliance.stop(state, withdrawn)
 
     def _roll_back(self, state: ClusterState, now: float) -> Decision:
         """As the shipped decider, but only those of whom something was seen, and the others after a while."""

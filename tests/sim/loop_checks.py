@@ -22,6 +22,7 @@ class Checks:
     fences: dict[str, int] = field(default_factory=dict)  # the assignment that counts, by job
     completed: set[str] = field(default_factory=set)
     queue_max: int = 0
+    cores_max: int = 0  # ever: the jobs of machines that have left wait for the next ones
     refused: int = 0
     late: int = 0  # completions that came with another fence, or for a job that had ended
     repeated: int = 0
@@ -103,8 +104,8 @@ class Checks:
     def _jobs(self, state: ClusterState) -> None:
         works = [_work(job) for job in state.jobs.active.values() if job.kind != "selfplay"]
         assert len(works) == len(set(works)), f"twin jobs: {works}"
-        cores = sum(member.cores for member in state.members.values())
-        bound = 2 * cores + 4 * len(self.settings.games)
+        self.cores_max = max(self.cores_max, sum(member.cores for member in state.members.values()))
+        bound = 2 * self.cores_max + 4 * len(self.settings.games)
         assert len(state.jobs.active) <= bound, f"{len(state.jobs.active)} jobs wait or run, {bound} would be many"
         self.queue_max = max(self.queue_max, len(state.jobs.active))
 

@@ -1,41 +1,42 @@
 """A node that runs no processes: it does what the state has assigned to it, for as long as the seed says."""
 
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import takewhile
+from math import inf
 from typing import TYPE_CHECKING
 
+from managers.cluster.sightings import NodeReport, RunningJob
+from managers.cluster.versions import PRESENT
+from managers.deciders import trust
 from managers.deciders.gpu_slots import slots_per_device, uses_gpu
 from managers.deciders.job_memory import GB, job_bytes
 from managers.deciders.net_growth import rival_beside
 from managers.deciders.room import NodeCapacity
 from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.deciders.training_machines import machines_for
 from managers.jobs.data_counter import count_pause_s
 from managers.jobs.gpu_grants import GpuGrants
+from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.runtime.gpu_probe import Gpu
 from managers.state.cluster_state import Result
 from managers.state.commands import Complete, CountData, Fail, Join, Qualify, Start
-from managers.state.jobs import Job, JobStatus
+from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.learners import DataCount
-from managers.state.tasks import (
-    EITHER,
-    CanaryTask,
-    GauntletTask,
-    JobOutcome,
-    SelfplayTask,
-    Task,
-    TrainingOutcome,
-    TrainingTask,
-)
-from ringrift_core.nn.net_size import weights_of
-from tests.sim.machines import HELPED_WORTH, helped_s
-from tests.sim.sized_strengths import SizedStrengths
+from managers.state.members import is_guest
+from managers.state.tasks import CanaryTask, GauntletTask, JobOutcome, TrainingOutcome, TrainingTask, nets_of
+from p2p.exchange.retention import SPARE_GB
+from ringrift_core.selfplay.spool import PACK_S
+from tests.sim.machines import AnyMachines, mean_sims
+from tests.sim.resources import Link, Volume
+from tests.sim.selfplay import Output
+from tests.sim.shards import Shard
+from tests.sim.training_runs import Run, start_run
 
 if TYPE_CHECKING:
     from tests.sim.loop import Client, Loop
 
-RECONCILE_S = 20.0  # between two looks when nothing is said to have changed
-COUNT_S = 30.0  # between two counts of the games
+SHARD_S = 30.0  # between two shards of an own node
 PLENTY = 1000 * GB  # of memory
 FUTURE_S = 3600.0  # by which the clock that dates files may be ahead
 
@@ -47,39 +48,48 @@ class Attempt:
     job: Job
     client: "Client"
     began_t: float
-    counted_t: float
     gpu: int | None = None  # that it was granted
     stopped: bool = False
+    run: Run | None = None  # of a training
+    net: str = ""  # of selfplay, like the rest
+    played_t: float = inf  # up to which its games have been played
+    games_per_s: float = 0.0
+    rows_per_game: float = 0.0
+    slots: float = 0.0
 
 
-@dataclass(slots=True)
-class Disk:
-    """What a node has of a configuration."""
-
-    games: float = 0.0
-    rows: float = 0.0
-    newest_at: float = 0.0
-
-
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class FakeNode:
     """One node; outlives its crashes with its disk."""
 
     sim: "Loop"
     name: str
     cores: int
+    machines: AnyMachines
+    gpus: int = 0
+    memory_bytes: int = 0  # 0: it does not say
+    link: Link = field(default_factory=Link)
+    volume: Volume = field(default_factory=Volume)
     session: int = 0
+    fault: str = ""  # of the games that it writes, as in tests/soak/false_player.py
+    is_audited: bool = False
     up: bool = False
     joined: bool = False
     cut_until_t: float = 0.0
     running: dict[str, Attempt] = field(default_factory=dict)
-    disk: dict[str, Disk] = field(default_factory=dict)
+    disk: dict[str, Output] = field(default_factory=lambda: defaultdict(Output))  # by configuration
+    written: list[Shard] = field(default_factory=list)
+    owed_s: float = 0.0  # core-seconds that audits take from its selfplay
     played_s: dict[str, float] = field(default_factory=dict)  # core-seconds of selfplay, by configuration
     canary_s: dict[str, float] = field(default_factory=dict)  # seconds of shadow tournaments, by configuration
     grants: GpuGrants = field(default_factory=lambda: GpuGrants(lambda _devices: 1))
     _rival_run: TrainingTask | None = None
-    _rival_rows: int = 0
-    _due_t: float = 0.0
+    _rival_rows: Counter = field(default_factory=Counter)
+    _changed: dict[str, None] = field(default_factory=dict)  # jobs that it has yet to look up in the state
+    _is_woken: bool = False
+    _count_t: float = 0.0  # when it may count again
+    _capacity: NodeCapacity | None = None  # cached, like the next
+    _report: NodeReport | None = None
     _counter: "Client | None" = None
 
     @property
@@ -87,54 +97,74 @@ class FakeNode:
         """Whether it hears and is heard."""
         return self.up and self.sim.t >= self.cut_until_t
 
+    @property
+    def missing_bytes(self) -> float:
+        """By how much its free space is below what retention keeps."""
+        return (self.sim.settings.node.disk_floor_gb + SPARE_GB) * GB - self.volume.free_bytes
+
     # ---- lives ----
 
     def begin(self) -> None:
         """A new life."""
         self.session += 1
         self.up, self.joined = True, False
-        session = self.session
-        self._counter = self._client("COUNTER")
-        gpus, memory_bytes = self.sim.plan.gpus.get(self.name, 0), self.sim.plan.memory_bytes.get(self.name, 0)
-        settings = self.sim.settings
+        self._counter, self._report, settings = self._client("COUNTER"), None, self.sim.settings
+        self.is_audited = trust.is_audited(self.name, trust.Trust.of(settings).trained_by)
         self.grants = GpuGrants(lambda count: slots_per_device(self.cores, count, settings), lambda: self.sim.t)
-        self.grants.devices = lambda: tuple(map(Gpu, range(gpus)))
-        join = Join(node=self.name, session=session, cores=self.cores, gpus=gpus, memory_bytes=memory_bytes)
+        self.grants.devices = lambda: tuple(map(Gpu, range(self.gpus)))
+        join = Join(
+            node=self.name, session=self.session, cores=self.cores, gpus=self.gpus, memory_bytes=self.memory_bytes,
+            spot=is_guest(self.name),
+        )  # fmt: skip
         self._client("JOIN").propose(join, self._joined)
 
     def machine(self) -> NodeCapacity:
-        """What it says of itself with its heartbeats."""
-        gpus = self.sim.plan.gpus.get(self.name, 0)
-        taken = sum(job_bytes(it.job, gpus=gpus > 0) for it in self.running.values())
-        return NodeCapacity(
-            memory_free_bytes=(self.sim.plan.memory_bytes.get(self.name) or PLENTY) - taken,
-            gpus=gpus,
-            jobs=frozenset(self.running),
-            on_gpu=frozenset(name for name, it in self.running.items() if it.gpu is not None),
-        )
+        """What the dispatcher reads of its heartbeats."""
+        if self._capacity is None:
+            taken = sum(job_bytes(attempt.job, gpus=self.gpus > 0) for attempt in self.running.values())
+            self._capacity = NodeCapacity(
+                memory_free_bytes=(self.memory_bytes or PLENTY) - taken,
+                gpus=self.gpus,
+                jobs=frozenset(self.running),
+                on_gpu=frozenset(name for name, attempt in self.running.items() if attempt.gpu is not None),
+            )
+        return self._capacity
 
-    def crash(self, down_s: float) -> None:
+    def report(self) -> NodeReport:
+        """What the efficiency meter reads of its heartbeats."""
+        if self._report is None:
+            jobs = []
+            for name, attempt in self.running.items():
+                gauge = JobGauge(per_s=attempt.games_per_s * self.disk[attempt.job.game].finishing)
+                jobs.append(RunningJob(job=name, fence=attempt.job.fence, word=JobProgress(gauge=gauge)))
+            self._report = NodeReport(session=self.session, versions=PRESENT, jobs=tuple(jobs))
+        return self._report
+
+    def crash(self, down_s: float = inf) -> None:
         """Everything that runs is gone; a new life begins later."""
         if not self.up:
             return
         for attempt in list(self.running.values()):
             self._forget(attempt)
             attempt.client.ended = True
+        for output in self.disk.values():
+            output.in_play = output.in_play_s = 0.0
         assert self._counter is not None
         self._counter.ended = True
-        self.up = False
-        self.sim.after(down_s, self.begin)
+        self.up, self._rival_run = False, None
+        if down_s < inf:
+            self.sim.after(down_s, self.begin)
 
     def cut(self, seconds: float) -> None:
         """Nobody hears it, it hears nobody; it works on."""
         self.cut_until_t = max(self.cut_until_t, self.sim.t + seconds)
+        self.sim.after(seconds, self.wake)
 
     def _joined(self, result: Result) -> None:
         assert result.accepted, result.reason
         self.joined = True
-        self._look_by(0.1)
         session = self.session
-        self.sim.after(1.0, lambda: self._count(session))
+        self.sim.after(1.0, lambda: self._tick(session))
 
     def _client(self, name: str) -> "Client":
         from tests.sim.loop import Client
@@ -144,70 +174,69 @@ class FakeNode:
 
     # ---- jobs ----
 
-    def wake(self) -> None:
-        """Something has changed."""
-        if self._due_t > self.sim.t + 2.0:
-            self._look_by(float(self.sim.rng.uniform(0.05, 2.0)))
-
-    def _look_by(self, delay_s: float) -> None:
-        due, session = self.sim.t + delay_s, self.session
-        self._due_t = due
-        self.sim.after(delay_s, lambda: self._look(session, due))
-
-    def _look(self, session: int, due: float) -> None:
-        if session == self.session and self.up and self._due_t == due:
-            self._look_by(RECONCILE_S)
-            if self.reachable and "JOB_MANAGER" not in self.sim.plan.without:
-                self.reconcile()
+    def wake(self, job: str | None = None) -> None:
+        """A job of this node has changed, or something else that concerns it."""
+        if job is not None:
+            self._changed[job] = None
+        if self.sim.plan.wakes and not self._is_woken:
+            self._is_woken = True
+            self.sim.after(float(self.sim.rng.uniform(0.05, 2.0)), self.reconcile)
 
     def reconcile(self) -> None:
         """Start and stop what the state says."""
-        state = self.sim.state
-        mine = {job.id: job for job in state.jobs.on(self.name) if job.session == self.session}
+        state, self._is_woken = self.sim.state, False
+        if not self.reachable or "JOB_MANAGER" in self.sim.plan.without:
+            return
+        jobs = filter(None, map(state.jobs.active.get, (*self.running, *self._changed)))
+        life = (self.name, self.session)
+        mine = {job.id: job for job in jobs if (job.node, job.session) == life and job.status in ASSIGNED}
+        self._changed = dict.fromkeys(mine) if state.halt is not None else {}
         for name, attempt in list(self.running.items()):
             if state.halt is not None or name not in mine or mine[name].fence != attempt.job.fence:
                 self._forget(attempt)
         for name, job in mine.items():
             if name not in self.running and state.halt is None:
-                self._start(job)
-        if isinstance(self.sim.world, SizedStrengths):
-            self._train_rival(*self.sim.settings.games)
+                self._prepare(job)
 
-    def _train_rival(self, game: str) -> None:
+    def train_rival(self, game: str) -> None:
         """Do what RIVAL_TRAINING does."""
         sim = self.sim
-        is_free = sim.world.keeps(self.name) and all(it.job.kind != "training" for it in self.running.values())
-        rival = rival_beside(sim.state, game, sim.settings) if is_free else None
-        if rival is None or rival.node != self.name:
-            self._rival_run = None
-        elif self._rival_run is None:
-            task = TrainingCoordinator(sim.settings).rival_task(sim.state, game)
-            if task is not None and task.rows_made != self._rival_rows:
-                self._rival_run, self._rival_rows = task, task.rows_made
-                sim.after(sim.plan.machines.job_s(task, sim.rng, self._cost(task)), lambda: self._rival_done(task))
+        if self._rival_run or not self.up or any(attempt.run for attempt in self.running.values()):
+            return
+        task = TrainingCoordinator(sim.settings).rival_task(sim.state, game)
+        if task is not None and task.rows_made != self._rival_rows[game]:
+            self._rival_run, self._rival_rows[game] = task, task.rows_made
+            _, ready_t = sim.shards.fetch_window(task, [self])
+            seconds = ready_t - sim.t + self.machines.job_s(task, sim.rng, self.machines.cost(task.size))
+            sim.after(seconds, lambda: self._rival_done(task))
 
     def _rival_done(self, task: TrainingTask) -> None:
         if self._rival_run is task:
-            self._rival_run = None
-            self.sim.world.train_rival(task, self.name)
+            self._rival_run, rival = None, rival_beside(self.sim.state, task.game, self.sim.settings)
+            if rival is not None and rival.node == self.name:
+                self.sim.world.train_rival(task, self.name)
+                self.train_rival(task.game)
 
-    def _helped_s(self, job: Job) -> float:
-        """The time that helpers save a training; their samples are worth less."""
-        sim, task, saved_s = self.sim, job.task, 0.0
-        for size in (task.size or sim.world.size[task.parent]).split(EITHER):
-            alone_s = sim.plan.machines.steps_s(task, sim.world.cost_of_size(size))
-            found_s = helped_s(alone_s, machines_for(sim.state, sim.settings, job, alone_s), weights_of(job.game, size))
-            sim.world.worth[task.seed, size] = 1 - (1 - HELPED_WORTH) * found_s / alone_s
-            saved_s += found_s
-        return saved_s
-
-    def _start(self, job: Job) -> None:
-        client = self._client(f"jobs/{job.id}/{job.fence}")
+    def _prepare(self, job: Job) -> None:
+        """Fetch the inputs of a job, then start it."""
+        sim, client = self.sim, self._client(f"jobs/{job.id}/{job.fence}")
         gpus = self.grants.take(job.id, job.kind) if uses_gpu(job.task) else ()
-        attempt = Attempt(job, client, self.sim.t, self.sim.t, gpus[0].index if gpus else None)
-        self.running[job.id] = attempt
+        attempt = self.running[job.id] = Attempt(job, client, sim.t, gpus[0].index if gpus else None)
+        self._capacity = self._report = None
+        ready_t = max((sim.nets.fetch(self, job.game, net) for net in nets_of(job.task)), default=sim.t)
+        if job.kind == "training":
+            attempt.run, self._rival_run = start_run(self, job), None
+            self.volume.add(attempt.run.folder_bytes)
+            ready_t = max(ready_t, attempt.run.ready_t)
+        self._later(attempt, ready_t - sim.t, lambda: self._start(attempt))
+
+    def _start(self, attempt: Attempt) -> None:
+        job = attempt.job
         if job.status is JobStatus.LEASED:
-            client.propose(Start(job=job.id, fence=job.fence))
+            attempt.client.propose(Start(job=job.id, fence=job.fence))
+        if job.kind == "selfplay":
+            attempt.played_t = self.sim.t + self.machines.start_s
+            self._set_net(attempt, job.task.model)
         rng, settings = self.sim.rng, self.sim.settings
         bad = self.sim.faulty and rng.random() < self.sim.plan.faults.failing_share
         if bad and rng.random() < 0.5:
@@ -217,11 +246,7 @@ class FakeNode:
         elif bad:  # it hangs, and is ended for that
             self._later(attempt, settings.jobs.hang_seconds, lambda: self._failed(attempt, "no report"))
         elif job.kind != "selfplay":
-            seconds = self.sim.plan.machines.job_s(job.task, rng, self._cost(job.task))
-            if job.kind == "training" and isinstance(self.sim.world, SizedStrengths):
-                seconds -= self._helped_s(job)
-            if isinstance(job.task, TrainingTask) and len(sizes := (job.task.size or "").split(EITHER)) > 1:
-                seconds += self.sim.plan.machines.matches_s(*map(self.sim.world.cost_of_size, sizes))
+            seconds = attempt.run.seconds if attempt.run else self.machines.job_s(job.task, rng, 1.0)
             if isinstance(job.task, GauntletTask) and job.task.champion is not None:
                 self._later(attempt, seconds / 3, lambda: self._qualified(attempt))
             self._later(attempt, seconds, lambda: self._done(attempt))
@@ -233,9 +258,11 @@ class FakeNode:
         """It does not run any more; what became of it may still have to be told."""
         if attempt.stopped:
             return
+        self._play()
         attempt.stopped = True
         self.grants.give_back(attempt.job.id)
-        self._play(attempt)
+        if attempt.run:
+            self.volume.remove(attempt.run.folder_bytes)
         game, lasted_s = attempt.job.game, self.sim.t - attempt.began_t
         if attempt.job.kind == "selfplay":
             self.played_s[game] = self.played_s.get(game, 0.0) + lasted_s * attempt.job.cores
@@ -246,6 +273,7 @@ class FakeNode:
         self._end(attempt)
         if self.running.get(attempt.job.id) is attempt:
             del self.running[attempt.job.id]
+            self._capacity = self._report = None
 
     def _failed(self, attempt: Attempt, reason: str) -> None:
         self._end(attempt)
@@ -268,11 +296,18 @@ class FakeNode:
 
         def answered(result: Result) -> None:
             if result.accepted:
+                if attempt.run:
+                    self.sim.shards.record_run(job.task, attempt.run.window)
                 self._forget(attempt)
             else:
                 self._give_up(attempt, f"its completion was refused: {result.reason}", None)
 
-        attempt.client.propose(Complete(job=job.id, fence=job.fence, outcome=self._outcome(job)), answered)
+        outcome = self._outcome(job)
+        if job.kind == "training":
+            self.sim.nets.store(self, outcome.candidate, outcome.size_bytes, self.sim.t)
+        elif job.kind == "gauntlet" and is_guest(self.name):
+            self.sim.verification.verify_gauntlet(job.task, outcome)
+        attempt.client.propose(Complete(job=job.id, fence=job.fence, outcome=outcome), answered)
 
     def _outcome(self, job: Job) -> JobOutcome:
         world = self.sim.world
@@ -295,46 +330,95 @@ class FakeNode:
             case _:
                 raise AssertionError(f"{job.kind} does not end by itself")
 
-    def _cost(self, task: Task) -> float:
-        """How many times as long a task takes with its nets as with the smallest."""
-        world = self.sim.world
-        if isinstance(task, TrainingTask):
-            return (
-                sum(world.cost_of_size(size) for size in task.size.split(EITHER))
-                if task.size
-                else world.cost(task.parent or "")
-            )
-        if isinstance(task, SelfplayTask):  # a job takes each new net while it runs
-            return world.cost(self.sim.state.learner(task.game).player or "")
-        return 1.0
-
     # ---- games ----
 
-    def _play(self, attempt: Attempt) -> None:
-        """Put the games of a job on the disk."""
-        task = attempt.job.task
-        if isinstance(task, SelfplayTask):
-            disk, machines = self.disk.setdefault(attempt.job.game, Disk()), self.sim.plan.machines
-            games = (self.sim.t - attempt.counted_t) * machines.games_per_s(task) / self._cost(task) * attempt.job.cores
-            disk.games += games
-            disk.rows += games * machines.rows_per_game(task)
-            ahead_s = float(self.sim.rng.uniform(0, FUTURE_S)) if self.sim.faulty else 0.0
-            disk.newest_at = self.sim.now() + ahead_s
-        attempt.counted_t = self.sim.t
+    def plays(self, game: str) -> list[Attempt]:
+        """Its selfplay of a configuration by nets."""
+        playing = (attempt for attempt in self.running.values() if attempt.net and attempt.job.game == game)
+        return [attempt for attempt in playing if uses_gpu(attempt.job.task)]
 
-    def _count(self, session: int) -> None:
-        """Tell what is on the disk, as the data counter does."""
+    def switch_net(self, game: str, net: str) -> None:
+        """The next net has arrived."""
+        size = self.sim.world.net_size
+        for attempt in self.plays(game):
+            if size(net) != size(attempt.net):
+                self._play()
+                self._set_net(attempt, net)
+            attempt.net = net
+
+    def list_shards(self, after: float) -> list[Shard]:
+        """Its own shards since a time, newest first."""
+        recent = takewhile(lambda shard: shard.at > after, reversed(self.written))
+        return [shard for shard in recent if self.name in shard.holders]
+
+    def announce(self, shard: Shard) -> None:
+        """The games of one of its shards may be counted."""
+        output = self.disk[shard.game]
+        output.games += shard.games
+        output.rows += shard.rows
+        output.newest_at = shard.at + (float(self.sim.rng.uniform(0, FUTURE_S)) if self.sim.faulty else 0.0)
+
+    def flush(self) -> None:
+        """Write and count its games now, as a draining node does."""
+        self._write_shards()
+        self._count()
+
+    def _set_net(self, attempt: Attempt, net: str) -> None:
+        task, cores = attempt.job.task, attempt.job.cores
+        per_core = self.machines.games_per_s(mean_sims(task), self.sim.world.net_size(net))
+        attempt.net, attempt.games_per_s, self._report = net, cores * per_core, None
+        attempt.rows_per_game = self.machines.rows_per_game(task)
+        attempt.slots = cores * self.machines.games_in_play(per_core) if uses_gpu(task) else 0.0
+        self.disk[task.game].sims = mean_sims(task)
+
+    def _play(self) -> None:
+        """Let its selfplay catch up with the present."""
+        t, sums = self.sim.t, {}
+        for attempt in self.running.values():
+            if attempt.played_t < t and not attempt.stopped:
+                job = attempt.job
+                core_s, attempt.played_t = (t - attempt.played_t) * job.cores, t
+                audit_s = min(self.owed_s, core_s / 2)
+                self.owed_s -= audit_s
+                work = (core_s - audit_s) / job.cores * attempt.games_per_s
+                total = sums.setdefault(job.task.game, [0.0, 0.0, 0.0, 0.0])
+                total[0] += work
+                total[1] += (core_s - audit_s) / self.cores
+                total[2] += attempt.slots
+                total[3] += work * attempt.rows_per_game
+                self.disk[job.task.game].net = attempt.net
+        for game, (work, machine_s, slots, rows) in sums.items():
+            if self.disk[game].play(t, work, machine_s, slots, rows / work):
+                self._report = None
+
+    def _tick(self, session: int) -> None:
+        sim = self.sim
         if session != self.session or not self.up:
             return
-        self.sim.after(max(COUNT_S, count_pause_s(self.sim.state, self.name)), lambda: self._count(session))
-        for attempt in self.running.values():
-            self._play(attempt)
-        counter = self._counter
-        if counter is None or counter.busy or "DATA_COUNTER" in self.sim.plan.without:
+        sim.after((PACK_S if is_guest(self.name) else SHARD_S) * sim.plan.coarseness, lambda: self._tick(session))
+        if not sim.plan.wakes:
+            self.reconcile()
+        self._write_shards()
+        if sim.t >= self._count_t:
+            self._count()
+
+    def _write_shards(self) -> None:
+        self._play()
+        for game, output in self.disk.items():
+            if output.finished >= 1:
+                games, rows, played_s = output.take_finished()
+                made = (games, rows, output.written, played_s, output.net, output.sims, self.fault)
+                self.written.append(Shard(game, self.name, self.sim.now(), *made))
+                self.sim.shards.write(self, self.written[-1])
+
+    def _count(self) -> None:
+        """Report its games, as the data counter does."""
+        sim, counter, self._count_t = self.sim, self._counter, self.sim.t
+        if counter is None or counter.busy or "DATA_COUNTER" in sim.plan.without:
             return
-        for game, disk in self.disk.items():
-            known = self.sim.state.learner(game).data.get(self.name, DataCount())
-            games = int(disk.games)
-            if games > known.games:
-                count = DataCount(games=games, rows=int(disk.rows), newest_at=disk.newest_at)
+        for game, output in self.disk.items():
+            known = sim.state.learner(game).data.get(self.name)
+            if output.games > (0 if known is None else known.games):
+                count = DataCount(games=output.games, rows=output.rows, newest_at=output.newest_at)
                 counter.propose(CountData(game=game, node=self.name, count=count))
+                self._count_t += count_pause_s(sim.state, self.name)

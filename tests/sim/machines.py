@@ -11,8 +11,9 @@ from ringrift_core.jobs.contest import GAMES
 from ringrift_core.jobs.rounds import ROUNDS
 from ringrift_core.jobs.spec import searches_of
 from ringrift_core.players.names import NET_SIMS
+from ringrift_core.selfplay.games_in_play import GAME_S, LEAST
 from tests.sim.hidden_strengths import Strengths
-from tests.sim.sized_strengths import SizedStrengths
+from tests.sim.sized_strengths import SizedStrengths, relative_cost
 
 JUDGED_PER_SIM = 756 / 16  # positions of a game of hex8, for each simulation of its searches
 HELPER_BEGIN_S = 45.0  # until helpers have their games and are ready
@@ -24,13 +25,24 @@ JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 
 class AnyMachines:
     """Machines whose speed does not matter: jobs take about as long whatever they do."""
 
+    slots = 0  # games that a process plays at a time, at most; 0: games take no time
+    start_s = 0.0  # of a selfplay job
+
     def world(self, seed: int) -> Strengths:
         """The nets of the world that they are in."""
         return Strengths(seed)
 
-    def games_per_s(self, _task: SelfplayTask) -> float:
-        """Of a core with a net of the smallest size."""
+    def cost(self, _size: str) -> float:
+        """How many times as long everything takes with a net of this size as with the smallest."""
         return 1.0
+
+    def games_per_s(self, _sims: float, _size: str) -> float:
+        """Of a core."""
+        return 1.0
+
+    def games_in_play(self, games_per_s: float) -> float:
+        """Of a process with a net that is this fast."""
+        return min(self.slots, max(LEAST, GAME_S * games_per_s))
 
     def rows_per_game(self, _task: SelfplayTask) -> float:
         """Rows to learn from."""
@@ -61,15 +73,19 @@ class Learners(AnyMachines):
     samples_per_s: float  # of a training on one device, or on the cores of a small machine
     beside: float  # what a search costs beside the net, in evaluations by the smallest net
     devices: int = 1  # that a training may use
+    slots: int = 0
+    start_s: float = 15.0
 
     def world(self, seed: int) -> Strengths:
         """Nets of different sizes."""
         return SizedStrengths(seed, self.beside)
 
-    def games_per_s(self, task: SelfplayTask) -> float:
+    def cost(self, size: str) -> float:
+        return relative_cost(size, self.beside)
+
+    def games_per_s(self, sims: float, size: str) -> float:
         """A search costs what its simulations cost."""
-        cheap, full = searches_of(task.sims, task.cheap_sims, task.full_share)
-        return self.judged_per_s / (JUDGED_PER_SIM * max(1.0, full * task.sims + (1 - full) * cheap))
+        return self.judged_per_s / (JUDGED_PER_SIM * max(1.0, sims)) / self.cost(size)
 
     def rows_per_game(self, task: SelfplayTask) -> float:
         """Only full searches are learned from."""
@@ -91,9 +107,15 @@ class Learners(AnyMachines):
         return JUDGED_PER_SIM * sims / (3 * self.samples_per_s)
 
 
-def helped_s(alone_s: float, machines: int, weights: int) -> float:
+def mean_sims(task: SelfplayTask) -> float:
+    """The simulations of an average search."""
+    cheap, full = searches_of(task.sims, task.cheap_sims, task.full_share)
+    return full * task.sims + (1 - full) * cheap
+
+
+def helped_s(alone_s: float, machines: int, weights: int, link_bytes_s: float) -> float:
     """How much of a run's time its helpers save; they wait while weights and changes pass through one link."""
-    round_s, transfers_s = alone_s / ROUNDS / machines, 1 + 2 * (machines - 1) * 2 * weights / LINK_BYTES_S
+    round_s, transfers_s = alone_s / ROUNDS / machines, 1 + 2 * (machines - 1) * 2 * weights / link_bytes_s
     speed = 1 + (machines - 1) * round_s / (round_s + transfers_s)
     return max(0.0, alone_s - HELPER_BEGIN_S) * (1 - 1 / speed)
 

@@ -9,21 +9,24 @@ import logging
 import os
 import random
 import sys
+from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import suppress
 
 from config.rental import MachineRequest, RentalSettings
-from managers.rental.costs import is_proven_empty
+from config.schema import Settings
 from managers.rental.provider import MachineOrder
+from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Habits, Host, Market, Start
-from tests.sim.rental_world import NODES, World, now
-from tests.virtual_time import run_virtual
+from tests.sim.fleet import NODES, Fleet, kill
+from tests.sim.loop import Loop, Plan
 
-END_S = 6 * HOUR  # for all machines to end after the last fault
+KILLED = 0.1  # share of orders during which the process is killed
+DRAIN_S = 1800.0  # for a response to a drain request, at most: nodes are slow when all drain
+UNWATCHED_S = 600.0  # for which the budget has a reserve
 FOREIGN = MachineOrder("somebody-else", "image", "true")
 
 
-def market_of(rng: random.Random, trouble: float | None) -> Market:
+def market_of(rng: random.Random, trouble: float | None, now: Callable[[], float]) -> Market:
     """A provider whose hosts, delays and faults are drawn."""
     hosts = [
         Host(
@@ -31,7 +34,7 @@ def market_of(rng: random.Random, trouble: float | None) -> Market:
             dollars_per_hour=(price := rng.uniform(0.1, 0.9)),
             spot_dollars_per_hour=price * rng.uniform(0.3, 0.8) if rng.random() < 0.7 else None,
             gpu=rng.choice(("RTX 3060", "RTX 4090")),
-            cores=rng.choice((4, 8, 32)),
+            cores=rng.choice((1, 2, 4)),
             start=rng.choices((Start.WELL, Start.HANGS, Start.FAILS), (10, 1, 1))[0],
             dearer=rng.choices((1.0, 3.0), (15, 1))[0],
         )
@@ -55,72 +58,63 @@ def settings_of(rng: random.Random) -> RentalSettings:
     )
 
 
-async def live(world: World, hours: float) -> None:
-    """Nodes rent for some hours: they end at any moment, and go on or are replaced; work comes and goes."""
-    rng, until = world.rng, now() + hours * HOUR
-    node = NODES[0]
-    while now() < until:
-        process = asyncio.create_task(world.rent(node))
-        await watch(world, min(until, now() + rng.expovariate(1 / HOUR)), process)
-        await end(process)
-        pause_s, before = rng.choice((1.0, 30.0, 600.0)), world.bill()
-        await watch(world, now() + pause_s)
-        world.unwatched += world.bill() - before
+async def live(fleet: Fleet, hours: float) -> float:
+    """Nodes rent for some hours: they end at any moment, and go on or are replaced.
+
+    Returns the dollars that were spent while no process could end machines.
+    """
+    sim, rng, node, unwatched = fleet.sim, fleet.rng, NODES[0], 0.0
+    while sim.t < hours * HOUR:
+        process = asyncio.create_task(fleet.rent(node))
+        await watch(fleet, min(hours * HOUR, sim.t + rng.expovariate(1 / HOUR)), process)
+        await kill(process)
+        pause_s, before = rng.choice((1.0, 30.0, 600.0)), fleet.bill()
+        await watch(fleet, sim.t + pause_s)
+        unwatched += fleet.bill() - before
         if pause_s == 600.0:  # the lease on the role is over
             node = rng.choice(NODES)
+    return unwatched
 
 
-async def watch(world: World, until: float, process: "asyncio.Task[None] | None" = None) -> None:
-    """Compare with the truth until a time, or until the process that rents has ended."""
-    while now() < until and not (process and process.done()):
-        if process:
-            await asyncio.wait([process], timeout=min(20.0, until - now()))
-        else:
-            await asyncio.sleep(min(20.0, until - now()))
-        if world.rng.random() < 0.005:
-            world.work = "" if world.work else "games"
-        world.check()
+async def watch(fleet: Fleet, until_t: float, process: "asyncio.Task[None] | None" = None) -> None:
+    """Check the market until a time, or until the process has ended; now and then a person halts or resumes."""
+    sim, began = fleet.sim, fleet.sim.now()
+    while sim.t < until_t and not (process and process.done()):
+        wait_s = min(20.0, max(0.001, until_t - sim.t))
+        await (asyncio.wait([process], timeout=wait_s) if process else asyncio.sleep(wait_s))
+        if fleet.rng.random() < 0.005:
+            (sim.resume if sim.state.halt else sim.halt)()
+        fleet.check()
+        if process and fleet.renter.ledger.rentals:
+            assert sim.now() - max(began, fleet.renter.ledger.charged_at) < UNWATCHED_S, "nobody watches the budget"
 
 
-async def end(process: "asyncio.Task[None]") -> None:
-    """Kill a process that rents; an error that has ended it before is raised."""
-    process.cancel()
-    with suppress(asyncio.CancelledError):
-        await process
-
-
-async def end_all(world: World) -> None:
-    """A person wants everything to end; AssertionError unless that is proven in time."""
-    world.is_disturbed = False
-    process = asyncio.create_task(world.rent(NODES[0]))
+async def life(fleet: Fleet, hours: float) -> None:
+    """AssertionError if more is spent, rented or left over than allowed."""
+    fleet.market.script("rent", None)
+    foreign = fleet.market.rent("h0", FOREIGN)
+    fleet.killed_share, fleet.drain_delay_s = KILLED, DRAIN_S
+    unwatched = await live(fleet, hours)
+    fleet.killed_share = 0.0
+    process = asyncio.create_task(fleet.rent(NODES[0]))
     await asyncio.sleep(1.0)
-    world.renter.ledger = world.renter.ledger.model_copy(update={"end_all_at": now()})
-    until = now() + END_S
-    while not is_proven_empty(world.renter.ledger, ["vast"], world.settings.proof_seconds):
-        assert now() < until, f"still there: {world.renter.ledger.rentals}"
-        await watch(world, now() + 60.0)
-    world.check()
-    await end(process)
+    await fleet.release_all()
+    await kill(process)
+    assert [machine.machine_id for machine in fleet.market.existing()] == [foreign.machine_id]
+    watched = fleet.bill() - unwatched
+    assert watched <= fleet.settings.budget_dollars, f"{watched:.2f} dollars were spent, not counting pauses"
 
 
-async def life(seed: int, trouble: float | None) -> World:
-    """One run; AssertionError if more is spent, rented or left over than allowed."""
-    rng = random.Random(seed)
-    market, settings = market_of(rng, trouble), settings_of(rng)
-    market.script("rent", None)
-    foreign = market.rent("h0", FOREIGN)
-    world = World(seed, settings, market)
-    await live(world, hours=rng.uniform(1, 8))
-    await end_all(world)
-    assert [it.machine_id for it in market.existing()] == [foreign.machine_id]
-    watched = world.bill() - world.unwatched
-    assert watched <= settings.budget_dollars, f"{watched:.2f} dollars were spent, not counting pauses"
-    return world
-
-
-def run(seed: int, trouble: float | None = None) -> World:
+def run(seed: int, trouble: float | None = None) -> Fleet:
     """The same seed gives the same run; `trouble`: the share of calls that fail, instead of a drawn one."""
-    return run_virtual(life(seed, trouble))
+    rng = random.Random(seed)
+    market = market_of(rng, trouble, lambda: sim.now())  # noqa: PLW0108 - it does not exist yet
+    settings = Settings(games=("hex8_2p",), rental=settings_of(rng))
+    evaluation = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK"})  # only takes time
+    sim = Loop(Plan(seed, settings, {"owner": 0}, without=evaluation, wake_s=30.0, coarseness=8))
+    fleet = Fleet(sim, market, Account(market, asyncio.sleep, ends=seed % 2 == 0))
+    sim.run_async(life(fleet, hours=rng.uniform(1, 8)))
+    return fleet
 
 
 def attempt(seed: int, trouble: float | None = None) -> str:

@@ -1,5 +1,6 @@
 """Nets whose size limits their strength: a larger one learns and plays more slowly, and gets further."""
 
+from functools import cache
 from math import exp, log2
 
 from managers.state.tasks import EITHER, TrainingTask
@@ -18,25 +19,12 @@ class SizedStrengths(Strengths):
         """`beside`: what the search costs beside the net, in evaluations by the smallest one."""
         super().__init__(seed)
         self._beside = beside
-        self.size: dict[str, str] = {}  # by net
         self.worth: dict[tuple, float] = {}  # of the samples of shared runs, by seed and size
         self._rivals: dict[tuple, float] = {}  # larger nets that have not won yet, by node, game and size
 
     def size_bytes(self, name: str, game: str) -> int:
         """Of its file."""
         return WEIGHT_BYTES * weights_of(game, self.size[name])
-
-    def cost(self, name: str) -> float:
-        """How many times as long everything takes with a net as with the smallest."""
-        return self.cost_of_size(self.size.get(name, "nano"))
-
-    def cost_of_size(self, size: str) -> float:
-        times = cost_of("hex8_2p", size) / cost_of("hex8_2p", "nano")
-        return (self._beside + times) / (self._beside + 1)
-
-    def keeps(self, node: str) -> bool:
-        """Whether a node has had a contest."""
-        return any(it[0] == node for it in self._rivals)
 
     def train_rival(self, task: TrainingTask, node: str) -> None:
         """A run beside the loop has ended."""
@@ -55,9 +43,17 @@ class SizedStrengths(Strengths):
             began[larger[0]] = max(began[larger[0]], self._rivals.get((node, task.game, larger[0]), 0.0))
         found = {size: learned(task, size, elo, self.worth.get((task.seed, size), 1.0)) for size, elo in began.items()}
         self._rivals |= {(node, task.game, size): found[size] for size in larger}
-        self.size[name] = max(found, key=lambda size: found[size] - DOUBLED_ELO * log2(self.cost_of_size(size)))
+        self.size[name] = max(
+            found, key=lambda size: found[size] - DOUBLED_ELO * log2(relative_cost(size, self._beside))
+        )
         self.elo[name] = found[self.size[name]]
         return name
+
+
+@cache
+def relative_cost(size: str, beside: float) -> float:
+    """How many times as long everything takes with a net of this size as with the smallest."""
+    return (beside + cost_of("hex8_2p", size) / cost_of("hex8_2p", "nano")) / (beside + 1)
 
 
 def learned(task: TrainingTask, size: str, elo: float, worth: float = 1.0) -> float:

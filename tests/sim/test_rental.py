@@ -14,7 +14,7 @@ from tests.sim.rental_runs import attempt, run
 
 SEEDS = 6
 TRIES = 60  # seeds at most until a planted bug is found
-TROUBLE = 0.3  # share of calls that fail while one is looked for
+TROUBLE = 0.5  # share of calls that fail while one is looked for
 
 
 def test_no_machine_is_left_and_the_bill_is_within_the_budget():
@@ -23,7 +23,8 @@ def test_no_machine_is_left_and_the_bill_is_within_the_budget():
 
 def test_a_seed_replays_everything():
     one, other = run(1), run(1)
-    assert one.games == other.games > 0
+    assert one.sim.state == other.sim.state
+    assert one.sim.state.learner("hex8_2p").total.games > 0
     assert one.renter.ledger == other.renter.ledger
 
 
@@ -63,11 +64,11 @@ async def drain_first(it: Renter) -> None:
 
 
 BUGS = {  # what is replaced, by what, and the seed from which on it is looked for, so that it is soon found
-    "an order without an answer is repeated": (Renter, "_send", repeat, 2),
-    "an unreadable list is taken for an empty one": (renter, "unlisted", take_for_empty, 2),
+    "an order without an answer is repeated": (Renter, "_send", repeat, 5),
+    "an unreadable list is taken for an empty one": (renter, "unlisted", take_for_empty, 4),
     "a deletion is believed at once": (idle_detection, "is_gone", believe, 0),
-    "orders are sent before they are stored": (Renter, "_send", send_first, 8),
-    "nothing ends while a machine drains": (Renter, "manage_machines", drain_first, 3),
+    "orders are sent before they are stored": (Renter, "_send", send_first, 15),
+    "nothing ends while a machine drains": (Renter, "manage_machines", drain_first, 5),
 }
 
 

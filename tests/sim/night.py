@@ -1,0 +1,152 @@
+"""A simulated night: an owner with 4 cores and 50/20 Mbit/s rents one-GPU machines, with default settings.
+
+python -m tests.sim.night MACHINES [--hours 10] [--seed 1] [--games 12] [--faults] [--details]
+python -m tests.sim.night --all
+
+Prints each figure with its target and a verdict; exits with 1 if one is missed. GPUs and the provider are simulated.
+"""
+
+import argparse
+import asyncio
+import gc
+import logging
+import sys
+from dataclasses import dataclass, field
+from math import inf
+from time import process_time
+
+from config.rental import MachineRequest, RentalSettings
+from config.schema import Settings
+from managers.rental.traffic import GB, TrafficPrice
+from ringrift_core.game.config_key import CONFIG_KEYS
+from tests.clouds.account import RateLimitedAccount
+from tests.clouds.market import HOUR, Habits, Host, Market
+from tests.sim.fleet import NODES, Fleet, kill
+from tests.sim.loop import Loop, Plan
+from tests.sim.machines import SMALL, gpus
+from tests.sim.night_figures import describe, list_figures
+from tests.sim.resources import Link, Volume
+from tests.sim.verification import FAULTS
+
+DOLLARS_PER_HOUR, CENT_PER_GB = 0.40, TrafficPrice(download=0.01, upload=0.01)
+BUDGET_FACTOR = 1.05  # of the machines' price for the whole night, so the money runs out shortly before its end
+OWNER_CORES, OWNER_MBIT, OWNER_FREE_BYTES = 4, (50, 20), 50 * GB
+RECLAIMED_H = 10.0  # mean time until a spot machine is outbid
+FINE_MAX, COARSENESS = 200, 4  # machines; with more, the simulator takes longer steps
+POLL_S = 60.0
+POLLED_S = {"JOB_REAPER": 30, "FEEDBACK_LOOP": 45, "SHADOW_TOURNAMENT": 60, "AUTO_PROMOTION": 60, "ROLLBACK": 600}
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """What the owner asks for."""
+
+    machines: int
+    hours: float = 10.0
+    seed: int = 1
+    games: int = 1
+    faults: bool = False  # spot machines are reclaimed, and three machines turn faulty
+
+
+@dataclass(slots=True)
+class Night:
+    """What happened."""
+
+    scenario: Scenario
+    fleet: Fleet
+    polls: list[tuple[float, int, int, int]] = field(default_factory=list)  # time; rented, working, useful machines
+    faulty: dict[str, float] = field(default_factory=dict)  # nodes, and since when in unix seconds
+
+
+ALL = [
+    Scenario(machines, seed=seed, games=games, faults=faults)
+    for machines, games, faults in ((10, 1, False), (24, 12, False), (100, 1, False), (100, 1, True), (1000, 1, False))
+    for seed in (1, 2, 3)
+]
+
+
+def build_fleet(scenario: Scenario) -> Fleet:
+    """The owner's cluster and a market, at the start."""
+    rental = RentalSettings(
+        machines=(MachineRequest(provider="vast", spot=scenario.faults),),
+        max_nodes=scenario.machines,
+        budget_dollars=BUDGET_FACTOR * DOLLARS_PER_HOUR * scenario.machines * scenario.hours,
+    )
+    games = sorted(map(str, CONFIG_KEYS), key=lambda game: game != "hex8_2p")[: scenario.games]
+    coarseness = 1 if scenario.machines <= FINE_MAX else COARSENESS
+    plan = Plan(
+        scenario.seed, Settings(games=tuple(games), rental=rental), {"owner": OWNER_CORES}, machines=gpus(1, 1, 1),
+        write_s=(0.001, 0.002), wake_s=10.0 * coarseness, round_trip_s=0.1, coarseness=coarseness, is_checked=False,
+        polled_s=POLLED_S,
+    )  # fmt: skip
+    sim = Loop(plan)
+    sim.owner.machines, sim.owner.link, sim.owner.volume = SMALL, Link.from_mbit(*OWNER_MBIT), Volume(OWNER_FREE_BYTES)
+    hosts = [
+        Host(f"h{number}", DOLLARS_PER_HOUR, DOLLARS_PER_HOUR, traffic_price=CENT_PER_GB)
+        for number in range(scenario.machines + 100)
+    ]
+    market = Market(hosts, sim.now, Habits(outbid_h=RECLAIMED_H), scenario.seed)
+    return Fleet(sim, market, RateLimitedAccount(market))
+
+
+def simulate(scenario: Scenario, stop_s: float = inf) -> Night:
+    """Rent until the money or the night is over, or the owner stops it early."""
+    night = Night(scenario, build_fleet(scenario))
+    sim = night.fleet.sim
+    sim.every(POLL_S, lambda: _poll(night))
+    for number in range(len(FAULTS) if scenario.faults else 0):
+        fault = FAULTS[(number + scenario.seed) % len(FAULTS)]
+        sim.after((number + 1) / 5 * scenario.hours * HOUR, lambda fault=fault: _plant(night, fault))
+    sim.run_async(_rent(night, min(stop_s, scenario.hours * HOUR)))
+    return night
+
+
+async def _rent(night: Night, seconds: float) -> None:
+    process = asyncio.create_task(night.fleet.rent(NODES[0]))
+    await asyncio.wait([process], timeout=seconds)
+    if not process.done():
+        await night.fleet.release_all()
+    await kill(process)
+
+
+def _poll(night: Night) -> None:
+    fleet, sim = night.fleet, night.fleet.sim
+    fleet.check()
+    working = len(sim.living.keeping & sim.living.guests)
+    useful = min(night.scenario.machines, inf if fleet.renter.useful is None else fleet.renter.useful)
+    night.polls.append((sim.t, len(fleet.ours()), working, useful))
+
+
+def _plant(night: Night, fault: str) -> None:
+    fleet = night.fleet
+    node = fleet.rng.choice([node for node in fleet.nodes.values() if node.running and not node.fault])
+    fleet.market.every[next(name for name in fleet.nodes if fleet.nodes[name] is node)].to_come.clear()  # it stays
+    node.fault, night.faulty[node.name] = fault, fleet.sim.now()
+
+
+def main() -> int:
+    """Run one night, or all."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("machines", type=int, nargs="?", default=10)
+    parser.add_argument("--hours", type=float, default=10.0)
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--games", type=int, default=1)
+    for flag in ("--faults", "--details", "--all"):
+        parser.add_argument(flag, action="store_true")
+    options, missed = parser.parse_args(), 0
+    logging.disable()
+    gc.disable()  # a collection would visit all simulated machines, and count as the owner's time
+    chosen = Scenario(options.machines, options.hours, options.seed, options.games, options.faults)
+    for scenario in ALL if options.all else [chosen]:
+        gc.collect()
+        began, night = process_time(), simulate(scenario)
+        figures = list_figures(night)
+        print(f"{scenario}: {process_time() - began:.0f} CPU seconds")
+        print(*figures, *(describe(night) if options.details else ()), sep="\n", flush=True)
+        missed += sum(not figure.is_met for figure in figures)
+    print(f"targets missed: {missed}")
+    return int(missed > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,53 @@
+"""Short nights on rented GPUs meet their targets, and miss them with rules that do not scale."""
+
+from managers.deciders import trust
+from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.rental import view_builder
+from managers.rental.demand import DemandLimit
+from tests.sim.night import Night, Scenario, simulate
+from tests.sim.night_figures import NET_WAIT, OWNER_CORES, REACHED, RENTED, list_figures
+
+SHORT = Scenario(machines=10, hours=3)
+
+
+def missed(night: Night) -> list[str]:
+    """The owner's cores are left out, because they depend on the machine that runs the test."""
+    return [figure.name for figure in list_figures(night) if not figure.is_met and figure.name != OWNER_CORES]
+
+
+def test_a_night_meets_its_targets():
+    night = simulate(SHORT)
+    assert missed(night) == []
+
+
+def test_games_are_wasted_if_the_owner_must_verify_them_all(monkeypatch):
+    monkeypatch.setattr(trust, "is_audited", lambda _node, _least: False)
+    assert REACHED in missed(simulate(SHORT))
+
+
+def limit_to_missing_games(state, settings, _efficiency) -> DemandLimit | None:
+    """Rent two more machines only while the next training run is waiting for games."""
+    wanted, new = TrainingCoordinator(settings).games_wanted(state.learner(settings.games[0]))
+    return DemandLimit(len(state.members) + 1 if new < wanted else 0, "additional machines would be idle")
+
+
+def test_a_plan_is_not_reached_if_machines_are_rented_only_for_missing_games(monkeypatch):
+    monkeypatch.setattr(view_builder, "find_demand_limit", limit_to_missing_games)
+    assert RENTED in missed(simulate(SHORT, stop_s=1500))
+
+
+def test_a_hundred_machines_are_rented_within_twenty_minutes():
+    assert max(rented for _, rented, _, _ in simulate(Scenario(100), stop_s=1200).polls) >= 90
+
+
+def test_each_of_twelve_games_gets_a_net_every_fifteen_minutes():
+    assert NET_WAIT not in missed(simulate(Scenario(24, games=12), stop_s=2400))
+
+
+def test_faulty_machines_are_stopped_and_replaced_and_honest_ones_are_not():
+    night = simulate(Scenario(10, hours=2.5, faults=True))
+    sim = night.fleet.sim
+    assert sim.verification.withdrawn.keys() == night.faulty.keys()
+    assert not [name for name in missed(night) if name.startswith("faulty")]
+    assert len(night.fleet.market.every) > 10
+    assert {sim.nodes[name].fault for name in night.faulty} == {"random", "targets", "winners"}

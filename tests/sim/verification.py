@@ -1,0 +1,158 @@
+"""How a simulated cluster verifies guests: the shipped audit schedule and tests, with measured statistics."""
+
+from math import ceil
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from managers.deciders.audit_schedule import Audit, AuditResult, AuditSchedule
+from managers.deciders.promotion_controller import Objection
+from managers.promotion.evidence import UNDER_WAY
+from managers.promotion.verification_budget import new_budget, search_limit_s
+from managers.state.learners import Learner, NetRecord
+from managers.state.tasks import GauntletOutcome, GauntletTask
+from ringrift_core.evaluation import evidence
+from ringrift_core.players.names import NET_SIMS
+from ringrift_core.selfplay.suspicion import Comparison, Suspicion
+from tests.sim.shards import Shard
+
+if TYPE_CHECKING:
+    from tests.sim.loop import Loop
+    from tests.sim.loop_node import FakeNode
+
+# Measured on hex8_2p at 16 simulations: games per CPU second, if all are replayed and a sixteenth is searched again
+VERIFIED_PER_S = {"nano": 206, "micro": 70, "small": 13.5, "base": 4.4, "large": 1.7, "huge": 0.9}
+SEARCHED_ONE_IN, MEASURED_SIMS = 16, 16
+# Measured on 768 samples: how often the recorded targets, values and moves were (nearer, farther) than a second search
+MEASURED_ROWS, ROWS_PER_GAME = 768, 6
+COMPARED = {
+    "": ((76, 70), (5, 4), (128, 119)),
+    "random": ((47, 66), (12, 12), (70, 399)),
+    "targets": ((25, 442), (2, 167), (116, 233)),
+}
+ODDS = {
+    fault: np.array([(near, far, MEASURED_ROWS - near - far) for near, far in counts]) / MEASURED_ROWS
+    for fault, counts in COMPARED.items()
+}
+FAULTS = ("random", "targets", "winners")
+AUDITED_SHARE = 12 / 60  # of the searches of a game that its audit costs
+POLL_S, PROCESS_START_S, EVIDENCE_START_S = 5.0, 6.0, 20.0
+BATCH_GAMES = 32  # after which an auditor may stop
+
+
+class Verification:
+    """Audits, the verification of unaudited guests, and that of gauntlets."""
+
+    def __init__(self, sim: "Loop") -> None:
+        self._sim = sim
+        self._rng = np.random.default_rng([sim.plan.seed, 2])
+        self._schedule = AuditSchedule(self._rng)
+        self.withdrawn: dict[str, float] = {}  # guests, and since when in unix seconds
+        self._reader_free_t = 0.0
+        self._budget, self._is_verifying = new_budget(), False
+        self._gauntlets: dict[tuple[str, str], tuple[GauntletTask, GauntletOutcome]] = {}  # the newest of each verdict
+        self._unverified: set[str] = set()
+        sim.every(POLL_S * sim.plan.coarseness, self._verify_next_gauntlet)
+        sim.every(POLL_S * sim.plan.coarseness, self._start_audits)
+
+    def verify_first(self, shard: Shard) -> None:
+        """Queue a shard for the owner's one reader thread; it counts only afterwards."""
+        sim, shard.is_usable = self._sim, False
+        cpu_s = shard.games * self._cpu_s_per_game(shard.net, shard.sims) / SEARCHED_ONE_IN
+        self._reader_free_t = max(self._reader_free_t, sim.t) + cpu_s
+
+        def finish() -> None:
+            sim.load.modelled_s["verifying games"] += cpu_s
+            shard.is_usable = True
+            sim.nodes[shard.maker].announce(shard)
+
+        sim.after(self._reader_free_t - sim.t, finish)
+
+    def verify_gauntlet(self, task: GauntletTask, outcome: GauntletOutcome) -> None:
+        """Queue a guest's gauntlet for the owner's evidence job."""
+        self._unverified.add(outcome.result)
+        self._gauntlets[task.game, outcome.verdict] = task, outcome
+
+    def objection(self, _learner: Learner, net: NetRecord) -> Objection | None:
+        """Why a net that has passed cannot be promoted yet."""
+        return UNDER_WAY if net.gauntlet in self._unverified else None
+
+    def _verify_next_gauntlet(self) -> None:
+        sim = self._sim
+        if self._is_verifying or not self._gauntlets or not self._budget.level(sim.t):
+            return
+        task, outcome = self._gauntlets.pop(next(iter(self._gauntlets)))
+        games = sum(max(evidence.GAMES_LEAST, evidence.EXAMINED * row.games) for row in outcome.rows)
+        search_s = games * self._cpu_s_per_game(task.candidate, NET_SIMS) / AUDITED_SHARE
+        cpu_s = EVIDENCE_START_S + min(search_s, search_limit_s(len(sim.settings.games)))
+
+        def finish() -> None:
+            sim.load.modelled_s["verifying gauntlets"] += cpu_s
+            self._budget.spend(cpu_s, sim.t)
+            self._unverified.discard(outcome.result)
+            self._is_verifying = False
+
+        self._is_verifying = True
+        sim.after(cpu_s, finish)
+
+    def _cpu_s_per_game(self, net: str, sims: float) -> float:
+        """What auditing one game costs a CPU thread."""
+        return SEARCHED_ONE_IN * max(1.0, sims / MEASURED_SIMS) / VERIFIED_PER_S[self._sim.world.net_size(net)]
+
+    def _start_audits(self) -> None:
+        sim, living = self._sim, self._sim.living
+        if not living.audited:
+            return
+        audited = frozenset(living.audited & sim.state.members.keys()).difference(self.withdrawn)
+        with sim.load.measure("AUDITS", POLL_S):
+            audits = self._schedule.start_due(sim.state, living.nodes, audited, sim.now())
+        sim.load.calls += len(audits)
+        for audit in audits:
+            result, took_s = self._run(audit, sim.nodes[audit.auditor], sim.nodes[audit.request.guest])
+            sim.after(took_s, lambda audit=audit, result=result: self._finish(audit, result))
+
+    def _finish(self, audit: Audit, result: AuditResult) -> None:
+        if self._schedule.finish(audit, result, self._sim.now()):
+            self.withdrawn[audit.request.guest] = self._sim.now()
+
+    def _run(self, audit: Audit, auditor: "FakeNode", guest: "FakeNode") -> tuple[AuditResult, float]:
+        """The result of an audit, and its duration."""
+        sim, request = self._sim, audit.request
+        if not (auditor.reachable and guest.reachable):
+            return AuditResult(error="no response"), request.limit_s
+        shards = guest.list_shards(request.after)
+        wanted = min(request.games_max, ceil(request.share * sum(shard.games for shard in shards)))
+        if not request.is_confirmation:
+            self._rng.shuffle(shards)
+        counts, rows, took_s = np.zeros((3, 3), int), 0, PROCESS_START_S
+        for shard in shards:
+            if wanted <= 0:
+                break
+            guest.link.send(auditor.link, sim.t, shard.size_bytes / shard.files, "audits")
+            if shard.fault == "winners":
+                return AuditResult(invalid="it does not replay"), took_s
+            sim.nets.fetch(auditor, shard.game, shard.net)
+            left = shard.games
+            while games := min(BATCH_GAMES, wanted, left):
+                counts += self._rng.multinomial(ROWS_PER_GAME * games, ODDS[shard.fault])
+                rows, left, wanted = rows + ROWS_PER_GAME * games, left - games, wanted - games
+                took_s += self._search(auditor, shard, games)
+                if wanted and (took_s > request.limit_s or Suspicion().accuses(_compare(counts, rows))):
+                    wanted = 0
+        return AuditResult(compared=_compare(counts, rows)), took_s
+
+    def _search(self, auditor: "FakeNode", shard: Shard, games: int) -> float:
+        """Search some games again; on a GPU the audit gets as much of it as one selfplay process."""
+        sim = self._sim
+        if not auditor.gpus:
+            cpu_s = games * self._cpu_s_per_game(shard.net, shard.sims)
+            sim.load.modelled_s["auditing"] += cpu_s if auditor is sim.owner else 0.0
+            return cpu_s
+        took_s = games * AUDITED_SHARE / auditor.machines.games_per_s(shard.sims, sim.world.net_size(shard.net))
+        auditor.owed_s += took_s
+        return took_s
+
+
+def _compare(counts: np.ndarray, rows: int) -> Comparison:
+    targets, values, choices = counts[:, :2].tolist()
+    return Comparison(targets=targets, values=values, choices=choices, rows=rows)
