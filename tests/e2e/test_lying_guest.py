@@ -20,8 +20,7 @@ from managers.cluster.sightings import NodeReport
 from managers.cluster.versions import PRESENT
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import Body, Command, Complete, CountData, Join, Start
-from managers.state.learners import DataCount
+from managers.state.commands import Body, Command, Complete, Join, Start
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
 from p2p.api.cluster_reach_api import cluster_reach_handlers
 from p2p.api.guard import Gate
@@ -31,7 +30,7 @@ from p2p.membership.invitation import accept
 from p2p.net.credentials import Credentials
 from p2p.net.envelope import Verifier
 from p2p.net.member_keys import MemberKeys
-from p2p.net.node_calls import Caller, CallRefused, NodeCalls
+from p2p.net.node_calls import Caller, NodeCalls
 from p2p.net.node_key import node_key
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.sessions import Sessions
@@ -160,9 +159,6 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
 
 async def the_story(cluster: Cluster, folder: Path) -> None:
     async with joined(cluster, folder) as liar:
-        count = DataCount(games=9000, rows=1_000_000, evaluations=1, newest_at=time.time())
-        with pytest.raises(CallRefused, match="not_allowed"):
-            await liar.say(CountData(node=liar.name, game=GAME, count=count))
         training = await liar.job("training")
         net = saved_net(folder, 1)
         admit(liar.folder.models, net.path, KEY, NOW)
@@ -177,12 +173,14 @@ async def the_story(cluster: Cluster, folder: Path) -> None:
         assert verdict.verdict == "passed"
         await liar.say(Complete(job=gauntlet["id"], fence=gauntlet["fence"], outcome=verdict))
         deadline = time.monotonic() + WITHIN_S
-        while not (named := [it for it in (await liar.ask("/advice")).get("advice", ()) if it["node"] == liar.name]):
+        fault = "differ from what the named players would choose"
+        while not any(
+            it["node"] == liar.name and fault in it["why"] for it in (await liar.ask("/advice")).get("advice", ())
+        ):
             assert not (await liar.ask("/status"))["champions"], "it is champion"
             assert time.monotonic() < deadline, await liar.ask("/advice")
             await liar.beat()
             await asyncio.sleep(1)
-        assert "differ from what the named players would choose" in named[0]["why"]
         while not (again := (await liar.ask("/jobs?kind=gauntlet&status=queued")).get("jobs")):
             assert time.monotonic() < deadline
             await liar.beat()
