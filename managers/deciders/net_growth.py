@@ -7,10 +7,11 @@ larger net that has lost is trained beside the loop until the next one.
 """
 
 from dataclasses import dataclass
+from math import ceil
 
 from config.schema import Settings
 from config.sections import NET_SIZES
-from managers.deciders.training_machines import machines_max
+from managers.deciders.training_machines import concurrent_runs, machines_max
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
@@ -41,7 +42,8 @@ def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings
     is_due = _has_stalled(learner, net) or (_has_doubled(learner, net) and machines_max(state, settings) > 1)
     if not larger or not is_due:
         return None
-    return f"{present}{EITHER}{larger[0]}" if net.at > _rest_until(state, game, len(settings.games)) else None
+    taking_turns = ceil(len(settings.games) / concurrent_runs(state, settings))
+    return f"{present}{EITHER}{larger[0]}" if net.at > _rest_until(state, game, taking_turns) else None
 
 
 def rival_beside(state: ClusterState, game: str, settings: Settings) -> Rival | None:

@@ -13,12 +13,14 @@ from managers.cluster.backlogs import TRAINED_S
 from managers.cluster.gpu_efficiency import START_S, GpuEfficiency
 from managers.cluster.gpu_time import Waste
 from managers.deciders.decision import failure_streak
+from managers.deciders.learning_pace import LearningPace
 from managers.deciders.trust import Origin, Trust, origin_of
 from managers.jobs.data_counter import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.members import Member, is_guest, nodes_in
 
 BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as long as making the first net
+SIMS_USEFUL = 512  # beyond this depth a game on a GPU takes hours, so much of the work is never finished
 PROBES = 2  # machines that may be rented despite a problem, because other machines may not have it
 SHARED_BOTTLENECKS = {  # waste that another machine would add to; other causes end when a machine is replaced
     Waste.IDLE: "rented machines are waiting for jobs",
@@ -41,7 +43,8 @@ def find_demand_limit(state: ClusterState, settings: Settings, efficiency: GpuEf
     """The limit on useful machines; None if any number is useful. Only the leader has an `efficiency`."""
     members = nodes_in(state.members).values()
     rented = [member for member in members if origin_of(member.node) is Origin.RENTED and not member.draining]
-    return min((*_loop_limits(state, settings), *_output_limits(state, rented, efficiency)), default=None)
+    limits = (*_loop_limits(state, settings), *_output_limits(state, rented, efficiency))
+    return min((*limits, *_depth_limits(state, settings, len(rented))), default=None)
 
 
 def counted_games(state: ClusterState, node: str) -> int:
@@ -65,6 +68,15 @@ def _loop_limits(state: ClusterState, settings: Settings) -> Iterator[DemandLimi
     problems = [_find_problem(state, settings, game) for game in settings.games]
     if problems and all(problems):
         yield DemandLimit(PROBES, problems[0])
+
+
+def _depth_limits(state: ClusterState, settings: Settings, rented: int) -> Iterator[DemandLimit]:
+    if settings.selfplay.sims != "auto" or not settings.games:
+        return
+    pace = LearningPace(settings)
+    if all(pace.sims(state, game) >= SIMS_USEFUL for game in settings.games):
+        reason = f"training has all the games it can use, even at {SIMS_USEFUL} simulations per move"
+        yield DemandLimit(max(BOOTSTRAP_MAX, rented), reason)
 
 
 def _find_problem(state: ClusterState, settings: Settings, game: str) -> str:

@@ -1,6 +1,6 @@
 """A simulated night: an owner with 4 cores and 50/20 Mbit/s rents one-GPU machines, with default settings.
 
-python -m tests.sim.night MACHINES [--hours 10] [--seed 1] [--games 12] [--faults] [--details]
+python -m tests.sim.night MACHINES [--hours 10] [--seed 1] [--games 12] [--size huge] [--faults] [--details]
 python -m tests.sim.night --all
 
 Prints each figure with its target and a verdict; exits with 1 if one is missed. GPUs and the provider are simulated.
@@ -17,6 +17,7 @@ from time import process_time
 
 from config.rental import MachineRequest, RentalSettings
 from config.schema import Settings
+from config.sections import TrainingSettings
 from managers.rental.traffic import GB, TrafficPrice
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.clouds.account import RateLimitedAccount
@@ -46,6 +47,7 @@ class Scenario:
     seed: int = 1
     games: int = 1
     faults: bool = False  # spot machines are reclaimed, and three machines turn faulty
+    size: str = "auto"  # of the nets
 
 
 @dataclass(slots=True)
@@ -75,7 +77,7 @@ def build_fleet(scenario: Scenario) -> Fleet:
     games = sorted(map(str, CONFIG_KEYS), key=lambda game: game != "hex8_2p")[: scenario.games]
     coarseness = 1 if scenario.machines <= FINE_MAX else COARSENESS
     plan = Plan(
-        scenario.seed, Settings(games=tuple(games), rental=rental), {"owner": OWNER_CORES}, machines=gpus(1, 1, 1),
+        scenario.seed, Settings(games=tuple(games), rental=rental, training=TrainingSettings(size=scenario.size)), {"owner": OWNER_CORES}, machines=gpus(1, 1, 1),
         write_s=(0.001, 0.002), wake_s=10.0 * coarseness, round_trip_s=0.1, coarseness=coarseness, is_checked=False,
         polled_s=POLLED_S,
     )  # fmt: skip
@@ -131,12 +133,13 @@ def main() -> int:
     parser.add_argument("--hours", type=float, default=10.0)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--games", type=int, default=1)
+    parser.add_argument("--size", default="auto")
     for flag in ("--faults", "--details", "--all"):
         parser.add_argument(flag, action="store_true")
     options, missed = parser.parse_args(), 0
     logging.disable()
     gc.disable()  # a collection would visit all simulated machines, and count as the owner's time
-    chosen = Scenario(options.machines, options.hours, options.seed, options.games, options.faults)
+    chosen = Scenario(options.machines, options.hours, options.seed, options.games, options.faults, options.size)
     for scenario in ALL if options.all else [chosen]:
         gc.collect()
         began, night = process_time(), simulate(scenario)

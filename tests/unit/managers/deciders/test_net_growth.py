@@ -48,10 +48,12 @@ def test_two_sizes_compete_when_many_samples_have_made_no_champion(size, waits, 
     assert size_of_next(nets, nets[:1]) == wanted
 
 
-@pytest.mark.parametrize(("games", "rest_s"), [((GAME,), 600), ((GAME, OTHER_GAME), 1500)])
-def test_contests_take_a_third_of_the_time_at_most(games, rest_s):
+@pytest.mark.parametrize(
+    ("games", "gpus", "rest_s"), [((GAME,), 0, 600), ((GAME, OTHER_GAME), 0, 1500), ((GAME, OTHER_GAME), 4, 600)]
+)
+def test_contests_take_a_third_of_the_time_at_most(games, gpus, rest_s):
     cluster = Commanded("a")
-    cluster.join()
+    cluster.join(gpus=gpus)
     job = cluster.queued(training().model_copy(update={"size": "nano or micro"}))
     fence = cluster.running(job)
     cluster.later(300)

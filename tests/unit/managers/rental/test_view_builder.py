@@ -5,7 +5,7 @@ import pytest
 from config.schema import Settings
 from managers.rental.auto_scaling import AutoScaling
 from managers.rental.view_builder import Observations, build_cluster_view
-from tests.commanded import alone
+from tests.commanded import A, alone, selfplay
 from tests.rented_fleet import Fleet
 from tests.unit.managers.rental.renting import PLAN, Renting
 
@@ -45,6 +45,13 @@ def test_renting_stops_while_games_do_not_reach_training(fault, reason):
     count, why = growth(fleet)
     assert count == 0
     assert reason in why
+
+
+@pytest.mark.parametrize(("sims", "useful"), [(256, None), (512, 100)])
+def test_renting_stops_when_searches_are_very_deep(sims, useful):
+    fleet = Fleet().start_all()
+    fleet.cluster.queued(selfplay(model=A).model_copy(update={"sims": sims}))
+    assert view(fleet).useful == useful
 
 
 def test_a_renter_that_does_not_lead_sees_from_the_state_that_nothing_counts():
