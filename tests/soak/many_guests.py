@@ -4,8 +4,8 @@ python -m tests.soak.many_guests FOLDER GUESTS [--seconds 60] [--pause SECONDS]
 
 The guests run the shipped heartbeat and follower over signed HTTP on loopback. Each has 16 cores and a GPU, starts its
 jobs, ends each after 40 minutes on average, and counts games. They have no files, gossip or TLS. Prints a line of JSON;
-traffic includes the headers of TCP and IP. With `--pause` the leader is then suspended for that long, and measured again
-after all guests have had time to reconnect. Linux only; it needs one free core.
+traffic includes the headers of TCP and IP. With `--pause` the leader is then suspended for that long, and measured
+again after all guests have had time to reconnect. Linux only; it needs one free core.
 """
 
 import argparse
