@@ -20,7 +20,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.members import Member, is_guest, nodes_in
 
 BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as long as making the first net
-SIMS_USEFUL = 512  # beyond this depth a game on a GPU takes hours, so much of the work is never finished
+SIMS_USEFUL = 256  # machines on order and larger nets deepen it further, until many games are never finished
 PROBES = 2  # machines that may be rented despite a problem, because other machines may not have it
 SHARED_BOTTLENECKS = {  # waste that another machine would add to; other causes end when a machine is replaced
     Waste.IDLE: "rented machines are waiting for jobs",

@@ -47,7 +47,7 @@ def test_renting_stops_while_games_do_not_reach_training(fault, reason):
     assert reason in why
 
 
-@pytest.mark.parametrize(("sims", "useful"), [(256, None), (512, 100)])
+@pytest.mark.parametrize(("sims", "useful"), [(128, None), (256, 100)])
 def test_renting_stops_when_searches_are_very_deep(sims, useful):
     fleet = Fleet().start_all()
     fleet.cluster.queued(selfplay(model=A).model_copy(update={"sims": sims}))
