@@ -25,13 +25,15 @@ from managers.deciders.game_assignment import Assignment
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.job_memory import GB, exhausted_nodes, job_bytes, needed_bytes
 from managers.deciders.net_growth import rival_beside
+from managers.deciders.net_traffic import is_rented
 from managers.deciders.node_selector import NodeSelector, Ranked
 from managers.deciders.room import NodeCapacity, Obstacle, Room, gpus_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.selfplay_teams import is_open_ended, processes_of
+from managers.deciders.training_machines import RUN_S, helpers_for
 from managers.deciders.trust import Trust
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Body, Cancel
+from managers.state.commands import Body, Cancel, Release
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import GauntletTask, PartTask, nets_of
 
@@ -70,7 +72,7 @@ class Dispatcher:
         """
         if state.halt is not None:
             return Decision()
-        bodies: list[Body] = list(_drained(state))
+        bodies: list[Body] = [*_drained(state), *self._move_to_gpus(state, now, unfit)]
         if not (queued := _in_turn(state, now)):
             return Decision(tuple(bodies), tuple(_postponed(state, now)))
         places = self._places(state, now, unfit, machines)
@@ -91,6 +93,18 @@ class Dispatcher:
         for earlier in takewhile(lambda it: it.id != job.id, _in_turn(state, now)):
             places.place(earlier, now)
         return places.obstacles(job, now)
+
+    def _move_to_gpus(self, state: ClusterState, now: float, unfit: Mapping[str, str]) -> Iterator[Release]:
+        """Requeue long runs that began on CPU cores before any rented GPU had joined: paid machines wait for them."""
+        for job in state.jobs.active.values():
+            if job.kind != "training" or job.started_at is None or now - job.started_at <= RUN_S:
+                continue
+            if (trainer := state.members.get(job.node or "")) is None or trainer.gpus:
+                continue
+            free = (state.members[node] for node in helpers_for(state, self._settings, job) if node not in unfit)
+            joined = [member.joined_at for member in free if member.gpus and is_rented(member.node)]
+            if joined and min(joined) > job.started_at:
+                yield Release(job=job.id, fence=job.fence, reason="moving to a rented GPU")
 
     def _places(
         self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]

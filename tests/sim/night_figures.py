@@ -84,7 +84,7 @@ def _learning(night: "Night") -> Iterator[Figure]:
     sim, machines = night.fleet.sim, night.fleet.market.every.values()
     written = (shard for node in sim.nodes.values() if node is not sim.owner for shard in node.written)
     reached = [shard for shard in written if _classify(sim, shard) == "reached"]
-    reached_s, paid_s = sum(shard.played_s for shard in reached), _paid_selfplay_s(sim)
+    reached_s, paid_s = sum(shard.played_s for shard in reached), max(1.0, _paid_selfplay_s(sim))
     yield Figure(REACHED, 100 * reached_s / paid_s, least=90)
     drawn_s = sum(shard.played_s * min(1.0, shard.draws) for shard in reached)
     yield Figure("  the same, less where rows were drawn less than once, %", 100 * drawn_s / paid_s)

@@ -8,10 +8,11 @@ from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.game_assignment import assign_games
 from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.training_machines import RUN_S
 from managers.state.commands import Cancel, Leave
 from managers.state.members import SESSION_LEAST
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import GAME, OTHER_GAME, Commanded, selfplay
+from tests.commanded import GAME, OTHER_GAME, Commanded, selfplay, training
 from tests.game_settings import settings_of
 
 SETTINGS = settings_of(*map(str, CONFIG_KEYS))
@@ -71,3 +72,15 @@ def test_machines_move_only_for_a_clear_change_of_shares(share, machines):
         cluster.running(cluster.queued(selfplay(game)), node)
     assigned = assign_games(cluster.state, nodes, {GAME: share, OTHER_GAME: 1 - share})
     assert Counter(assigned.values())[GAME,] == machines
+
+
+@pytest.mark.parametrize("is_rented_later", [True, False])
+def test_a_long_run_on_cores_moves_only_to_a_gpu_that_was_rented_after_it_began(is_rented_later):
+    cluster, dispatcher = Commanded("owner", tick_s=1.0), Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS))
+    rent(cluster, 0 if is_rented_later else 1)
+    cluster.running(run := cluster.queued(training()))
+    (gpu,) = rent(cluster, 1)
+    assert not dispatcher.decide(cluster.state, cluster.now).bodies
+    for _ in range(3):
+        cluster.follow(dispatcher.decide(cluster.state, cluster.later(RUN_S)))
+    assert cluster.job(run).node == (gpu if is_rented_later else "owner")
