@@ -23,6 +23,7 @@ from pathlib import Path
 
 import psutil
 
+from config.schema import Settings
 from p2p.net.node_client import request
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from tests.certificates import write_certificate
@@ -66,6 +67,7 @@ class Night:
         self.owner = owner = Owner(cloud.folder / "owner", cloud)
         certificate, key = write_certificate(cloud.folder, cloud.places.provider_address)
         owner.settings["profile"] = "demo"
+        owner.settings["evaluation"] = {"shadow_interval_seconds": Settings().evaluation.shadow_interval_seconds}
         owner.settings["node"] |= {"tls_cert": str(certificate), "tls_key": str(key)}
         owner.settings["rental"] = {
             "machines": machines, "max_nodes": MACHINES, "budget_dollars": BUDGET_DOLLARS, "vast_url": cloud.url,
@@ -87,8 +89,8 @@ class Night:
     def read_played(self) -> list[str]:
         return (self.cloud.folder / "played").read_text().split()
 
-    def working_machines(self) -> set[str]:
-        busy = {job["node"] for job in self.status["jobs"] if job["status"] == "running"}
+    def working_machines(self, kind: str = "") -> set[str]:
+        busy = {job["node"] for job in self.status["jobs"] if job["status"] == "running" and kind in {"", job["kind"]}}
         return {machine["name"] for machine in self.costs["machines"] if machine["node"] in busy}
 
     async def poll(self) -> None:
@@ -113,8 +115,9 @@ class Night:
         self.log(event)
 
     async def reclaim_machine(self) -> None:
-        """Take away the machine with the most games, without notice, and wait for its replacement."""
-        name = max(self.costs["machines"], key=lambda machine: machine["games"])["name"]
+        """Take away a machine in the middle of selfplay, without notice, and wait for its replacement."""
+        await self.wait_for("a machine is playing", lambda: self.working_machines("selfplay"), JOIN_S)
+        name = min(self.working_machines("selfplay"))
         (machine,) = (machine for machine in self.cloud.market.computing() if machine.order.name == name)
         self.cloud.market.lose(machine.machine_id)
         self.log(f"{name} was reclaimed")
@@ -146,10 +149,11 @@ class Night:
         await self.owner.until(lambda _costs: True, JOIN_S)
         await self.wait_for("all machines are working", lambda: len(self.working_machines()) == MACHINES, JOIN_S)
         await self.wait_for("the first net is trained", lambda: self.game["nets"], CHAMPION_S)
-        await self.reclaim_machine()
         await self.wait_for("the owner has a champion", lambda: self.champions, CHAMPION_S)
         await self.suspend_owner(sleep_s)
-        earlier = set(self.champions)
+        earlier, played = set(self.champions), len(self.read_played())
+        await self.wait_for("the count has caught up", lambda: self.game["games"] >= played, JOIN_S)
+        await self.reclaim_machine()
 
         def has_successor() -> bool:
             later = (champion for digest, champion in self.champions.items() if digest not in earlier)
