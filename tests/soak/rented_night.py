@@ -3,7 +3,7 @@
 python -m tests.soak.rented_night FOLDER [--sleep-seconds 300]
 
 `ringrift-p2p rent FILE` runs against a fake Vast.ai, with TLS, on an owner that runs no jobs. Three rented nodes play,
-train and evaluate on one CPU core each (profile demo), behind links with 50 ms of delay each way. One machine vanishes
+train and evaluate on one CPU core each, behind links with 50 ms of delay each way. One machine vanishes
 without notice, and the owner is suspended. Prints progress, then its figures as JSON; exit code 1 if a check fails.
 Needs root, and what tests/hosts needs for delays.
 """
@@ -23,7 +23,6 @@ from pathlib import Path
 
 import psutil
 
-from config.schema import Settings
 from p2p.net.node_client import request
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from tests.certificates import write_certificate
@@ -40,6 +39,15 @@ BUDGET_DOLLARS = 10.0
 COUNTED_MIN = 0.9
 JOIN_S, CHAMPION_S, RELEASE_S = 600.0, 2400.0, 900.0  # deadlines
 POLL_S, PRINT_S = 3.0, 30.0
+# Proving a small gain takes hours on CPUs. So the first net is trained briefly and admitted by lower win rates against
+# the built-in players; its successor must beat it in the default test.
+LEARNING = {
+    "games": ["square8_2p"],
+    "selfplay": {"bootstrap_games": 4000},
+    "training": {"bootstrap_steps": 200, "steps": 1500},
+    "evaluation": {"time_share": 1},
+    "promotion": {"random_win_rate": 0.5, "heuristic_win_rate": 0.1},
+}
 DOWNLOAD = "import sys, urllib.request; sys.stdout.buffer.write(urllib.request.urlopen(sys.argv[1], timeout=60).read())"
 
 
@@ -66,12 +74,12 @@ class Night:
         machines = [{"provider": "vast", "gpus": 0}]
         self.owner = owner = Owner(cloud.folder / "owner", cloud)
         certificate, key = write_certificate(cloud.folder, cloud.places.provider_address)
-        owner.settings["profile"] = "demo"
-        owner.settings["evaluation"] = {"shadow_interval_seconds": Settings().evaluation.shadow_interval_seconds}
+        owner.settings |= LEARNING
         owner.settings["node"] |= {"tls_cert": str(certificate), "tls_key": str(key)}
         owner.settings["rental"] = {
             "machines": machines, "max_nodes": MACHINES, "budget_dollars": BUDGET_DOLLARS, "vast_url": cloud.url,
             "check_seconds": 10.0, "lag_seconds": 10.0, "proof_seconds": 5.0,  # the fake provider is prompt
+            "drain_minutes": 1.5,
         }  # fmt: skip
         self.suspended_file, self.slept_s = cloud.folder / "suspended", 0.0
         self.suspended_file.write_bytes(struct.pack("d", 0.0))
