@@ -36,6 +36,7 @@ from p2p.node.data_folder import NodeBasics, log_settings
 
 FAILURES = 3  # failed calls in a row after which a node is not called for REST_S
 REST_S = 20.0  # short, because a node that comes back is needed at once
+CONTROL_REST_S = 10.0  # a leader that wakes from sleep must get a heartbeat within one lease
 PROVE_S = 10.0  # for a busy node to prove that it is at an address
 ADDRESSES_MAX = 4  # kept per node, of those learned from other nodes
 CHANCE = secrets.SystemRandom()
@@ -73,7 +74,7 @@ class ClusterLink:
             epoch=lambda: self.state.epoch,
             wall=wall,
         )
-        self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)
+        self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=CONTROL_REST_S)
         trust = None if node.tls_cert is None else NodeTrust(node.tls_cert)
         pace = RateLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         prove = partial(is_at, ProofCalls(basics.tls, PROVE_S, self.find_key_pin))

@@ -36,6 +36,7 @@ from tests.tidy import ROOT
 MACHINES = 3
 OWNER_LINK, RENTED_LINK = "/20mbit", "/100mbit/50ms"
 BUDGET_DOLLARS = 10.0
+FRESH_GAMES = 30  # finished just before a machine is reclaimed
 COUNTED_MIN = 0.9
 JOIN_S, CHAMPION_S, RELEASE_S = 600.0, 2400.0, 900.0  # deadlines
 POLL_S, PRINT_S = 3.0, 30.0
@@ -94,12 +95,12 @@ class Night:
         minutes, seconds = divmod(round(self.printed_at - self.began), 60)
         print(f"{minutes:3}:{seconds:02} {text}", flush=True)
 
-    def read_played(self) -> list[str]:
-        return (self.cloud.folder / "played").read_text().split()
+    def read_played(self) -> list[list[str]]:
+        """Host and player of each finished game."""
+        return [line.split() for line in (self.cloud.folder / "played").read_text().splitlines()]
 
-    def working_machines(self, kind: str = "") -> set[str]:
-        busy = {job["node"] for job in self.status["jobs"] if job["status"] == "running" and kind in {"", job["kind"]}}
-        return {machine["name"] for machine in self.costs["machines"] if machine["node"] in busy}
+    def count_working(self) -> int:
+        return len({job["node"] for job in self.status["jobs"] if job["status"] == "running"})
 
     async def poll(self) -> None:
         self.status = await request(self.owner.folder, "GET", "/status")
@@ -123,15 +124,18 @@ class Night:
         self.log(event)
 
     async def reclaim_machine(self) -> None:
-        """Take away a machine in the middle of selfplay, without notice, and wait for its replacement."""
-        await self.wait_for("a machine is playing", lambda: self.working_machines("selfplay"), JOIN_S)
-        name = min(self.working_machines("selfplay"))
-        (machine,) = (machine for machine in self.cloud.market.computing() if machine.order.name == name)
-        self.cloud.market.lose(machine.machine_id)
-        self.log(f"{name} was reclaimed")
+        """Take away a machine without notice while it is finishing games. The autoscaler may replace it."""
+        before = len(self.read_played())
         await self.wait_for(
-            "its replacement is working", lambda: len(self.working_machines() - {name}) == MACHINES, JOIN_S
+            "games are being played", lambda: len(self.read_played()) >= before + FRESH_GAMES, CHAMPION_S
         )
+        host, _ = self.read_played()[-1]
+        (machine,) = (machine for machine in self.cloud.market.computing() if machine.host.host == host)
+        self.cloud.market.lose(machine.machine_id)
+        hosts(self.network, "cut", host)
+        self.log(f"{machine.order.name} was reclaimed")
+        await self.wait_for("it is no longer billed", lambda: machine not in self.cloud.market.existing(), JOIN_S)
+        hosts(self.network, "heal")
 
     async def suspend_owner(self, seconds: float) -> None:
         """Stop the owner's processes, its network and its monotonic clock."""
@@ -155,7 +159,7 @@ class Night:
 
     async def run(self, sleep_s: float) -> None:
         await self.owner.until(lambda _costs: True, JOIN_S)
-        await self.wait_for("all machines are working", lambda: len(self.working_machines()) == MACHINES, JOIN_S)
+        await self.wait_for("all machines are working", lambda: self.count_working() == MACHINES, JOIN_S)
         await self.wait_for("the first net is trained", lambda: self.game["nets"], CHAMPION_S)
         await self.wait_for("the owner has a champion", lambda: self.champions, CHAMPION_S)
         await self.suspend_owner(sleep_s)
@@ -181,7 +185,7 @@ class Night:
             "slept_s": self.slept_s,
             "champion_elos": [champion["elo"] for champion in self.champions.values()],
             "games_played": len(played),
-            "games_played_by_nets": sum(player not in NET_FREE_DIGESTS for player in played),
+            "games_played_by_nets": sum(player not in NET_FREE_DIGESTS for _, player in played),
             "games_counted": self.game["games"],
             "counted_share": round(self.game["games"] / len(played), 4),
             "machines_rented": len(self.cloud.market.every),
@@ -210,7 +214,7 @@ async def run_night(folder: Path, sleep_s: float) -> None:
     print(json.dumps(figures, indent=1))
     assert COUNTED_MIN <= figures["counted_share"] <= 1, "too many games were lost, or some were counted twice"
     assert figures["machines_left"] == 0, "machines are still rented"
-    assert figures["machines_rented"] == MACHINES + 1, "a healthy machine was replaced"
+    assert figures["machines_rented"] <= MACHINES + 1, "a healthy machine was replaced"
     assert figures["ledger_dollars"] >= figures["billed_dollars"], "the ledger has missed costs"
 
 

@@ -1,4 +1,4 @@
-"""A node whose selfplay jobs also log each finished game in the file PLAYED_FILE, as a line with its player's digest.
+"""A node whose selfplay jobs also log each finished game in the file PLAYED_FILE, as a line of host and player.
 
 So games are counted independently of shards and reports, including those that vanish with their machine.
 """
@@ -19,7 +19,7 @@ def run_job() -> int:
     def log_and_add(writer: ShardWriter, games: list) -> None:
         if games:
             with Path(os.environ["PLAYED_FILE"]).open("a") as file:
-                file.write(f"{writer._judges[0].sha256}\n" * len(games))
+                file.write(f"{os.uname().nodename} {writer._judges[0].sha256}\n" * len(games))
         add(writer, games)
 
     ShardWriter.add = log_and_add
