@@ -25,7 +25,7 @@ OLDER_SECTIONS: Mapping[str, str] = {
     "gauntlet": _VERDICT,
     "hosts": _HOSTS,
     "hosts_config_path": "pass the path of that file to deploy/deploy_cluster_resilience.py with --hosts",
-    "model_pruning": "champions stay until the disk is full; exchange.nets_gb limits the space for other old nets",
+    "model_pruning": "champions are never deleted; exchange.nets_gb limits the space for other old nets",
     "model_validation": _VERDICT,
     "nas": _LEARNING,
     "notifications": "use notify.url",

@@ -73,7 +73,8 @@ class DataCounter:
         is_audited = self._may_count(self._settings.node.node_id)
         games = map(str, CONFIG_KEYS) if is_audited else self._settings.games  # a guest plays the leader's games
         learners = [state.learner(game) for game in games]
-        own = sum((self._decide(it, is_alone=len(state.members) <= 1) for it in learners), Decision())
+        is_alone = is_audited or len(state.members) <= 1  # its games wait for no copy
+        own = sum((self._decide(it, is_alone=is_alone) for it in learners), Decision())
         least_s = 0.0 if is_audited else GUEST_S
         if not is_guest(self._settings.node.node_id):
             own += Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))

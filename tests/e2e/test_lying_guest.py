@@ -20,7 +20,8 @@ from managers.cluster.sightings import NodeReport
 from managers.cluster.versions import PRESENT
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import Body, Command, Complete, Join, Start
+from managers.state.commands import Body, Command, Complete, CountData, Join, Start
+from managers.state.learners import DataCount
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
 from p2p.api.cluster_reach_api import cluster_reach_handlers
 from p2p.api.guard import Gate
@@ -30,7 +31,7 @@ from p2p.membership.invitation import accept
 from p2p.net.credentials import Credentials
 from p2p.net.envelope import Verifier
 from p2p.net.member_keys import MemberKeys
-from p2p.net.node_calls import Caller, NodeCalls
+from p2p.net.node_calls import Caller, CallRefused, NodeCalls
 from p2p.net.node_key import node_key
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.sessions import Sessions
@@ -159,6 +160,9 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
 
 async def the_story(cluster: Cluster, folder: Path) -> None:
     async with joined(cluster, folder) as liar:
+        count = DataCount(games=10**8, rows=10**10, evaluations=1, newest_at=time.time())
+        with pytest.raises(CallRefused, match="403"):
+            await liar.say(CountData(node=liar.name, game=GAME, count=count))
         training = await liar.job("training")
         net = saved_net(folder, 1)
         admit(liar.folder.models, net.path, KEY, NOW)
