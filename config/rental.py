@@ -1,7 +1,6 @@
 """Settings of rented machines: which ones, how many, and for how much money (docs/guide/rental.md)."""
 
 from collections.abc import Iterable
-from math import ceil
 from typing import Literal, Self
 
 from pydantic import Field, model_validator
@@ -9,7 +8,6 @@ from pydantic import Field, model_validator
 from config.section_base import DAY_S, Section
 
 RUNPOD_DISK_GB_MIN = 10  # of a volume
-NODES_DEFAULT, DOLLARS_PER_HOUR_DEFAULT = 8, 5
 
 
 class MachineRequest(Section):
@@ -57,17 +55,9 @@ class RentalPlan(Section):
         json_schema_extra={"allowed": "a list of entries with `provider`, and with `gpu`, `gpus`, `spot`, `disk_gb`, "
                            "`max_dollars_per_hour`, `max_nodes` as needed"},
     )  # fmt: skip
-    max_nodes: int = Field(
-        default=NODES_DEFAULT, ge=0, le=1000, description="maximum number of rented machines at the same time"
-    )
+    max_nodes: int = Field(default=8, ge=0, le=1000, description="maximum number of rented machines at the same time")
     max_dollars_per_hour: float = Field(
-        default=DOLLARS_PER_HOUR_DEFAULT,
-        ge=0,
-        le=100_000,
-        description=(
-            "maximum combined price of all rented machines, without traffic; if it is not set and `max_nodes` is above "
-            "8, only the maximum price of each machine applies"
-        ),
+        default=5, ge=0, le=100_000, description="maximum combined price of all rented machines, without traffic"
     )
     budget_dollars: float = Field(
         default=0,
@@ -78,13 +68,6 @@ class RentalPlan(Section):
             "that only shows what would be rented"
         ),
     )
-
-    @property
-    def implied_dollars_per_hour(self) -> float:
-        """The hourly limit for settings that have none: the default must not cut down a larger `max_nodes`."""
-        price = max((request.max_dollars_per_hour for request in self.machines), default=0)
-        needed = self.max_nodes * price if self.max_nodes > NODES_DEFAULT else 0
-        return min(100_000, max(DOLLARS_PER_HOUR_DEFAULT, ceil(needed)))
 
 
 class RentalSettings(RentalPlan):
@@ -160,7 +143,4 @@ class RentalSettings(RentalPlan):
     @property
     def plan(self) -> RentalPlan:
         """Which machines, and for how much money."""
-        values = {name: getattr(self, name) for name in RentalPlan.model_fields}
-        if "max_dollars_per_hour" not in self.model_fields_set:
-            values["max_dollars_per_hour"] = self.implied_dollars_per_hour
-        return RentalPlan(**values)
+        return RentalPlan(**{name: getattr(self, name) for name in RentalPlan.model_fields})

@@ -13,7 +13,7 @@ Machines with other names are not touched.
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from config.rental import DOLLARS_PER_HOUR_DEFAULT, MachineRequest, RentalPlan
+from config.rental import MachineRequest, RentalPlan
 from managers.rental.ledger import HOUR_S, Account, BadHost, Ledger, Phase, Rental
 from managers.rental.provider import Machine, MachineOffer
 from managers.rental.traffic import FREE, TrafficMeter
@@ -86,20 +86,10 @@ def taken_over(ledger: Ledger, grant: RoleGrant, plan: RentalPlan, now: float, l
     is_latest = (ledger.node, ledger.grant) == (grant.node, grant.before)
     for name in ledger.rentals:
         ledger = unanswered(ledger, name, now)
-    is_new = plan.budget_dollars > 0 and not _is_same_plan(plan, ledger.settings_plan)
+    is_new = plan.budget_dollars > 0 and plan != ledger.settings_plan
     plans = {"plan": plan, "settings_plan": plan} if is_new else {}
     trusted_from = now if is_latest else now + lag_s
     return ledger.model_copy(update={"node": grant.node, "grant": grant.seq, "trusted_from": trusted_from, **plans})
-
-
-def _is_same_plan(plan: RentalPlan, stored: RentalPlan) -> bool:
-    """Earlier versions stored the default hourly limit for the implied one; an upgrade must not reset a budget."""
-    if (stored.max_dollars_per_hour, plan.max_dollars_per_hour) == (
-        DOLLARS_PER_HOUR_DEFAULT,
-        plan.implied_dollars_per_hour,
-    ):
-        stored = stored.model_copy(update={"max_dollars_per_hour": plan.max_dollars_per_hour})
-    return plan == stored
 
 
 def listed(ledger: Ledger, provider: str, machines: Sequence[Machine], asked_at: float, lag_s: float) -> Ledger:

@@ -38,24 +38,13 @@ def choose_evicted_nets(
     return _take(sorted(spare, key=lambda net: net in useful), held, max(excess_bytes, shortage_bytes))
 
 
-def choose_evicted_champions(
-    state: ClusterState, held: Mapping[str, int], quota_bytes: int, shortage_bytes: int, anchors: int = ANCHORS
-) -> list[str]:
-    """The oldest former champions to delete before a full disk stops the node; `quota_bytes` of them always stay."""
-    learners = state.learners.values()
-    former = {reign.sha256 for learner in learners for reign in learner.reigns} - _named_by_jobs(state)
-    former.difference_update(*(_in_use(learner, max(ANCHORS, anchors)) for learner in learners))
-    kept = set(_take((net for net in reversed(list(held)) if net in former), held, quota_bytes))
-    return _take((net for net in held if net in former and net not in kept), held, shortage_bytes)
-
-
 def unneeded_nets(state: ClusterState) -> frozenset[str]:
     """The nets that are not new and neither play, may be promoted, were champion, nor belong to a job."""
     old = set[str]()
     for learner in state.learners.values():
         nets = list(learner.nets.values())
         fitting = NEWEST_BYTES // len(state.learners) // max([1, *(net.size_bytes for net in nets[-NEWEST:])])
-        needed = {*_in_use(learner), *(reign.sha256 for reign in learner.reigns)}
+        needed = {*_pending(learner), *(reign.sha256 for reign in learner.reigns)}
         old |= {net.sha256 for net in nets[: -min(NEWEST, max(NEWEST_MIN, fitting))]} - needed
     return frozenset(old - _named_by_jobs(state))
 
@@ -74,8 +63,8 @@ def _pending(learner: Learner) -> Iterator[str | None]:
     yield from (net.sha256 for net in passed_nets(learner))
 
 
-def _in_use(learner: Learner, anchors: int = ANCHORS) -> set[str | None]:
-    return {*_pending(learner), learner.champion, *learner.anchors(anchors)}
+def _in_use(learner: Learner) -> set[str | None]:
+    return {*_pending(learner), learner.champion, *learner.anchors(ANCHORS)}
 
 
 def _named_by_jobs(state: ClusterState) -> set[str]:

@@ -13,7 +13,7 @@ from pathlib import Path
 from managers.deciders.net_traffic import is_rented
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic
-from p2p.exchange.net_eviction import choose_evicted_champions, choose_evicted_nets
+from p2p.exchange.net_eviction import choose_evicted_nets
 from p2p.exchange.partial_file import SUFFIX
 from p2p.exchange.retention import GB, SPARE_GB, lacking_bytes
 from ringrift_core.game.config_key import ConfigKey
@@ -24,7 +24,6 @@ POLL_S = 60.0
 PASS_S = 600.0
 ENDED_RUNS_BYTES = 500_000_000  # of weights in the folders of ended trainings; one huge run leaves 1 GB
 LAST_RESORT_GB = 1.0  # above `node.disk_floor_gb`; by then old games and all other nets are deleted
-CHAMPIONS_GB_MIN = 10.0  # of former champions that stay even then
 STALLED_S = 600.0  # without a new chunk, after which a download may be deleted
 
 logger = logging.getLogger(__name__)
@@ -49,8 +48,8 @@ class NetRetention:
         chosen = choose_evicted_nets(node.state, node.name, held, quota, lacking_bytes(node))
         if deleted := sum(map(self._registry.remove, chosen)):
             logger.info("NET_RETENTION: deleted %d old nets that are no longer needed", deleted)
-        if (shortage := lacking_bytes(node) - int((SPARE_GB - LAST_RESORT_GB) * GB)) > 0:
-            deleted += self._delete_rivals() if is_rented(node.name) else self._delete_champions(quota, shortage)
+        if is_rented(node.name) and lacking_bytes(node) > (SPARE_GB - LAST_RESORT_GB) * GB:
+            deleted += self._delete_rivals()
         return deleted
 
     def _list_nets(self) -> dict[str, int]:
@@ -58,13 +57,6 @@ class NetRetention:
         versions = (net for game in self._node.state.learners for net in self._registry.versions(ConfigKey.parse(game)))
         ordered = sorted(versions, key=lambda net: net.registered_at)
         return {net.sha256: net.size_bytes for net in ordered if net.stage is not Stage.PRODUCTION}
-
-    def _delete_champions(self, quota_bytes: int, shortage_bytes: int) -> int:
-        kept_bytes, anchors = max(quota_bytes, int(CHAMPIONS_GB_MIN * GB)), self._node.settings.evaluation.anchors_max
-        chosen = choose_evicted_champions(self._node.state, self._list_nets(), kept_bytes, shortage_bytes, anchors)
-        for sha256 in chosen:
-            logger.warning("NET_RETENTION: the disk is nearly full; deleting the former champion %s", sha256[:16])
-        return sum(map(self._registry.remove, chosen))
 
     def _delete_rivals(self) -> int:
         """Delete the larger nets that lost a contest here; the next contest enlarges the current net again."""

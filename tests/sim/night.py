@@ -72,6 +72,7 @@ def build_fleet(scenario: Scenario) -> Fleet:
     rental = RentalSettings(
         machines=(MachineRequest(provider="vast", spot=scenario.faults),),
         max_nodes=scenario.machines,
+        max_dollars_per_hour=scenario.machines,
         budget_dollars=BUDGET_FACTOR * DOLLARS_PER_HOUR * scenario.machines * scenario.hours,
     )
     games = sorted(map(str, CONFIG_KEYS), key=lambda game: game != "hex8_2p")[: scenario.games]

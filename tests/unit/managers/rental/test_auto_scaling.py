@@ -6,7 +6,7 @@ from config.rental import MachineRequest, RentalSettings
 from managers.rental.auto_scaling import AutoScaling, Choice, ranked
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import BadHost, KindRecord, Phase
-from managers.rental.life_cycle import RoleGrant, kind_of, refused, taken_over
+from managers.rental.life_cycle import kind_of, refused
 from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, Renting
 
 WORK, NONE = ClusterView(work="games"), ClusterView()
@@ -138,14 +138,5 @@ def test_a_machine_that_drains_for_want_of_work_is_called_back_and_a_useless_one
     assert [rental.name for rental in scaling(it).returning(it.ledger, WORK)] == ([name] if returns else [])
 
 
-@pytest.mark.parametrize(
-    ("given", "limit"), [({}, 5), ({"max_nodes": 100}, 100), ({"max_nodes": 100, "max_dollars_per_hour": 5}, 5)]
-)
-def test_the_default_hourly_limit_does_not_cut_down_a_large_plan(given, limit):
-    assert RentalSettings(machines=(WISH,), **given).plan.max_dollars_per_hour == limit
-
-
-def test_an_upgrade_does_not_replace_a_lowered_budget_with_that_of_the_settings():
-    it, plan = Renting(), RentalSettings(machines=(WISH,), max_nodes=100, budget_dollars=400).plan
-    stored = it.ledger.model_copy(update={"settings_plan": plan.model_copy(update={"max_dollars_per_hour": 5})})
-    assert taken_over(stored, RoleGrant("a", 1, 0), plan, it.now, 300).plan == PLAN
+def test_the_default_hourly_limit_also_guards_a_large_plan():
+    assert RentalSettings(machines=(WISH,), max_nodes=100).plan.max_dollars_per_hour == 5

@@ -15,7 +15,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Enqueue
 from managers.state.tasks import SelfplayTask
 from p2p.exchange import net_eviction
-from p2p.exchange.net_eviction import choose_evicted_champions, choose_evicted_nets, unneeded_nets
+from p2p.exchange.net_eviction import choose_evicted_nets, unneeded_nets
 from p2p.exchange.net_retention import NetRetention
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
@@ -95,13 +95,13 @@ def test_an_own_node_keeps_fewer_of_the_newest_nets_when_they_are_large():
     assert len(all_nets(cluster).keys() - unneeded_nets(cluster.state)) == 2 * len(GAMES)
 
 
-@pytest.mark.parametrize(("quota", "shortage", "deleted"), [(0, 0, 0), (0, 2, 2), (0, 99, 5), (4, 99, 1), (5, 99, 0)])
-def test_only_old_champions_beyond_the_quota_give_way_to_a_full_disk(quota: int, shortage: int, deleted: int):
+def test_an_own_node_keeps_all_former_champions_on_a_full_disk():
     cluster, held = alone(), {digest(number): 1 for number in range(1, 9)}
     for net in held:
         cluster.crowned(net)
-    cluster.trained(digest(9))
-    assert choose_evicted_champions(cluster.state, held, quota, shortage) == [*held][:deleted]
+    for number in range(9, 40):
+        cluster.trained(digest(number))
+    assert choose_evicted_nets(cluster.state, cluster.node, held, 0, 99) == []
 
 
 def test_a_full_rented_disk_loses_ended_runs_and_idle_rivals_but_nothing_of_a_running_job(tmp_path: Path, monkeypatch):

@@ -27,7 +27,9 @@ REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=
     ],
 )
 def test_the_forecast_names_its_assumptions_and_what_limits_the_plan(changes, expected):
-    settings = RentalSettings(**{"machines": (REQUEST,), "max_nodes": 100, "budget_dollars": 450, **changes})
+    settings = RentalSettings(
+        **{"machines": (REQUEST,), "max_nodes": 100, "max_dollars_per_hour": 50, "budget_dollars": 450, **changes}
+    )
     assert expected in "\n".join(forecast_lines(asyncio.run(fetch_forecast(settings, 1, {}, Costs(dollars=50)))))
 
 

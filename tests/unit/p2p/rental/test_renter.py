@@ -31,7 +31,10 @@ class Fleet(NoCluster):
     def __init__(self, machines: int, budget: float) -> None:
         self.slept_s, self.gb_per_hour, self.responds, self.has_counters = 0.0, EXPECTED_GB_PER_HOUR, True, True
         self.settings = RentalSettings(
-            machines=(MachineRequest(provider="vast"),), max_nodes=machines, budget_dollars=budget
+            machines=(MachineRequest(provider="vast"),),
+            max_nodes=machines,
+            max_dollars_per_hour=max(5, machines),
+            budget_dollars=budget,
         )
         self.market = Market([Host(f"h{number}", traffic_price=CENT) for number in range(3 * machines)], self.now)
         self.account, self._poller = RateLimitedAccount(self.market), TrafficPoller(self, self.now)
