@@ -7,7 +7,7 @@ from managers.deciders.training_machines import concurrent_runs, helpers_for, ma
 from managers.state.commands import Drain
 from managers.state.members import INVITED, SESSION_LEAST
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import OTHER_GAME, Commanded, training
+from tests.commanded import OTHER_GAME, A, Commanded, training, training_outcome
 from tests.game_settings import settings_of
 
 
@@ -69,3 +69,13 @@ def test_half_of_the_gpus_may_train_different_games_unless_a_limit_is_set(prefix
 
 def test_loaded_default_settings_set_no_limit():
     assert load(environment={}).settings.training.concurrency_limit is None
+
+
+@pytest.mark.parametrize(("prefix", "machines"), [("own.10", 8), ("guest.10", 2)])
+def test_rented_helpers_are_limited_by_their_traffic(prefix, machines):
+    cluster = Commanded("a")
+    cluster.done(cluster.queued(training()), training_outcome(A).model_copy(update={"size_bytes": 196_000_000}))
+    for number in range(100):
+        cluster.join(f"{prefix}{number:06x}", gpus=1, session=SESSION_LEAST)
+    job = cluster.job(cluster.queued(training(parent=A)))
+    assert machines_for(cluster.state, settings_of(), job, 9999) == machines
