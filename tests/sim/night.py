@@ -18,6 +18,7 @@ from time import process_time
 from config.rental import MachineRequest, RentalSettings
 from config.schema import Settings
 from config.sections import TrainingSettings
+from managers.rental import demand
 from managers.rental.traffic import GB, TrafficPrice
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.clouds.account import RateLimitedAccount
@@ -137,7 +138,10 @@ def main() -> int:
     parser.add_argument("--size", default="auto")
     for flag in ("--faults", "--details", "--all"):
         parser.add_argument(flag, action="store_true")
+    parser.add_argument("--no-depth-limit", action="store_true", help="keep renting however deep the searches get")
     options, missed = parser.parse_args(), 0
+    if options.no_depth_limit:
+        demand.SIMS_USEFUL = sys.maxsize
     logging.disable()
     gc.disable()  # a collection would visit all simulated machines, and count as the owner's time
     chosen = Scenario(options.machines, options.hours, options.seed, options.games, options.faults, options.size)
