@@ -56,7 +56,8 @@ def run(machines: int, cores: int, calm_s: float = AWAY_S) -> Findings:
     """Simulate a cluster that begins with a net."""
     settings = Settings.model_validate({"games": (GAME,)})
     nodes = {f"n{number:04d}": cores for number in range(machines)}
-    sim = Loop(Plan(1, settings, nodes, write_s=WRITE_S, wake_s=1.0))
+    polled_s = dict.fromkeys(("JOB_REAPER", "QUEUE_POPULATOR", "DISPATCHER"), 1.0)  # as on a real node
+    sim = Loop(Plan(1, settings, nodes, write_s=WRITE_S, wake_s=1.0, polled_s=polled_s))
     sim.force(GAME, 1000.0)
     all_busy_s, jobs = seconds_until(sim, lambda: is_calm(sim)), len(sim.state.jobs.active)
 

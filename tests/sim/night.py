@@ -79,7 +79,8 @@ def build_fleet(scenario: Scenario) -> Fleet:
     games = sorted(map(str, CONFIG_KEYS), key=lambda game: game != "hex8_2p")[: scenario.games]
     coarseness = 1 if scenario.machines <= FINE_MAX else COARSENESS
     plan = Plan(
-        scenario.seed, Settings(games=tuple(games), rental=rental, training=TrainingSettings(size=scenario.size)), {"owner": OWNER_CORES}, machines=gpus(1, 1, 1),
+        scenario.seed, Settings(games=tuple(games), rental=rental, training=TrainingSettings(size=scenario.size)),
+        {"owner": OWNER_CORES}, machines=gpus(1, 1, 1),
         write_s=(0.001, 0.002), wake_s=10.0 * coarseness, round_trip_s=0.1, coarseness=coarseness, is_checked=False,
         polled_s=POLLED_S,
     )  # fmt: skip

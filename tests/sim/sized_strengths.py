@@ -19,12 +19,15 @@ class SizedStrengths(Strengths):
         """`beside`: what the search costs beside the net, in evaluations by the smallest one."""
         super().__init__(seed)
         self._beside = beside
-        self.worth: dict[tuple, float] = {}  # of the samples of shared runs, by seed and size
         self._rivals: dict[tuple, float] = {}  # larger nets that have not won yet, by node, game and size
 
     def size_bytes(self, name: str, game: str) -> int:
         """Of its file."""
         return WEIGHT_BYTES * weights_of(game, self.size[name])
+
+    def cost_of_size(self, size: str) -> float:
+        """The relative cost of a size in the matches of a contest."""
+        return relative_cost(size, self._beside)
 
     def train_rival(self, task: TrainingTask, node: str) -> None:
         """A run beside the loop has ended."""
@@ -43,9 +46,7 @@ class SizedStrengths(Strengths):
             began[larger[0]] = max(began[larger[0]], self._rivals.get((node, task.game, larger[0]), 0.0))
         found = {size: learned(task, size, elo, self.worth.get((task.seed, size), 1.0)) for size, elo in began.items()}
         self._rivals |= {(node, task.game, size): found[size] for size in larger}
-        self.size[name] = max(
-            found, key=lambda size: found[size] - DOUBLED_ELO * log2(relative_cost(size, self._beside))
-        )
+        self.size[name] = max(found, key=lambda size: found[size] - DOUBLED_ELO * log2(self.cost_of_size(size)))
         self.elo[name] = found[self.size[name]]
         return name
 
