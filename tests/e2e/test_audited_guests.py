@@ -201,6 +201,22 @@ def test_beside_a_node_of_an_earlier_release_the_owner_verifies_and_counts_each_
     run(tmp_path, test, (OWNER, A, B))
 
 
+def test_a_leader_of_an_earlier_release_is_asked_for_its_policy_once(tmp_path):
+    async def test(world: World) -> None:
+        begin(world)
+        policy, address = world[A].exchange.policy, world.mesh.addresses[OWNER]
+        async with world.mesh.serving(OWNER, world[OWNER].exchange.handlers):
+            await policy.poll_leader()
+        world.mesh.addresses[OWNER] = address
+        await policy.poll_leader()
+        assert not policy.is_audited(A)
+        world.mesh.cluster.do(TakeRole(role=LEADER, node=OWNER, session=1, lease_s=60, term=2))
+        await policy.poll_leader()
+        assert policy.is_audited(A)
+
+    run(tmp_path, test, (OWNER, A))
+
+
 def test_a_guest_cannot_order_audits(tmp_path):
     async def test(world: World) -> None:
         body = AuditRequest(guest=A, after=0).model_dump_json().encode()

@@ -45,6 +45,7 @@ class AuditPolicySync:
         self._trust = Trust.of(node.settings)
         self.audited_from = self._trust.trained_by
         self._polled_at = -inf
+        self._outdated_epoch: int | None = None  # of a leader that has no policy, and logs every request for one
         self._probe_at: dict[tuple[str, int], float] = {}  # by member and session; never again once it has responded
         self._outdated: set[tuple[str, int]] = set()
         self.service = periodic("AUDIT_POLICY", PASS_S, self.update, timeout_s=12 * CALL_S)
@@ -92,12 +93,16 @@ class AuditPolicySync:
         leader = state.roles.get(LEADER)
         if leader is None or leader.node == self._node.name or not any(map(is_guest, nodes_in(state.members))):
             return
+        if leader.seq == self._outdated_epoch:
+            return
         self._polled_at = self._node.clock()
         try:
-            policy = await self._request_policy(leader.node) or AuditPolicy(audited_from=Origin.OWN)
+            policy = await self._request_policy(leader.node)
         except (CallError, ValidationError) as error:
             logger.info("cannot fetch the audit policy from %s: %s", leader.node, error)
             return
+        if policy is None:
+            self._outdated_epoch, policy = leader.seq, AuditPolicy(audited_from=Origin.OWN)
         self.audited_from = policy.audited_from
         await asyncio.to_thread(self._withdrawn.take, policy.withdrawn)
 
