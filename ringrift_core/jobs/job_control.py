@@ -50,7 +50,8 @@ class JobControl:
         """Write a report; when the pipe no longer has a reader, the job ends."""
         self._reported = self._clock()
         try:
-            print(json.dumps(report), flush=True)  # noqa: T201 - the protocol of a job
+            sys.stdout.write(f"{json.dumps(report)}\n")  # in one piece, because ranks share the pipe
+            sys.stdout.flush()
         except BrokenPipeError:
             self.stop_requested = True
             sys.stdout = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115 - until the process ends

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -189,3 +190,11 @@ def main_with(error: Exception, folder: Path, monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(os, "nice", lambda _: 0)
     monkeypatch.setattr(sys, "argv", ["jobs", str(path)])
     return entry.main()
+
+
+def test_a_report_is_one_write_so_that_those_of_several_ranks_never_mix(monkeypatch):
+    writes = []
+    with monkeypatch.context() as patch:
+        patch.setattr(sys, "stdout", SimpleNamespace(write=writes.append, flush=lambda: None))
+        JobControl().emit({"event": "ready"})
+    assert writes == ['{"event": "ready"}\n']
