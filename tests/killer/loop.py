@@ -12,8 +12,10 @@ import json
 import os
 import select
 import signal
+import subprocess
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -109,6 +111,7 @@ class Killer:
         self._marks = Marks()
         self._lives = 0
         self._pid: int | None = None  # of the loop that lives
+        self._anchors: list[subprocess.Popen[bytes]] = []  # they end with this process at the latest
 
     # ---- lives ----
 
@@ -230,6 +233,12 @@ class Killer:
     def _kill_loop(self, life: Life, child: psutil.Process | None, victim: str) -> None:
         if child is not None and victim in {"both", "frozen"}:
             slay(child, signal.SIGSTOP if victim == "frozen" else signal.SIGKILL)
+        if child is not None and victim == "frozen":
+            # The kernel ends a stopped group once it is orphaned. Our child in it leaves that to the sweep.
+            with suppress(OSError):  # the job has just ended
+                self._anchors.append(
+                    subprocess.Popen(["cat"], stdin=subprocess.PIPE, process_group=os.getpgid(child.pid))
+                )
         os.kill(life.pid, signal.SIGKILL)
         while (lines := life.hear(UP_S)) is not None:
             self._noted(lines)
