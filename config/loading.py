@@ -69,7 +69,7 @@ def load(
     machine = NOTHING if node_conf is None else read_node_conf(node_conf)
     chosen = in_file | dict(machine.settings) | by_variable | asked
     entries = _profile(chosen.get("profile")) | chosen
-    settings = _validated(entries)
+    settings = build_settings(entries)
     sources = {path: entries[path].source if path in entries else DEFAULT for path in catalog()}
     remarks = (*machine.remarks_beside(variables), *environment_remarks(variables))
     return Loaded(settings, MappingProxyType(sources), remarks)
@@ -148,7 +148,7 @@ def _profile(chosen: Entry | None) -> dict[str, Entry]:
     return {path: Entry(entry.value, f"profile {name}") for path, entry in entries.items()}
 
 
-def _validated(entries: Mapping[str, Entry]) -> Settings:
+def build_settings(entries: Mapping[str, Entry]) -> Settings:
     """Build the settings from these entries and the defaults; ConfigError for the first invalid value."""
     tree: dict[str, object] = {
         "node": {}

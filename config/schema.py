@@ -64,6 +64,7 @@ def _in_small_letters(name: object) -> object:
 
 
 GameName = Annotated[str, BeforeValidator(_in_small_letters), Field(pattern=f"^({'|'.join(BOARD_TYPES)})_[234]p$")]
+GameList = Annotated[tuple[GameName, ...], BeforeValidator(as_list), AfterValidator(_each_once)]
 
 
 class Configuration(Section):
@@ -79,7 +80,7 @@ class Settings(Section):
     profile: Literal["local", "demo", "production"] = Field(
         default="local", description="profile that provides the default settings"
     )
-    games: Annotated[tuple[GameName, ...], BeforeValidator(as_list), AfterValidator(_each_once)] = Field(
+    games: GameList = Field(
         default=("hex8_2p",),
         min_length=1,
         max_length=12,
@@ -90,6 +91,12 @@ class Settings(Section):
                 "counts are 2p, 3p and 4p"
             )
         },
+    )
+    paused_games: GameList = Field(
+        default=(),
+        max_length=12,
+        description="configurations in `games` that get no new jobs; their champions and data are kept",
+        json_schema_extra={"allowed": "a list such as [hex8_2p], or [] for none"},
     )
     seed: int = Field(default=1, ge=0, le=(1 << 63) - 1, description="base seed from which every job's seed is derived")
     execution_backend: Annotated[Literal["auto", "local", "slurm"], BeforeValidator(_of_this_version)] = Field(
@@ -111,6 +118,11 @@ class Settings(Section):
     notify: NotifySettings = NotifySettings()
     monitoring: MonitoringSettings = MonitoringSettings()
     rental: RentalSettings = RentalSettings()
+
+    @property
+    def active_games(self) -> tuple[str, ...]:
+        """The games that are not paused; there may be none."""
+        return tuple(game for game in self.games if game not in self.paused_games)
 
     @property
     def uses_slurm(self) -> bool:

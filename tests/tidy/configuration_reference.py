@@ -5,6 +5,7 @@ from config.environment import VARIABLES
 from config.loading import DEFAULT, load
 from config.older_sections import OLDER_SECTIONS
 from config.schema import ALIASES
+from config.scope import MACHINE_OVERRIDES, get_scope
 from tests.tidy import ROOT
 
 PAGE = ROOT / "docs" / "reference" / "configuration.md"
@@ -12,6 +13,14 @@ HEAD = """\
 # Configuration
 
 Generated from the settings in `config/` by `python -m tests.tidy.configuration_reference`.
+
+## Scopes
+
+| scope | meaning |
+|---|---|
+| cluster | one value for all nodes, which can be [changed while they run](../guide/settings.md) |
+| cluster, node override | the same, but a node that sets the value itself uses that for its own jobs |
+| node | each node reads its own value when it starts |
 
 ## Where a value comes from
 
@@ -71,11 +80,12 @@ bounds, `NUMBA_NUM_THREADS` limits the threads of a batch.
 
 def table(settings: list[Setting]) -> list[str]:
     """The settings of one section."""
-    lines = ["| setting | default | allowed values | meaning |", "|---|---|---|---|"]
+    lines = ["| setting | default | allowed values | meaning | scope |", "|---|---|---|---|---|"]
     for setting in settings:
         name = setting.path.rpartition(".")[2]
         default = f"`{setting.default}`" if setting.default else ""
-        lines.append(f"| `{name}` | {default} | {setting.allowed} | {setting.meaning} |")
+        scope = "cluster, node override" if setting.path in MACHINE_OVERRIDES else get_scope(setting.path)
+        lines.append(f"| `{name}` | {default} | {setting.allowed} | {setting.meaning} | {scope} |")
     return [*lines, ""]
 
 
