@@ -9,6 +9,7 @@ from typing import Any
 
 from pydantic_core import PydanticUndefined
 
+from config.auto_number import unwrap_auto
 from config.environment import ConfigError, for_message
 from config.older_sections import OLDER_SECTIONS
 from config.schema import ALIASES, CONFIGURATIONS, Settings
@@ -56,11 +57,11 @@ def yaml_text(value: object) -> str:
 
 
 def value_at(settings: Settings, path: str) -> object:
-    """The value of a setting."""
+    """The value of a setting; `auto` is plain text, so it differs from every number."""
     value: object = settings
     for name in path.split("."):
         value = getattr(value, name)
-    return value
+    return unwrap_auto(value)
 
 
 def unknown(path: str) -> ConfigError:

@@ -3,6 +3,7 @@
 from pydantic import BaseModel, ConfigDict
 
 from config.addresses import parts_of
+from config.auto_number import unwrap_auto
 
 DAY_S = 86_400
 
@@ -11,6 +12,16 @@ class Section(BaseModel):
     """Base of all sections: immutable; unknown names are errors, and so is a string in place of a number."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True, allow_inf_nan=False, validate_default=True)
+
+    def __eq__(self, other: object) -> bool:
+        """Compare values as they are written: `auto` equals its nominal number, but is a different setting."""
+        return isinstance(other, Section) and super().__eq__(other) and self._values() == other._values()
+
+    def __hash__(self) -> int:
+        return hash(self._values())
+
+    def _values(self) -> tuple[object, ...]:
+        return tuple(unwrap_auto(getattr(self, name)) for name in type(self).model_fields)
 
 
 def as_list(value: object) -> object:

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, SecretStr, model_validator
 
+from config.auto_number import Nominal
 from config.hyperparameters import Hyperparameters
 from config.paths import Folder
 from config.section_base import DAY_S, Section
@@ -40,7 +41,7 @@ class SelfplaySettings(Section):
     bootstrap_sims: int = Field(
         default=0, ge=0, le=100_000, description="simulations per decision before the first net; 0: no search"
     )
-    sims: Sims | Literal["auto"] = Field(
+    sims: Annotated[Sims | Literal["auto"], Nominal(16)] = Field(
         default="auto",
         description="simulations per decision in a full search; auto: 16, or more if training falls behind",
     )
@@ -120,11 +121,11 @@ class TrainingSettings(Hyperparameters, Section):
     bootstrap_steps: int = Field(
         default=2500, ge=0, le=10_000_000, description="steps in the first training run; 0: as many as the data allows"
     )
-    steps: Steps | Literal["auto"] = Field(
+    steps: Annotated[Steps | Literal["auto"], Nominal(300)] = Field(
         default="auto",
         description="steps per later training run; auto: about two samples per new row; 0: as many as the data allows",
     )
-    batch_size: BatchSize | Literal["auto"] = Field(
+    batch_size: Annotated[BatchSize | Literal["auto"], Nominal(256)] = Field(
         default="auto", description="samples per step; auto: 256, and up to 8,192 in long runs or on many GPUs"
     )
     ema_decay: float = Field(
@@ -318,14 +319,17 @@ class SchedulerSettings(Section):
         return min(self.minimum_share, 1 / games)
 
 
-MemoryGb = Annotated[float, Field(gt=0, le=10_000)] | Literal["auto"]
+Gigabytes = Annotated[float, Field(gt=0, le=10_000)]
+MemoryGb = Annotated[Gigabytes | Literal["auto"], Nominal(4.0)]
 
 
 class MemoryLimits(Section):
     """Memory at which a job is stopped, by its kind; auto: what its cores have of the machine's, and at least 4 GB."""
 
     selfplay: MemoryGb = Field(default="auto", description="memory limit for a selfplay job")
-    training: MemoryGb = Field(default="auto", description="memory limit for a training run; auto: at least 8 GB")
+    training: Annotated[Gigabytes | Literal["auto"], Nominal(8.0)] = Field(
+        default="auto", description="memory limit for a training run; auto: at least 8 GB"
+    )
     gauntlet: MemoryGb = Field(default="auto", description="limit for a gauntlet")
     part: MemoryGb = Field(default="auto", description="memory limit for a part of a gauntlet that another node runs")
     canary: MemoryGb = Field(default="auto", description="memory limit for a shadow tournament")
@@ -346,7 +350,7 @@ class JobSettings(Section):
     )
     stop_seconds: float = Field(default=15, ge=0, le=3600, description="time a job gets to exit before it is killed")
     memory_gb_max: MemoryLimits = Field(default=MemoryLimits(), description="memory usage at which a job is stopped")
-    gpu_slots_per_device: GpuSlots | Literal["auto"] = Field(
+    gpu_slots_per_device: Annotated[GpuSlots | Literal["auto"], Nominal(1)] = Field(
         default="auto", description="number of jobs that may share a GPU; auto: one per CPU core available to that GPU"
     )
     trained_by: Trusted = Field(
