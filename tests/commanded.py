@@ -8,10 +8,12 @@ Everything goes through the machine of bytes, as a consensus would hand it over.
 
 from managers.deciders.decision import Decision
 from managers.state import commands as asked
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState, Result, state_format
+from managers.state.codec import encode_command
 from managers.state.jobs import Job
 from managers.state.learners import DataCount, Learner
 from managers.state.machine import StateMachine
+from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import (
     AgentRating,
     CanaryBlocks,
@@ -48,9 +50,9 @@ class Commanded:
     `node` does the work unless a call names another node. The clock advances by `tick_s` with each command.
     """
 
-    def __init__(self, node: str = "n1", tick_s: float = 0.0) -> None:
+    def __init__(self, node: str = "n1", tick_s: float = 0.0, schema: int = SCHEMA_NEWEST) -> None:
         self.machine = StateMachine()
-        self.state: ClusterState = self.machine.initial()
+        self.state = ClusterState(form=state_format(schema))
         self.node = node
         self.now = START
         self.tick_s = tick_s
@@ -74,8 +76,9 @@ class Commanded:
         return result
 
     def command(self, body: asked.Body, client: str, sequence: int) -> asked.Command:
-        """A command of now."""
-        return asked.Command(client=client, sequence=sequence, at=self.now, body=body)
+        """A command of now, in the schema of the state."""
+        command = asked.Command(client=client, sequence=sequence, at=self.now, body=body)
+        return asked.decode(encode_command(command, self.state))
 
     def do(self, body: asked.Body, epoch: int | None = None, after_s: float | None = None) -> Result:
         """A command that must be accepted."""

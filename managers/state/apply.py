@@ -15,7 +15,14 @@ from managers.state import commands as asked
 from managers.state import jobs as queue
 from managers.state import learners as learn
 from managers.state import members as people
-from managers.state.cluster_state import ClusterState, LatestAnswer, Result, StateTransition, TransitionKind
+from managers.state.cluster_state import (
+    ClusterState,
+    LatestAnswer,
+    Result,
+    StateTransition,
+    TransitionKind,
+    state_format,
+)
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner
 from managers.state.record import CommandRefused, with_newest
@@ -75,7 +82,7 @@ class WorkingState:
 
 def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, Result]:
     """Apply a command; return the new state and the result."""
-    if command.version != asked.VERSION:
+    if not 1 <= command.version <= state.schema_version and not _raises_schema(state, command):
         return state, _refusal(state, f"commands of version {command.version} are not known here")
     known = state.answered.get(command.client)
     if known is not None and command.sequence <= known.sequence:
@@ -98,6 +105,15 @@ def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, Re
     answer = LatestAnswer(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
     answered = with_newest(state.answered, command.client, answer, CLIENTS_MAX)
     return change.state.model_copy(update={"answered": answered}), result
+
+
+def _raises_schema(state: ClusterState, command: asked.Command) -> bool:
+    """Whether a command of a newer version finalizes it; a refusal may leave no trace, as on older nodes."""
+    return (
+        isinstance(command.body, asked.Finalize)
+        and command.version == command.body.schema_version
+        and command.epoch in {None, state.epoch}
+    )
 
 
 def _check_epoch(state: ClusterState, epoch: int | None) -> None:
@@ -332,6 +348,13 @@ def _found(change: WorkingState, body: asked.Found) -> None:
     change.update(cluster_id=body.cluster_id)
 
 
+def _finalize(change: WorkingState, body: asked.Finalize) -> None:
+    if body.schema_version <= change.state.schema_version:
+        raise CommandRefused("nothing changes")
+    change.update(form=state_format(body.schema_version))
+    change.note(TransitionKind.UPGRADE_FINALIZED)
+
+
 def _join(change: WorkingState, body: asked.Join) -> None:
     member = people.Member(**body.model_dump(exclude={"kind"}), joined_at=change.now)
     change.update(members=people.join(change.state.members, member))
@@ -407,6 +430,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.Release: _release,
     asked.Cancel: _cancel,
     asked.Found: _found,
+    asked.Finalize: _finalize,
     asked.Join: _join,
     asked.Expire: _expire,
     asked.Drain: _drain,

@@ -9,6 +9,15 @@ from managers.state.jobs import Jobs
 from managers.state.learners import Learner
 from managers.state.members import LEADER, Halt, Member, RoleLease
 from managers.state.record import ClusterId, Count, Name, StateRecord, Text, Time
+from managers.state.schema import SCHEMA_NEWEST
+
+
+def state_format(schema_version: int) -> str:
+    """The format name of a snapshot, which is where the state stores its schema version."""
+    return f"ringrift.state/{schema_version}"
+
+
+STATE_FORMATS = {state_format(version): version for version in range(1, SCHEMA_NEWEST + 1)}
 
 
 class TransitionKind(StrEnum):
@@ -36,6 +45,7 @@ class TransitionKind(StrEnum):
     MEMBER_LEFT = "member_left"
     ROLE_CHANGED = "role_changed"
     VOTERS_CHANGED = "voters_changed"
+    UPGRADE_FINALIZED = "upgrade_finalized"
 
 
 class StateTransition(StateRecord):
@@ -67,7 +77,7 @@ class LatestAnswer(StateRecord):
 class ClusterState(StateRecord):
     """The replicated state: the same on every node that has applied the same commands."""
 
-    form: str = "ringrift.state/1"
+    form: str = state_format(SCHEMA_NEWEST)
     seq: Count = 0  # accepted commands: fences, epochs and reigns are seqs
     cluster_id: ClusterId | Literal[""] = ""  # "": not assigned yet
     now: Time = 0.0  # the latest time that an accepted command carried
@@ -82,6 +92,11 @@ class ClusterState(StateRecord):
     def learner(self, game: str) -> Learner:
         """The learning state of a configuration; an empty one if there is none yet."""
         return self.learners.get(game) or Learner(game=game)
+
+    @property
+    def schema_version(self) -> int:
+        """The schema in which the cluster writes commands and snapshots."""
+        return STATE_FORMATS[self.form]
 
     @property
     def epoch(self) -> int:

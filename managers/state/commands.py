@@ -22,9 +22,10 @@ from managers.state.record import (
     Text,
     Time,
 )
+from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import GateForm, JobOutcome, Task
 
-VERSION = 1  # of the command format; commands of other versions are refused
+VERSION = 1  # of a command that names none; a version is that of the schema in which the command is encoded
 AT_MAX = 1e11  # unix seconds; deadlines are computed from it and must still fit a `Time` (below 1e12)
 
 
@@ -96,6 +97,15 @@ class Found(StateRecord):
 
     kind: Literal["found"] = "found"
     cluster_id: ClusterId
+
+
+class Finalize(StateRecord):
+    """Raise the schema version. Nodes that do not support the new one can no longer take part."""
+
+    SINCE = 2
+
+    kind: Literal["finalize"] = "finalize"
+    schema_version: Annotated[int, Field(ge=2, le=SCHEMA_NEWEST)]
 
 
 class Join(StateRecord):
@@ -257,7 +267,7 @@ class ResumeAll(StateRecord):
 Body = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave
     | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
-    | HaltAll | ResumeAll,
+    | HaltAll | ResumeAll | Finalize,
     Field(discriminator="kind"),
 ]  # fmt: skip
 
@@ -277,7 +287,7 @@ _COMMAND = TypeAdapter(Command)
 
 
 def encode(command: Command) -> bytes:
-    """Encode a command as JSON."""
+    """Encode a command as JSON, as it is; codec.py converts between versions."""
     return command.model_dump_json().encode()
 
 

@@ -4,42 +4,33 @@ machine = StateMachine()
 state, result = machine.apply(machine.initial(), encode(Command(client="a", sequence=1, at=now, body=...)))
 """
 
-from pydantic import ValidationError
-
 from managers.state.apply import apply
-from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import decode
-from ringrift_core.errors import StorageError
+from managers.state.cluster_state import ClusterState, Result, state_format
+from managers.state.codec import InvalidCommandError, decode_command, decode_state, encode_state, migrate
 
 
 class StateMachine:
     """Applies encoded commands and encodes snapshots; an invalid command is refused and never raises."""
 
     def initial(self) -> ClusterState:
-        """The empty state before the first command."""
-        return ClusterState()
+        """The empty state before the first command; every log begins in schema 1."""
+        return ClusterState(form=state_format(1))
 
     def apply(self, state: ClusterState, body: bytes) -> tuple[ClusterState, Result]:
         """Apply an encoded command; bytes that hold no valid command are refused and change nothing."""
         try:
-            command = decode(body)
-        except ValidationError as error:
-            first = error.errors(include_url=False, include_input=False)[0]
-            reason = f"no command: {'.'.join(map(str, first['loc']))}: {first['msg']}"
-            return state, Result(accepted=False, seq=state.seq, reason=reason)
-        return apply(state, command)
+            command = decode_command(body, state)
+        except InvalidCommandError as error:
+            return state, Result(accepted=False, seq=state.seq, reason=f"no command: {error}")
+        after, result = apply(state, command)
+        if after.schema_version != state.schema_version:
+            after = migrate(after, state.schema_version)
+        return after, result
 
     def dump(self, state: ClusterState) -> bytes:
         """Encode a state as a JSON snapshot."""
-        return state.model_dump_json().encode()
+        return encode_state(state)
 
     def load(self, content: bytes) -> ClusterState:
-        """Decode a snapshot; StorageError when it is invalid or has another format version."""
-        try:
-            state = ClusterState.model_validate_json(content)
-        except ValidationError as error:
-            first = error.errors(include_url=False, include_input=False)[0]
-            raise StorageError(f"no state: {'.'.join(map(str, first['loc']))}: {first['msg']}") from None
-        if state.form != ClusterState().form:
-            raise StorageError(f"a state of the form {state.form[:40]}, which this version does not read")
-        return state
+        """Decode a snapshot; StorageError when it is invalid or has an unknown schema."""
+        return decode_state(content)

@@ -9,7 +9,8 @@ import logging
 from collections.abc import Callable, Sequence
 
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, Command, encode
+from managers.state.codec import encode_command
+from managers.state.commands import Body, Command
 from managers.state.leadership import Leadership
 from managers.state.ports import BusyError, Consensus
 from managers.state.reason_text import reason_text
@@ -92,7 +93,7 @@ class Proposer:
             raise StorageError(f"{kind} cannot be written: {error_text(error)}") from error
 
     async def _send(self, command: Command) -> Result:
-        result = await self._consensus.propose(encode(command), PROPOSE_S)
+        result = await self._consensus.propose(encode_command(command, self._consensus.state), PROPOSE_S)
         return result if result.accepted else result.model_copy(update={"reason": reason_text(result.reason)})
 
     def _next(self, body: Body) -> Command:

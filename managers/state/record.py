@@ -1,6 +1,6 @@
 """The base class and the field types of all records in the replicated state and its commands."""
 
-from typing import Annotated, TypeVar
+from typing import Annotated, ClassVar, TypeVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
@@ -17,6 +17,7 @@ class StateRecord(BaseModel):
     """A part of the state or of a command: immutable, validated, without unknown fields."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
+    SINCE: ClassVar[int] = 1  # the schema version that adds this kind of record
 
 
 class CommandRefused(Exception):  # noqa: N818 - the answer to a command, not a fault

@@ -13,6 +13,7 @@ from functools import lru_cache
 from aiohttp import web
 
 from managers.state.cluster_state import ClusterState
+from managers.state.codec import InvalidCommandError, decode_command, encode_result
 from managers.state.commands import Command, encode
 from p2p.api.guard import SENDER, RequestRefused
 from p2p.api.node_facade import NodeFacade
@@ -63,7 +64,7 @@ def cluster_watch_handlers(
 
     async def propose(request: web.Request) -> web.Response:
         _must_vote(voters)
-        command, consensus = await body_of(request, Command), node.local.consensus
+        content, consensus = encode(await body_of(request, Command)), node.local.consensus
         made_at = number_of(request, "version")
         if await consensus.changed(made_at - 1, BEHIND_S) < made_at:
             raise RequestError(
@@ -71,6 +72,7 @@ def cluster_watch_handlers(
                 503,
                 code="behind",
             )
+        command = _decode_request(content, consensus.state)
         node.local.observe_time(command.at)
         sender = request[SENDER]
         refusal = refusal_of(
@@ -78,8 +80,8 @@ def cluster_watch_handlers(
         )
         if refusal is not None:
             raise RequestRefused(refusal)
-        result = await consensus.propose(encode(command), PROPOSE_S)
-        return json_answer(Proposed(result=result, version=consensus.version))
+        result = await consensus.propose(content, PROPOSE_S)
+        return json_answer(Proposed(result=encode_result(result, command), version=consensus.version))
 
     return {"GET /cluster/watch": watch, "POST /cluster/propose": propose}
 
@@ -92,6 +94,13 @@ def number_of(request: web.Request, name: str, usual: int = 0) -> int:
     if not (text.isascii() and text.isdecimal() and len(text) <= 19 and int(text) <= NUMBER_MAX):
         raise RequestError(f"query parameter {name} is {text[:20]!r}; use a number")
     return int(text)
+
+
+def _decode_request(content: bytes, state: ClusterState) -> Command:
+    try:
+        return decode_command(content, state)
+    except InvalidCommandError as error:
+        raise RequestError(f"invalid command: {error}") from None
 
 
 def _must_vote(voters: VoterView) -> None:

@@ -276,13 +276,14 @@ async def written(settings: "Settings", body: "HaltAll | ResumeAll") -> "Result"
     import secrets
 
     from managers.runtime.steady_clock import SteadyClock
-    from managers.state.commands import Command, encode
+    from managers.state.codec import encode_command
+    from managers.state.commands import Command
     from p2p.node.data_folder import opened_state
 
     async with opened_state(settings) as consensus:
         at = SteadyClock(at_least=consensus.state.now)()
         command = Command(client=f"command line/{secrets.token_hex(8)}", sequence=1, at=at, body=body)
-        return await consensus.propose(encode(command), 30.0)
+        return await consensus.propose(encode_command(command, consensus.state), 30.0)
 
 
 def refuse_stranger(settings: "Settings") -> None:

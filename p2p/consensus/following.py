@@ -24,6 +24,7 @@ from managers.cluster.size import is_large
 from managers.log.replica import Machine, Replica
 from managers.runtime.task_group import leave_group
 from managers.state.cluster_state import ClusterState, Result
+from managers.state.codec import decode_result
 from managers.state.members import LEADER
 from managers.state.ports import BusyError, LedConsensus
 from managers.state.record import Count, StateRecord
@@ -179,7 +180,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
                 self._hurry.set()
                 while self._version < proposed.version:
                     await self.changed(proposed.version - 1, timeout_s)
-                return proposed.result
+                return decode_result(proposed.result)
         finally:
             self._waiting -= 1
 

@@ -9,9 +9,10 @@ import logging
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Found
+from managers.state.commands import Finalize, Found
 from managers.state.ports import Consensus
 from managers.state.proposer import Proposer
+from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.errors import RingriftError, StorageError
 
 FACT = "cluster_id"  # under which the id is kept
@@ -38,6 +39,8 @@ async def adopt(
             f"{str(known)[:64]}; restore whichever is incorrect from a backup, or move {folder.node_state} away "
             "to continue with the log"
         )
+    if consensus.state.seq == 0:  # a new cluster has no earlier release to go back to
+        await founder.propose(Finalize(schema_version=SCHEMA_NEWEST))
     if not found:
         answer = await founder.propose(Found(cluster_id=new_id))
         if not answer.accepted:

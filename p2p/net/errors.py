@@ -12,6 +12,7 @@ from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
 from managers.state.ports import BusyError
+from managers.state.schema import NotFinalizedError
 from ringrift_core.errors import InvariantError, RingriftError, RulesError, StorageError
 
 DETAILS_MAX = 10
@@ -60,6 +61,8 @@ async def errors_as_answers(request: web.Request, handler: Handler) -> web.Strea
         return error_answer(error.status, str(error), error.details, error.code)
     except BusyError as error:
         return error_answer(503, str(error), code="busy")
+    except NotFinalizedError as error:
+        return error_answer(409, str(error), code="not_finalized")
     except RulesError as error:
         return error_answer(400, str(error))
     except (StorageError, TimeoutError) as error:

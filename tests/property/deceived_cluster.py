@@ -38,6 +38,7 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, Found, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.cluster_watch_api import cluster_watch_handlers
 from p2p.api.gossip_api import gossip_handlers
 from p2p.api.guard import SENDER
@@ -89,7 +90,7 @@ class Log:
 
     def __init__(self, router: EventRouter) -> None:
         self.machine = StateMachine()
-        self.state: ClusterState = self.machine.initial()
+        self.state = ClusterState()
         self.version = 0
         self.events = NodeEvents(router, "v", lambda: 0.0)
         self.longest = 0  # bytes of a command that was accepted
@@ -197,7 +198,9 @@ class Leader:
     def do(self, body: Body) -> Result:
         """A command of the leader itself."""
         self._sequence += 1
-        return self.log.apply(encode(Command(client="v/1/X", sequence=self._sequence, at=self.at, body=body)))
+        return self.log.apply(
+            encode(Command(version=SCHEMA_NEWEST, client="v/1/X", sequence=self._sequence, at=self.at, body=body))
+        )
 
     async def _admit(self, body: Body) -> Result:
         return self.do(body)

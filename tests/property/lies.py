@@ -21,6 +21,7 @@ from managers.state.bounds import BOUNDS, COUNT_MAX
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
 from managers.state.members import RENTER
+from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import JobOutcome, PartOutcome, TrainingOutcome
 from p2p.membership.event_spread import SharedEvent
 from tests.commanded import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
@@ -163,7 +164,7 @@ class Member:
 
     def _command(self, body: asked.Body) -> asked.Command:
         client = f"{self.name}/1/{self._turns}"  # a new one each time: the last may have used up its numbers
-        return asked.Command(client=client, sequence=1, at=self._leader.at, body=body)
+        return asked.Command(version=SCHEMA_NEWEST, client=client, sequence=1, at=self._leader.at, body=body)
 
     def _join(self, session: int) -> asked.Join:
         return asked.Join(

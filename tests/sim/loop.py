@@ -39,6 +39,7 @@ from managers.state.commands import AddNet, Body, Cancel, Command, HaltAll, Prom
 from managers.state.learners import NetStatus
 from managers.state.machine import StateMachine
 from managers.state.members import is_guest
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.exchange.replicas import LivingNodes
 from tests.sim.leader_load import LeaderLoad
 from tests.sim.loop_checks import Checks
@@ -109,7 +110,7 @@ class Loop(Timeline):
         self.settings = plan.settings
         self.rng = np.random.default_rng(plan.seed)
         self.machine = StateMachine()
-        self.state = self.machine.initial()
+        self.state = ClusterState()
         self.world = plan.machines.world(plan.seed)
         self.checks = Checks(plan.settings, self.world)
         self.waits: dict[str, tuple[Wait, ...]] = {}
@@ -279,7 +280,13 @@ class Client:
         if not self._queue:
             return
         self._sequence += 1
-        command = Command(client=self._name, sequence=self._sequence, at=self._sim.now(), body=self._queue[0][0])
+        command = Command(
+            version=SCHEMA_NEWEST,
+            client=self._name,
+            sequence=self._sequence,
+            at=self._sim.now(),
+            body=self._queue[0][0],
+        )
         content = encode(command)
         self._sim.after(float(self._sim.rng.uniform(*self._sim.plan.write_s)), lambda: self._arrive(content))
 

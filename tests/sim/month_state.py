@@ -22,6 +22,7 @@ from managers.state.jobs import FINISHED_MAX, Job, Jobs, JobStatus
 from managers.state.learners import NETS_MAX, DataCount, Learner, NetRecord, NetStatus, Reign
 from managers.state.machine import StateMachine
 from managers.state.members import Member
+from managers.state.schema import SCHEMA_NEWEST
 from tests.commanded import GAME, digest, selfplay
 from tests.game_settings import settings_of
 
@@ -89,10 +90,13 @@ def main() -> None:
     state, machine, settings = month_state(parser.parse_args().machines), StateMachine(), settings_of()
     snapshot, scheduler = machine.dump(state), SelfplayScheduler(settings)
     cancel = Cancel(job=next(iter(state.jobs.active)), reason="a person")
-    command = encode(Command(client="a", sequence=1, at=NOW, body=cancel))
+    command = encode(Command(version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=cancel))
     training = TrainingCoordinator(settings)
     queued = machine.apply(
-        state, encode(Command(client="a", sequence=1, at=NOW, body=training.decide(state, NOW).bodies[0]))
+        state,
+        encode(
+            Command(version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=training.decide(state, NOW).bodies[0])
+        ),
     )[0]
     found = {
         "load": lambda: machine.load(snapshot),

@@ -31,11 +31,12 @@ from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
 from managers.jobs.data_counter import count_pause_s
 from managers.jobs.job_progress import JobGauge, progress_of
-from managers.state.cluster_state import Result
+from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Command, Complete, CountData, Join, Start, encode
 from managers.state.jobs import JobStatus
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.following import FollowingConsensus, FollowTiming
 from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, Heartbeat
 from p2p.membership.invitation import Invitation
@@ -67,7 +68,7 @@ class Fleet:
     def __init__(self, node: NodeProcess) -> None:
         status = json.loads(node.get("/status"))
         self.url, self.leader = f"http://127.0.0.1:{node.port}", Address("owner", status["cluster_id"], status["epoch"])
-        self.state, self.jobs = StateMachine().initial(), {}
+        self.state, self.jobs = ClusterState(), {}
         self.calls, self.response_bytes, self.failures = Counter(), Counter(), Counter()
 
     def initial(self, _content=None):
@@ -114,7 +115,13 @@ class Guest:
 
     async def propose(self, service: str, body) -> None:
         self.sequence += 1
-        command = Command(client=f"{self.name}/{self.session}/{service}", sequence=self.sequence, at=wall(), body=body)
+        command = Command(
+            version=SCHEMA_NEWEST,
+            client=f"{self.name}/{self.session}/{service}",
+            sequence=self.sequence,
+            at=wall(),
+            body=body,
+        )
         with suppress(CallError):  # it is counted
             await self.ask("owner", "POST", "/cluster/propose", encode(command), timeout_s=30)
 

@@ -98,7 +98,7 @@ def test_of_too_many_clients_the_one_that_was_silent_longest_is_forgotten(
 # ---- versions ----
 
 
-@pytest.mark.parametrize("version", [0, 2, -1, 10**9])
+@pytest.mark.parametrize("version", [0, 99, -1, 10**9])
 def test_a_command_of_an_unknown_version_changes_nothing_at_all(cluster: Commanded, version):
     command = cluster.command(HALT, "a", 1)
     result = cluster.send(command.model_copy(update={"version": version}))

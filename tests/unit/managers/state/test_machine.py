@@ -160,7 +160,7 @@ def test_the_round_trip_saw_every_field(full: ClusterState):
 
 
 def test_a_new_state_knows_nobody_and_nothing():
-    assert MACHINE.initial() == ClusterState()
+    assert MACHINE.initial() == ClusterState(form="ringrift.state/1")
     assert MACHINE.load(MACHINE.dump(MACHINE.initial())) == MACHINE.initial()
     assert MACHINE.initial().seq == 0
 
@@ -182,8 +182,8 @@ def test_a_cut_dump_is_a_storage_error(full: ClusterState):
 
 
 def test_a_dump_of_another_form_is_a_storage_error():
-    with pytest.raises(StorageError, match=r"ringrift\.state/2"):
-        MACHINE.load(b'{"form": "ringrift.state/2"}')
+    with pytest.raises(StorageError, match=r"ringrift\.state/99"):
+        MACHINE.load(b'{"form": "ringrift.state/99"}')
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,80 @@
+"""The boundary between the typed records that all code uses and the encoding of the cluster's schema version."""
+
+from pydantic import ValidationError
+
+from managers.state.cluster_state import STATE_FORMATS, ClusterState, Result
+from managers.state.commands import Command, Finalize, decode, encode
+from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
+from managers.state.schema1 import convert
+from ringrift_core.errors import StorageError
+
+
+class InvalidCommandError(ValueError):
+    """Bytes that are not a command of the version that they name."""
+
+
+def encode_command(command: Command, state: ClusterState) -> bytes:
+    """Encode a command in the schema of a state; NotFinalizedError if that schema cannot express it."""
+    if isinstance(command.body, Finalize):
+        return encode(command.model_copy(update={"version": command.body.schema_version}))
+    version = state.schema_version
+    body = convert.downgrade_command(command.body, state) if version == 1 else command.body
+    content = encode(command.model_copy(update={"version": version, "body": body}))
+    if version < SCHEMA_NEWEST:
+        require_schema(state, required_schema(decode(content)), f"the command {body.kind}")
+    return content
+
+
+def decode_command(content: bytes, state: ClusterState) -> Command:
+    """Decode a command that is to be applied to a state; InvalidCommandError if it is invalid."""
+    try:
+        command = decode(content)
+    except ValidationError as error:
+        raise InvalidCommandError(_first_problem(error)) from None
+    # Nodes of an older release cannot parse such a command, so it must have no effect here either.
+    if 1 <= command.version < SCHEMA_NEWEST and (needed := required_schema(command)) > command.version:
+        raise InvalidCommandError(f"version: it is {command.version}, but the content needs {needed}")
+    if command.version == 1:
+        return command.model_copy(update={"body": convert.upgrade_command(command.body, state)})
+    return command
+
+
+def encode_result(result: Result, command: Command) -> Result:
+    """A result as the node that sent the command can read it."""
+    return convert.downgrade_result(result) if command.version == 1 else result
+
+
+def decode_result(result: Result) -> Result:
+    """A result that a voter has sent in any version, with typed fields."""
+    return convert.upgrade_result(result)
+
+
+def encode_state(state: ClusterState) -> bytes:
+    """Encode a state as a JSON snapshot of its own schema."""
+    stored = convert.downgrade_state(state) if state.schema_version == 1 else state
+    return stored.model_dump_json().encode()
+
+
+def decode_state(content: bytes) -> ClusterState:
+    """Decode a snapshot; StorageError if it is invalid or has an unknown schema."""
+    try:
+        state = ClusterState.model_validate_json(content)
+    except ValidationError as error:
+        raise StorageError(f"no state: {_first_problem(error)}") from None
+    if state.form not in STATE_FORMATS:
+        raise StorageError(f"a state of the form {state.form[:40]}, which this version does not read")
+    return convert.upgrade_state(state) if state.schema_version == 1 else state
+
+
+def migrate(state: ClusterState, previous_schema: int) -> ClusterState:
+    """Finish the change of schema in a state that has just been finalized.
+
+    A replica that has replayed the log knows details that a snapshot of schema 1 drops. All replicas drop them here,
+    so that they begin the new schema with equal states.
+    """
+    return convert.upgrade_state(convert.downgrade_state(state)) if previous_schema == 1 else state
+
+
+def _first_problem(error: ValidationError) -> str:
+    first = error.errors(include_url=False, include_input=False)[0]
+    return f"{'.'.join(map(str, first['loc']))}: {first['msg']}"

@@ -1,0 +1,64 @@
+"""Schema versions of the replicated state, and which version a field or a record needs.
+
+    class Member(StateRecord):
+        zone: str = since(3, "")
+
+Nodes reject what they do not know, so a cluster uses a version only after its operator has finalized the upgrade
+(docs/design/state.md).
+"""
+
+from collections.abc import Mapping
+from functools import cache
+from typing import TYPE_CHECKING, Any
+
+from pydantic import BaseModel, Field
+
+from ringrift_core.errors import RingriftError
+
+if TYPE_CHECKING:
+    from managers.state.cluster_state import ClusterState
+
+SCHEMA_NEWEST = 2
+SINCE_KEY = "x-since-schema"
+FINALIZE_COMMAND = "ringrift-p2p upgrade finalize"
+
+
+class NotFinalizedError(RingriftError):
+    """A feature needs a newer schema than the cluster uses."""
+
+    def __init__(self, feature: str, needed: int, current: int) -> None:
+        super().__init__(
+            f"{feature} needs state schema {needed}, but this cluster uses schema {current}: "
+            f"upgrade all nodes, then run `{FINALIZE_COMMAND}`"
+        )
+
+
+def require_schema(state: "ClusterState", version: int, feature: str) -> None:
+    """NotFinalizedError unless the cluster uses at least this version; `feature` is the subject of its message."""
+    if state.schema_version < version:
+        raise NotFinalizedError(feature, version, state.schema_version)
+
+
+def since(version: int, default: object) -> Any:  # noqa: ANN401 - like `Field`, it stands for a value of any type
+    """Declare a field that a schema version adds. At its default, which must never change, it is not written."""
+    return Field(default=default, exclude_if=lambda value: value == default, json_schema_extra={SINCE_KEY: version})
+
+
+def required_schema(value: object) -> int:
+    """The oldest schema version that has all records in a parsed value and all fields that its bytes named."""
+    if isinstance(value, BaseModel):
+        added = _field_versions(type(value))
+        fields = (max(added.get(name, 1), required_schema(getattr(value, name))) for name in value.model_fields_set)
+        return max((getattr(type(value), "SINCE", 1), *fields))
+    if isinstance(value, tuple | dict):
+        return max(map(required_schema, value.values() if isinstance(value, dict) else value), default=1)
+    return 1
+
+
+@cache
+def _field_versions(record_type: type[BaseModel]) -> Mapping[str, int]:
+    return {
+        name: version
+        for name, field in record_type.model_fields.items()
+        if isinstance(extra := field.json_schema_extra, dict) and isinstance(version := extra.get(SINCE_KEY), int)
+    }

@@ -1,0 +1,34 @@
+"""Converts commands, results and states between schema 1 and typed fields, subject by subject."""
+
+from managers.state.cluster_state import ClusterState, Result
+from managers.state.commands import Body
+
+
+def upgrade_command(body: Body, state: ClusterState) -> Body:  # noqa: ARG001
+    """What a command of version 1 means in `state`, which may have any schema."""
+    return body
+
+
+def downgrade_command(body: Body, state: ClusterState) -> Body:  # noqa: ARG001
+    """A command as version 1 encodes it; what version 1 cannot express is left in place."""
+    return body
+
+
+def upgrade_result(result: Result) -> Result:
+    """A result as a voter sends it for a command of version 1, with typed fields."""
+    return result
+
+
+def downgrade_result(result: Result) -> Result:
+    """A result as schema 1 encodes it."""
+    return result
+
+
+def upgrade_state(state: ClusterState) -> ClusterState:
+    """A parsed snapshot of schema 1, with typed fields."""
+    return state
+
+
+def downgrade_state(state: ClusterState) -> ClusterState:
+    """A state as schema 1 encodes it, with all newer fields at their defaults."""
+    return state
