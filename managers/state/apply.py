@@ -25,7 +25,8 @@ from managers.state.cluster_state import (
 )
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner
-from managers.state.record import CommandRefused, with_newest
+from managers.state.record import with_newest
+from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
 from managers.state.tally import counted
 from managers.state.tasks import (
     CanaryOutcome,
@@ -83,12 +84,12 @@ class WorkingState:
 def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, Result]:
     """Apply a command; return the new state and the result."""
     if not 1 <= command.version <= state.schema_version and not _raises_schema(state, command):
-        return state, _refusal(state, f"commands of version {command.version} are not known here")
+        return state, refuse(state, RefusalCode.UNKNOWN_VERSION, version=command.version)
     known = state.answered.get(command.client)
     if known is not None and command.sequence <= known.sequence:
         if command.sequence == known.sequence:
             return state, known.result
-        return state, _refusal(state, f"{command.client} has asked command {known.sequence} since")
+        return state, refuse(state, RefusalCode.SUPERSEDED, client=command.client, sequence=known.sequence)
     change = WorkingState(state, seq=state.seq + 1, now=max(state.now, command.at))
     try:
         _check_epoch(state, command.epoch)
@@ -96,12 +97,12 @@ def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, Re
         change.state = counted(change.state, tuple(change.transitions))
         change.update(seq=change.seq, now=change.now)
         result = Result(accepted=True, seq=change.seq, job=change.job, transitions=tuple(change.transitions))
-    except CommandRefused as refusal:
-        change.state, result = state, _refusal(state, str(refusal))
+    except CommandRefused as error:
+        change.state, result = state, Result(accepted=False, seq=state.seq, refusal=error.refusal)
     except Exception:  # noqa: BLE001 - apply is total (docs/design/state.md)
         # every replica fails on the same command, so an exception that escaped would stop all of them
         _log.exception("command %s of %s broke the reducer; it changes nothing", command.body.kind, command.client)
-        change.state, result = state, _refusal(state, "a fault of ours: see the log")
+        change.state, result = state, refuse(state, RefusalCode.INTERNAL_ERROR)
     answer = LatestAnswer(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
     answered = with_newest(state.answered, command.client, answer, CLIENTS_MAX)
     return change.state.model_copy(update={"answered": answered}), result
@@ -118,11 +119,12 @@ def _raises_schema(state: ClusterState, command: asked.Command) -> bool:
 
 def _check_epoch(state: ClusterState, epoch: int | None) -> None:
     if epoch is not None and epoch != state.epoch:
-        raise CommandRefused(f"decided in epoch {epoch}; this is epoch {state.epoch}")
+        raise CommandRefused(RefusalCode.STALE_EPOCH, given=epoch, current=state.epoch)
 
 
-def _refusal(state: ClusterState, reason: str) -> Result:
-    return Result(accepted=False, seq=state.seq, reason=reason)
+def refuse(state: ClusterState, code: RefusalCode, **params: str | int) -> Result:
+    """The result of a command that is refused in a state."""
+    return Result(accepted=False, seq=state.seq, refusal=CommandRefusal.create(code, **params))
 
 
 # ---- jobs ----
@@ -131,12 +133,12 @@ def _refusal(state: ClusterState, reason: str) -> Result:
 def _enqueue(change: WorkingState, body: asked.Enqueue) -> None:
     learner = change.state.learner(body.task.game)
     if isinstance(body.task, GauntletTask):
-        raise CommandRefused("a gauntlet is queued by `judge`, which counts the candidate")
+        raise CommandRefused(RefusalCode.GAUNTLET_NEEDS_JUDGE)
     if isinstance(body.task, PartTask):
         queue.refuse_part(change.state.jobs, body.task)
     if isinstance(body.task, CanaryTask):
         if body.task.model != learner.champion:
-            raise CommandRefused("only the champion is watched")
+            raise CommandRefused(RefusalCode.CANARY_NEEDS_CHAMPION)
         change.learner(learner.model_copy(update={"canaries": learner.canaries + 1, "canary_at": change.now}))
     change.queue(body.task, body.priority, body.cores, body.attempts_max)
 
@@ -144,10 +146,10 @@ def _enqueue(change: WorkingState, body: asked.Enqueue) -> None:
 def _assign(change: WorkingState, body: asked.Assign) -> None:
     state = change.state
     if state.halt is not None:
-        raise CommandRefused(f"halted by {state.halt.by}")
+        raise CommandRefused(RefusalCode.HALTED, by=state.halt.by)
     member = people.known_member(state.members, body.node, body.session)
     if member.draining:
-        raise CommandRefused(f"{body.node} is draining")
+        raise CommandRefused(RefusalCode.NODE_DRAINING, node=body.node)
     jobs = queue.assign(state.jobs, body.job, node=body.node, session=body.session, fence=change.seq, now=change.now)
     change.update(jobs=jobs)
     _note_job(change, TransitionKind.JOB_LEASED, body.job)
@@ -178,7 +180,7 @@ def _complete(change: WorkingState, body: asked.Complete) -> None:
 def _trained(change: WorkingState, learner: Learner, job: Job, task: TrainingTask, outcome: TrainingOutcome) -> None:
     """Add the trained candidate and queue its gauntlet, in the same step."""
     if outcome.candidate in learner.nets:
-        raise CommandRefused(f"{outcome.candidate[:16]} is known already")
+        raise CommandRefused(RefusalCode.DUPLICATE_NET, net=outcome.candidate[:16])
     learner = learn.add_candidate(learner, outcome, parent=task.parent, job=job.id, at=change.now)
     learner = learner.model_copy(
         update={"trained_rows": task.rows_made, "trained_games": task.games_made, "trained_at": change.now}
@@ -261,7 +263,7 @@ def _count_data(change: WorkingState, body: asked.CountData) -> None:
 def _qualify(change: WorkingState, body: asked.Qualify) -> None:
     job = queue.assigned_job(change.state.jobs, body.job, body.fence)
     if not isinstance(job.task, GauntletTask) or job.task.champion is None:
-        raise CommandRefused(f"{body.job} meets no champion")
+        raise CommandRefused(RefusalCode.NO_CHAMPION_TO_PLAY, job=body.job)
     learner = change.state.learner(job.game)
     change.learner(learn.qualify(learner, job.task, games=body.games, wins=body.wins))
 
@@ -273,7 +275,7 @@ def _judge(change: WorkingState, body: asked.Judge) -> None:
 def _add_net(change: WorkingState, body: asked.AddNet) -> None:
     learner = change.state.learner(body.game)
     if body.sha256 in learner.nets:
-        raise CommandRefused(f"{body.sha256[:16]} is known already")
+        raise CommandRefused(RefusalCode.DUPLICATE_NET, net=body.sha256[:16])
     net = learn.NetRecord(
         **body.model_dump(exclude={"kind", "game"}), at=change.now, job=None, status=learn.NetStatus.UNJUDGED
     )
@@ -334,7 +336,7 @@ def _roll_back(change: WorkingState, body: asked.RollBack) -> None:
 def _hold_rollbacks(change: WorkingState, body: asked.HoldRollbacks) -> None:
     learner = change.state.learner(body.game)
     if learner.held == body.reason:
-        raise CommandRefused("nothing changes")
+        raise CommandRefused(RefusalCode.NO_CHANGE)
     change.learner(learner.model_copy(update={"held": body.reason}))
     change.note(TransitionKind.ROLLBACKS_HELD, game=body.game)
 
@@ -344,13 +346,13 @@ def _hold_rollbacks(change: WorkingState, body: asked.HoldRollbacks) -> None:
 
 def _found(change: WorkingState, body: asked.Found) -> None:
     if change.state.cluster_id:
-        raise CommandRefused(f"this is the cluster {change.state.cluster_id} already")
+        raise CommandRefused(RefusalCode.ALREADY_FOUNDED, cluster_id=change.state.cluster_id)
     change.update(cluster_id=body.cluster_id)
 
 
 def _finalize(change: WorkingState, body: asked.Finalize) -> None:
     if body.schema_version <= change.state.schema_version:
-        raise CommandRefused("nothing changes")
+        raise CommandRefused(RefusalCode.NO_CHANGE)
     change.update(form=state_format(body.schema_version))
     change.note(TransitionKind.UPGRADE_FINALIZED)
 
@@ -370,7 +372,7 @@ def _drain(change: WorkingState, body: asked.Drain) -> None:
 def _leave(change: WorkingState, body: asked.Leave) -> None:
     session = people.known_member(change.state.members, body.node).session
     if body.node in change.state.voters:
-        raise CommandRefused(f"{body.node} is a voter; another one must take its place first")
+        raise CommandRefused(RefusalCode.VOTER_CANNOT_LEAVE, node=body.node)
     change.update(members=people.leave(change.state.members, body.node))
     change.note(TransitionKind.MEMBER_LEFT, node=body.node)
     _lose(change, body.node, session + 1, "the node has left")
@@ -404,14 +406,14 @@ def _set_voters(change: WorkingState, body: asked.SetVoters) -> None:
 
 def _halt(change: WorkingState, body: asked.HaltAll) -> None:
     if change.state.halt is not None:
-        raise CommandRefused(f"halted already by {change.state.halt.by}")
+        raise CommandRefused(RefusalCode.ALREADY_HALTED, by=change.state.halt.by)
     change.update(halt=people.Halt(by=body.by, reason=body.reason, at=change.now))
     change.note(TransitionKind.HALTED)
 
 
 def _resume(change: WorkingState, _body: asked.ResumeAll) -> None:
     if change.state.halt is None:
-        raise CommandRefused("nothing is halted")
+        raise CommandRefused(RefusalCode.NOT_HALTED)
     change.update(halt=None)
     change.note(TransitionKind.RESUMED)
 

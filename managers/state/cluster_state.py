@@ -9,7 +9,8 @@ from managers.state.jobs import Jobs
 from managers.state.learners import Learner
 from managers.state.members import LEADER, Halt, Member, RoleLease
 from managers.state.record import ClusterId, Count, Name, StateRecord, Text, Time
-from managers.state.schema import SCHEMA_NEWEST
+from managers.state.refusal import CommandRefusal
+from managers.state.schema import SCHEMA_NEWEST, since
 
 
 def state_format(schema_version: int) -> str:
@@ -62,7 +63,8 @@ class Result(StateRecord):
 
     accepted: bool
     seq: Count  # of the state after the command
-    reason: Text = ""  # why it was refused
+    reason: Text = ""  # why it was refused, for people; the state stores only `refusal`
+    refusal: CommandRefusal | None = since(2, None)  # None also if a voter rejected it before it reached the log
     job: Name | None = None  # the job that it queued
     transitions: tuple[StateTransition, ...] = ()
 

@@ -6,6 +6,7 @@ from managers.state.cluster_state import STATE_FORMATS, ClusterState, Result
 from managers.state.commands import Command, Finalize, decode, encode
 from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
 from managers.state.schema1 import convert
+from managers.state.wording import explain_result
 from ringrift_core.errors import StorageError
 
 
@@ -46,7 +47,7 @@ def encode_result(result: Result, command: Command) -> Result:
 
 def decode_result(result: Result) -> Result:
     """A result that a voter has sent in any version, with typed fields."""
-    return convert.upgrade_result(result)
+    return explain_result(convert.upgrade_result(result))
 
 
 def encode_state(state: ClusterState) -> bytes:

@@ -9,7 +9,8 @@ from enum import StrEnum
 
 from pydantic import Field
 
-from managers.state.record import CommandRefused, Count, Name, StateRecord, Text, Time, with_newest
+from managers.state.record import Count, Name, StateRecord, Text, Time, with_newest
+from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.tasks import GauntletOutcome, GauntletTask, JobOutcome, PartTask, SelfplayTask, Task
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
@@ -103,11 +104,11 @@ class Jobs(StateRecord):
 def enqueue(jobs: Jobs, job: Job) -> Jobs:
     """Add a new job; Refused when another job that has not ended does the same work."""
     if len(jobs.active) >= QUEUED_MAX:
-        raise CommandRefused(f"{QUEUED_MAX} jobs wait or run already")
+        raise CommandRefused(RefusalCode.QUEUE_FULL, limit=QUEUED_MAX)
     others = () if isinstance(job.task, SelfplayTask) else jobs.of_game(job.game, job.kind)  # thousands play
     twin = next((other for other in others if same_work(other.task, job.task)), None)
     if twin is not None:
-        raise CommandRefused(f"{twin.id} does that already")
+        raise CommandRefused(RefusalCode.DUPLICATE_JOB, job=twin.id)
     return _with(jobs, job)
 
 
@@ -126,18 +127,18 @@ def refuse_part(jobs: Jobs, task: PartTask) -> None:
     """Refuse a part unless its gauntlet is assigned to a node and still has the task that the part names."""
     whole = jobs.active.get(task.gauntlet)
     if whole is None or whole.status not in ASSIGNED or whole.task != task.of:
-        raise CommandRefused(f"{task.gauntlet} is no gauntlet that is under way")
+        raise CommandRefused(RefusalCode.GAUNTLET_NOT_RUNNING, job=task.gauntlet)
     if task.first >= task.last:
-        raise CommandRefused(f"there are no blocks from {task.first} to before {task.last}")
+        raise CommandRefused(RefusalCode.EMPTY_BLOCK_RANGE, first=task.first, last=task.last)
 
 
 def assign(jobs: Jobs, job: str, *, node: str, session: int, fence: int, now: float) -> Jobs:
     """Lease a queued job to a node."""
     known = _active(jobs, job)
     if known.status is not JobStatus.QUEUED:
-        raise CommandRefused(f"{job} is {known.status}, not queued")
+        raise CommandRefused(RefusalCode.JOB_NOT_QUEUED, job=job, status=known.status)
     if known.not_before > now:
-        raise CommandRefused(f"{job} waits {known.not_before - now:.0f} s before its next attempt")
+        raise CommandRefused(RefusalCode.JOB_IN_BACKOFF, job=job, seconds=round(known.not_before - now))
     return _with(jobs, known, status=JobStatus.LEASED, node=node, session=session, fence=fence, reason="")
 
 
@@ -145,7 +146,7 @@ def start(jobs: Jobs, job: str, fence: int, now: float) -> Jobs:
     """Mark a leased job as running."""
     known = assigned_job(jobs, job, fence)
     if known.status is not JobStatus.LEASED:
-        raise CommandRefused(f"{job} is {known.status}, not leased")
+        raise CommandRefused(RefusalCode.JOB_NOT_LEASED, job=job, status=known.status)
     return _with(jobs, known, status=JobStatus.RUNNING, started_at=now)
 
 
@@ -153,7 +154,7 @@ def complete(jobs: Jobs, job: str, fence: int, outcome: JobOutcome, now: float) 
     """End a job that has succeeded, and keep its outcome."""
     known = assigned_job(jobs, job, fence)
     if outcome.kind != known.kind:
-        raise CommandRefused(f"{job} is a {known.kind} job; that is the outcome of a {outcome.kind} job")
+        raise CommandRefused(RefusalCode.WRONG_OUTCOME_KIND, job=job, kind=known.kind, given=outcome.kind)
     return _end(jobs, known, JobStatus.SUCCEEDED, now, outcome=outcome, reason="")
 
 
@@ -192,17 +193,18 @@ def assigned_job(jobs: Jobs, job: str, fence: int) -> Job:
     """Return an assigned job; Refused when the fence is not that of its latest assignment."""
     known = _active(jobs, job)
     if known.status not in ASSIGNED:
-        raise CommandRefused(f"{job} is {known.status}, assigned to nobody")
+        raise CommandRefused(RefusalCode.JOB_NOT_ASSIGNED, job=job, status=known.status)
     if known.fence != fence:
-        raise CommandRefused(f"{job} was assigned anew: fence {known.fence}, not {fence}")
+        raise CommandRefused(RefusalCode.STALE_FENCE, job=job, current=known.fence, given=fence)
     return known
 
 
 def _active(jobs: Jobs, job: str) -> Job:
     known = jobs.active.get(job)
     if known is None:
-        ended = jobs.finished.get(job)
-        raise CommandRefused(f"{job} has ended: {ended.status}" if ended else f"there is no job {job}")
+        if ended := jobs.finished.get(job):
+            raise CommandRefused(RefusalCode.JOB_ENDED, job=job, status=ended.status)
+        raise CommandRefused(RefusalCode.UNKNOWN_JOB, job=job)
     return known
 
 

@@ -13,7 +13,6 @@ from pydantic import Field
 
 from managers.state.bounds import total_of
 from managers.state.record import (
-    CommandRefused,
     Count,
     Digest,
     Elo,
@@ -25,6 +24,7 @@ from managers.state.record import (
     Time,
     shortened,
 )
+from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.tasks import (
     AgentRating,
     CanaryBlocks,
@@ -225,7 +225,7 @@ class Learner(StateRecord):
 def count_data(learner: Learner, node: str, count: DataCount) -> Learner:
     """Update the counts of a node; they only grow, so an outdated report is refused."""
     if node not in learner.data and len(learner.data) >= COUNTED_MAX:
-        raise CommandRefused(f"the data of {COUNTED_MAX} nodes is counted already")
+        raise CommandRefused(RefusalCode.TOO_MANY_DATA_NODES, limit=COUNTED_MAX)
     known = learner.data.get(node, DataCount())
     grown = DataCount(
         games=max(known.games, count.games),
@@ -234,7 +234,7 @@ def count_data(learner: Learner, node: str, count: DataCount) -> Learner:
         newest_at=max(known.newest_at, count.newest_at),
     )
     if grown == known:
-        raise CommandRefused("nothing new is counted")
+        raise CommandRefused(RefusalCode.COUNTS_NOT_GROWN)
     return learner.model_copy(update={"data": {**learner.data, node: grown}})
 
 
@@ -259,7 +259,7 @@ def gauntlet_of(learner: Learner, candidate: str, form: GateForm, seed: int) -> 
     """Make the task of this reign's next gauntlet, for a known candidate, and count it."""
     net = known_net(learner, candidate)
     if candidate == learner.champion:
-        raise CommandRefused(f"{_short(candidate)} is the champion: it is not judged against itself")
+        raise CommandRefused(RefusalCode.CANDIDATE_IS_CHAMPION, net=_short(candidate))
     task = GauntletTask(
         game=learner.game,
         candidate=candidate,
@@ -280,19 +280,20 @@ def qualify(learner: Learner, task: GauntletTask, *, games: int, wins: int) -> L
     """
     candidate = task.candidate
     if task.champion != learner.champion:
-        raise CommandRefused("the champion it met is not champion any more")
-    if task.form.asked or games < task.form.qualify_games or wins > games:
-        wanted = "none" if task.form.asked else f"{task.form.qualify_games} games at least"
-        raise CommandRefused(f"won {wins} of {games} games is not what this gauntlet was asked for: {wanted}")
+        raise CommandRefused(RefusalCode.CHAMPION_REPLACED)
+    if task.form.asked:
+        raise CommandRefused(RefusalCode.UNEXPECTED_QUALIFICATION, wins=wins, games=games)
+    if games < task.form.qualify_games or wins > games:
+        raise CommandRefused(RefusalCode.INVALID_QUALIFICATION, wins=wins, games=games, minimum=task.form.qualify_games)
     net = known_net(learner, candidate)
     if candidate in learner.blocked:
-        raise CommandRefused(f"{_short(candidate)} is blocked: {learner.blocked[candidate]}")
+        raise CommandRefused(RefusalCode.NET_BLOCKED, net=_short(candidate), reason=learner.blocked[candidate])
     least = share_of_elo(DISASTER_ELO, ConfigKey.parse(learner.game).players)
     if wins <= least * games:
-        raise CommandRefused(f"won {wins} of {games} games against the champion: a disaster, it plays no selfplay")
+        raise CommandRefused(RefusalCode.CANDIDATE_TOO_WEAK, wins=wins, games=games)
     current = learner.nets.get(learner.current or "")
     if current is not None and current.at > net.at:
-        raise CommandRefused("a newer net is current already")
+        raise CommandRefused(RefusalCode.NEWER_NET_IN_USE)
     return learner.model_copy(update={"current": candidate})
 
 
@@ -319,15 +320,17 @@ def give_up(learner: Learner, candidate: str, reason: str) -> Learner:
 def promote(learner: Learner, reign: Reign, *, expected: str | None, baselines: tuple[Baseline, ...]) -> Learner:
     """Make a net champion. Refused unless the champion is `expected` and, for the gate, the net passed against it."""
     if learner.champion != expected:
-        raise CommandRefused(f"the champion is {_short(learner.champion)}, not {_short(expected)}")
+        raise CommandRefused(RefusalCode.WRONG_CHAMPION, current=_short(learner.champion), given=_short(expected))
     if reign.sha256 == learner.champion:
-        raise CommandRefused(f"{_short(reign.sha256)} is the champion already")
+        raise CommandRefused(RefusalCode.ALREADY_CHAMPION, net=_short(reign.sha256))
     net = known_net(learner, reign.sha256)
     if reign.kind == "gate":
         if reign.sha256 in learner.blocked:
-            raise CommandRefused(f"{_short(reign.sha256)} is blocked: {learner.blocked[reign.sha256]}")
+            raise CommandRefused(
+                RefusalCode.NET_BLOCKED, net=_short(reign.sha256), reason=learner.blocked[reign.sha256]
+            )
         if net.status is not NetStatus.PASSED or net.gauntlet != reign.evidence or net.against != expected:
-            raise CommandRefused(f"{_short(reign.sha256)} has not passed a gauntlet against {_short(expected)}")
+            raise CommandRefused(RefusalCode.GAUNTLET_NOT_PASSED, net=_short(reign.sha256), champion=_short(expected))
     changes: dict[str, object] = {"blocked": _without(learner.blocked, reign.sha256)}
     if learner.current is None:
         changes["current"] = reign.sha256
@@ -338,11 +341,13 @@ def promote(learner: Learner, reign: Reign, *, expected: str | None, baselines: 
 def roll_back(learner: Learner, rollback: Rollback) -> Learner:
     """Make a former champion champion again; the net that it replaces is blocked and no longer plays selfplay."""
     if learner.champion != rollback.from_sha256:
-        raise CommandRefused(f"the champion is {_short(learner.champion)}, not {_short(rollback.from_sha256)}")
+        raise CommandRefused(
+            RefusalCode.WRONG_CHAMPION, current=_short(learner.champion), given=_short(rollback.from_sha256)
+        )
     if rollback.to_sha256 == rollback.from_sha256:
-        raise CommandRefused("a rollback leads to another net")
+        raise CommandRefused(RefusalCode.ROLLBACK_TO_CHAMPION)
     if all(reign.sha256 != rollback.to_sha256 for reign in learner.reigns):
-        raise CommandRefused(f"{_short(rollback.to_sha256)} was never champion")
+        raise CommandRefused(RefusalCode.NEVER_CHAMPION, net=_short(rollback.to_sha256))
     bad = known_net(learner, rollback.from_sha256).model_copy(
         update={"status": NetStatus.ROLLED_BACK, "reason": rollback.reason}
     )
@@ -369,7 +374,7 @@ def add_canary_blocks(learner: Learner, model: str, outcome: CanaryOutcome, at: 
     """Add canary games of the champion; of a former champion only the ratings are taken."""
     players = ConfigKey.parse(learner.game).players
     if any(won > players for blocks in outcome.blocks for won in blocks.wins):
-        raise CommandRefused(f"nobody wins more than {players} games of a block of {learner.game}")
+        raise CommandRefused(RefusalCode.TOO_MANY_WINS, limit=players, game=learner.game)
     learner = replace_ratings(learner, outcome.ratings, at)
     if model != learner.champion:
         return learner
@@ -398,7 +403,7 @@ def known_net(learner: Learner, sha256: str) -> NetRecord:
     """Return a net of the configuration; Refused when there is none with this digest."""
     net = learner.nets.get(sha256)
     if net is None:
-        raise CommandRefused(f"no net of {learner.game} has the digest {_short(sha256)}")
+        raise CommandRefused(RefusalCode.UNKNOWN_NET, game=learner.game, net=_short(sha256))
     return net
 
 

@@ -4,9 +4,11 @@ machine = StateMachine()
 state, result = machine.apply(machine.initial(), encode(Command(client="a", sequence=1, at=now, body=...)))
 """
 
-from managers.state.apply import apply
+from managers.state.apply import apply, refuse
 from managers.state.cluster_state import ClusterState, Result, state_format
 from managers.state.codec import InvalidCommandError, decode_command, decode_state, encode_state, migrate
+from managers.state.refusal import RefusalCode
+from managers.state.wording import explain_result
 
 
 class StateMachine:
@@ -21,11 +23,11 @@ class StateMachine:
         try:
             command = decode_command(body, state)
         except InvalidCommandError as error:
-            return state, Result(accepted=False, seq=state.seq, reason=f"no command: {error}")
+            return state, explain_result(refuse(state, RefusalCode.INVALID_COMMAND, problem=str(error)))
         after, result = apply(state, command)
         if after.schema_version != state.schema_version:
             after = migrate(after, state.schema_version)
-        return after, result
+        return after, explain_result(result)
 
     def dump(self, state: ClusterState) -> bytes:
         """Encode a state as a JSON snapshot."""

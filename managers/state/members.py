@@ -8,7 +8,8 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.state.bounds import are_real, excess_of
-from managers.state.record import Address, CommandRefused, Count, Name, PublicKey, StateRecord, Text, Time
+from managers.state.record import Address, Count, Name, PublicKey, StateRecord, Text, Time
+from managers.state.refusal import CommandRefused, RefusalCode
 
 MEMBERS_MAX = 10_000
 ROLES_MAX = 100
@@ -105,14 +106,11 @@ def join(members: dict[str, Member], member: Member) -> dict[str, Member]:
     """
     known = members.get(member.node)
     if known is None and len(members) >= MEMBERS_MAX:
-        raise CommandRefused(f"there are {MEMBERS_MAX} members already")
+        raise CommandRefused(RefusalCode.TOO_MANY_MEMBERS, limit=MEMBERS_MAX)
     if known is not None and known.session >= member.session:
-        raise CommandRefused(f"{member.node} has begun session {known.session}; {member.session} is not newer")
+        raise CommandRefused(RefusalCode.STALE_SESSION, node=member.node, current=known.session, given=member.session)
     if known is not None and known.public_key not in {"", member.public_key}:
-        raise CommandRefused(
-            f"the folder of {member.node} has another key: bring back its identity/node.key from a copy, or work in "
-            f"another folder under another name; {member.node} is the node with the key {known.public_key}"
-        )
+        raise CommandRefused(RefusalCode.WRONG_KEY, node=member.node, key=known.public_key)
     draining = member.draining or (known is not None and known.draining)
     return {**members, member.node: member.model_copy(update={"draining": draining})}
 
@@ -141,9 +139,9 @@ def known_member(members: dict[str, Member], node: str, session: int | None = No
     """Return a member; Refused when there is none, or when it is not in the given session."""
     member = members.get(node)
     if member is None:
-        raise CommandRefused(f"{node} is no member")
+        raise CommandRefused(RefusalCode.NOT_A_MEMBER, node=node)
     if session is not None and member.session != session:
-        raise CommandRefused(f"{node} is in session {member.session}, not {session}")
+        raise CommandRefused(RefusalCode.WRONG_SESSION, node=node, current=member.session, given=session)
     return member
 
 
@@ -151,15 +149,15 @@ def take_role(roles: dict[str, RoleLease], role: RoleLease, now: float) -> dict[
     """Grant a role or renew its lease; a renewal keeps the seq. A later term overrides any lease."""
     held = roles.get(role.name)
     if held is None and len(roles) >= ROLES_MAX:
-        raise CommandRefused(f"there are {ROLES_MAX} roles already")
+        raise CommandRefused(RefusalCode.TOO_MANY_ROLES, limit=ROLES_MAX)
     if role.until <= now:
-        raise CommandRefused("a lease ends after it begins")
+        raise CommandRefused(RefusalCode.EMPTY_LEASE)
     if held is not None and held.term > role.term:
-        raise CommandRefused(f"{held.node} holds {role.name} in term {held.term}; {role.term} is over")
+        raise CommandRefused(RefusalCode.STALE_TERM, node=held.node, role=role.name, current=held.term, given=role.term)
     if held is not None and (held.node, held.session, held.term) == (role.node, role.session, role.term):
         return {**roles, role.name: role.model_copy(update={"seq": held.seq, "until": max(held.until, role.until)})}
     if held is not None and held.until > now and held.node != role.node and held.term == role.term:
-        raise CommandRefused(f"{held.node} holds {role.name} for another {held.until - now:.0f} s")
+        raise CommandRefused(RefusalCode.ROLE_TAKEN, node=held.node, role=role.name, seconds=round(held.until - now))
     return {**roles, role.name: role}
 
 
@@ -167,10 +165,10 @@ def set_voters(members: dict[str, Member], before: tuple[str, ...], voters: tupl
     """Check the new voters and return them in alphabetical order."""
     for node in voters:
         if not known_member(members, node).raft_address:
-            raise CommandRefused(f"{node} cannot be a voter: it listens to no other voter")
+            raise CommandRefused(RefusalCode.NO_RAFT_ADDRESS, node=node)
     wanted = tuple(sorted(set(voters)))
     if wanted == before:
-        raise CommandRefused("nothing changes")
+        raise CommandRefused(RefusalCode.NO_CHANGE)
     return wanted
 
 
@@ -178,5 +176,5 @@ def yield_role(roles: dict[str, RoleLease], name: str, node: str, session: int) 
     """Give a role back."""
     held = roles.get(name)
     if held is None or (held.node, held.session) != (node, session):
-        raise CommandRefused(f"{node} does not hold {name}")
+        raise CommandRefused(RefusalCode.ROLE_NOT_HELD, node=node, role=name)
     return {role: holder for role, holder in roles.items() if role != name}

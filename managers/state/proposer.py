@@ -13,7 +13,6 @@ from managers.state.codec import encode_command
 from managers.state.commands import Body, Command
 from managers.state.leadership import Leadership
 from managers.state.ports import BusyError, Consensus
-from managers.state.reason_text import reason_text
 from ringrift_core.errors import StorageError
 
 PROPOSE_S = 30.0  # for one try; a disk that takes longer is considered broken
@@ -93,8 +92,7 @@ class Proposer:
             raise StorageError(f"{kind} cannot be written: {error_text(error)}") from error
 
     async def _send(self, command: Command) -> Result:
-        result = await self._consensus.propose(encode_command(command, self._consensus.state), PROPOSE_S)
-        return result if result.accepted else result.model_copy(update={"reason": reason_text(result.reason)})
+        return await self._consensus.propose(encode_command(command, self._consensus.state), PROPOSE_S)
 
     def _next(self, body: Body) -> Command:
         self._sequence += 1

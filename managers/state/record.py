@@ -20,10 +20,6 @@ class StateRecord(BaseModel):
     SINCE: ClassVar[int] = 1  # the schema version that adds this kind of record
 
 
-class CommandRefused(Exception):  # noqa: N818 - the answer to a command, not a fault
-    """A command that the state does not allow; the reason is its only argument."""
-
-
 def known_game(value: str) -> str:
     """Check a config key. Raises ValueError, which pydantic reports together with the record's other errors."""
     try:

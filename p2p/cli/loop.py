@@ -263,12 +263,11 @@ def ordered(settings: "Settings", name: str, reason: str, url: str | None = None
         return found.changed, found.reason
     refuse_stranger(settings)
     from managers.state.commands import HaltAll, ResumeAll
-    from managers.state.reason_text import reason_text
     from p2p.api.admin_api import ADMIN
 
     command = HaltAll(by=ADMIN, reason=reason) if name == "halt" else ResumeAll(by=ADMIN)
     result = answer_of(written(settings, command))
-    return result.accepted, reason_text(result.reason)
+    return result.accepted, result.reason
 
 
 async def written(settings: "Settings", body: "HaltAll | ResumeAll") -> "Result":

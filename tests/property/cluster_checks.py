@@ -14,7 +14,7 @@ ENDED = {JobStatus.SUCCEEDED, JobStatus.FAILED, JobStatus.CANCELLED, JobStatus.L
 
 def check_step(before: ClusterState, command: asked.Command | None, after: ClusterState, result: Result) -> None:
     """One command; None: bytes that hold none."""
-    assert "fault of ours" not in result.reason
+    assert result.refusal is None or result.refusal.code != "internal_error"
     assert result.accepted == (result.reason == "")
     if not is_news(before, command):
         assert after == before, "it changes nothing at all"
@@ -29,7 +29,7 @@ def check_step(before: ClusterState, command: asked.Command | None, after: Clust
         check_identity(before, after)
     if is_news(before, command):
         assert command is not None
-        assert after.answered[command.client].result == result.model_copy(update={"transitions": ()})
+        assert after.answered[command.client].result == result.model_copy(update={"transitions": (), "reason": ""})
     check_jobs(before, after)
     for learner in after.learners.values():
         check_learner(learner, after.seq)

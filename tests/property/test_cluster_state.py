@@ -467,8 +467,8 @@ BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
     "a reign goes on counting": (learners._crowned, '"judged": 0,', ""),
     "a refusal half way leaves traces": (
         reducer.apply,
-        "change.state, result = state, _refusal(state, str(refusal))",
-        "result = _refusal(state, str(refusal))",
+        "change.state, result = state, Result(",
+        "result = Result(",
     ),
     "a repetition is done again": (reducer.apply, "command.sequence <= known", "command.sequence < known"),
     "who asks often is forgotten": (with_newest, "kept.pop(name, None)", "pass"),

@@ -22,7 +22,7 @@ from managers.state.jobs import Job, Jobs
 from managers.state.leadership import Leadership
 from managers.state.members import LEADER
 from managers.state.proposer import Proposer
-from managers.state.record import CommandRefused
+from managers.state.refusal import CommandRefused, RefusalCode
 from p2p.cli.node import main
 from p2p.node import orchestrator
 from ringrift_core.capacity import Memory
@@ -51,7 +51,7 @@ def lax(jobs: Jobs, job: str, _fence: int) -> Job:
     """A job, whoever has it and whether it has ended or not."""
     known = jobs.get(job)
     if known is None:
-        raise CommandRefused(f"unknown job {job}")
+        raise CommandRefused(RefusalCode.UNKNOWN_JOB, job=job)
     return known
 
 

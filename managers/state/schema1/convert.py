@@ -2,6 +2,7 @@
 
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body
+from managers.state.schema1 import refusals
 
 
 def upgrade_command(body: Body, state: ClusterState) -> Body:  # noqa: ARG001
@@ -16,19 +17,19 @@ def downgrade_command(body: Body, state: ClusterState) -> Body:  # noqa: ARG001
 
 def upgrade_result(result: Result) -> Result:
     """A result as a voter sends it for a command of version 1, with typed fields."""
-    return result
+    return refusals.upgrade_result(result)
 
 
 def downgrade_result(result: Result) -> Result:
     """A result as schema 1 encodes it."""
-    return result
+    return refusals.downgrade_result(result)
 
 
 def upgrade_state(state: ClusterState) -> ClusterState:
     """A parsed snapshot of schema 1, with typed fields."""
-    return state
+    return refusals.upgrade_state(state)
 
 
 def downgrade_state(state: ClusterState) -> ClusterState:
     """A state as schema 1 encodes it, with all newer fields at their defaults."""
-    return state
+    return refusals.downgrade_state(state)

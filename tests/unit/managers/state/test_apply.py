@@ -12,7 +12,7 @@ from managers.state import learners
 from managers.state.apply import WorkingState, apply, seed_of
 from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
 from managers.state.learners import DataCount
-from managers.state.record import CommandRefused
+from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.tasks import GateForm
 from tests.commanded import GAME, START, Commanded, digest, promotion, selfplay, training, training_outcome
 
@@ -32,7 +32,7 @@ def test_every_kind_of_command_has_a_reducer():
 
 def test_every_accepted_command_has_the_next_seq(cluster: Commanded):
     assert [cluster.do(body).seq for body in (HALT, RESUME, HALT)] == [1, 2, 3]
-    assert cluster.refused(HALT) == "halted already by me"
+    assert cluster.refused(HALT) == "already halted by me"
     assert cluster.do(RESUME).seq == 4
 
 
@@ -78,7 +78,7 @@ def test_an_older_command_of_a_client_is_refused(cluster: Commanded):
     cluster.send(cluster.command(HALT, "a", 7))
     before = cluster.state
     late = cluster.send(cluster.command(RESUME, "a", 6))
-    assert (late.accepted, late.reason) == (False, "a has asked command 7 since")
+    assert (late.accepted, late.reason) == (False, "a has already sent the later command 7")
     assert cluster.state == before
     assert cluster.send(cluster.command(RESUME, "b", 1)).accepted, "numbers are a client's own"
 
@@ -149,7 +149,7 @@ def test_a_fault_in_a_reducer_is_a_refusal_that_is_logged_and_changes_nothing(
 
     monkeypatch.setitem(as_dict(reducer._REDUCERS), asked.HaltAll, broken)
     with caplog.at_level(logging.ERROR):
-        assert "a fault of ours" in cluster.refused(HALT)
+        assert "internal error" in cluster.refused(HALT)
     (record,) = caplog.records
     assert record.exc_info is not None
     assert "halt of a" in record.getMessage()
@@ -161,7 +161,7 @@ def test_a_command_that_is_refused_half_way_changes_nothing(cluster: Commanded, 
     """Completing a training ends the job before it adds the candidate; a refusal there takes the end back."""
 
     def refusing(*_args: object, **_named: object) -> None:
-        raise CommandRefused("no")
+        raise CommandRefused(RefusalCode.NO_CHANGE)
 
     job = cluster.queued(training(gate=GateForm()))
     fence = cluster.leased(job)

@@ -31,10 +31,10 @@ def cluster() -> Commanded:
 
 
 def test_only_the_champion_is_watched(cluster: Commanded):
-    assert "only the champion" in cluster.refused(asked.Enqueue(task=canary(A), priority=1))
+    assert "only test the champion" in cluster.refused(asked.Enqueue(task=canary(A), priority=1))
     cluster.crowned(A)
     cluster.judged(B)
-    assert "only the champion" in cluster.refused(asked.Enqueue(task=canary(B), priority=1))
+    assert "only test the champion" in cluster.refused(asked.Enqueue(task=canary(B), priority=1))
 
 
 def test_canary_blocks_bear_the_time_and_count_for_the_champion_that_played_them(cluster: Commanded):

@@ -61,12 +61,12 @@ def test_only_a_queued_job_is_assigned(cluster: Commanded):
     assert "running, not queued" in cluster.refused(again)
     cluster.do(asked.Complete(job=job, fence=fence, outcome=selfplay_outcome()))
     assert "has ended: succeeded" in cluster.refused(again)
-    assert "there is no job" in cluster.refused(asked.Assign(job="another", node="n1", session=1))
+    assert "unknown job" in cluster.refused(asked.Assign(job="another", node="n1", session=1))
 
 
 def test_a_job_is_assigned_to_a_member_in_its_present_session_only(cluster: Commanded):
     job = cluster.queued(selfplay())
-    assert "n1 is no member" in cluster.refused(asked.Assign(job=job, node="n1", session=1))
+    assert "n1 is not a member of the cluster" in cluster.refused(asked.Assign(job=job, node="n1", session=1))
     cluster.join(session=4)
     assert "session 4, not 3" in cluster.refused(asked.Assign(job=job, node="n1", session=3))
     cluster.do(asked.Assign(job=job, node="n1", session=4))
@@ -141,7 +141,7 @@ def test_a_failure_costs_an_attempt_and_waits(cluster: Commanded):
     assert (back.node, back.session, back.started_at, back.not_before) == (None, 0, None, START + 30)
     assert [it.what for it in result.transitions] == [TransitionKind.JOB_RETRIED]
     cluster.now = START + 29
-    assert "waits 1 s" in cluster.refused(asked.Assign(job=job, node="n1", session=1))
+    assert "must wait 1 s" in cluster.refused(asked.Assign(job=job, node="n1", session=1))
     cluster.now = START + 30
     cluster.do(asked.Assign(job=job, node="n1", session=1))
 
@@ -227,10 +227,10 @@ def test_one_training_and_one_canary_per_configuration_at_once(cluster: Commande
     net = digest(1)
     cluster.sealed(net)
     first = cluster.queued(training())
-    assert f"{first} does that already" in cluster.refused(asked.Enqueue(task=training(), priority=1))
+    assert f"{first} is already doing this" in cluster.refused(asked.Enqueue(task=training(), priority=1))
     cluster.queued(training(GAME_OF_THREE))
     cluster.queued(canary(net))
-    assert "does that already" in cluster.refused(asked.Enqueue(task=canary(net), priority=1))
+    assert "is already doing this" in cluster.refused(asked.Enqueue(task=canary(net), priority=1))
     cluster.do(asked.Cancel(job=first, reason=""))
     cluster.queued(training())
 
@@ -242,7 +242,7 @@ def test_selfplay_jobs_are_as_many_as_wished(cluster: Commanded):
 def test_one_gauntlet_per_candidate_at_once(cluster: Commanded):
     job = cluster.candidate(digest(1))
     judge = asked.Judge(game=GAME, candidate=digest(1), seed=5, form=GateForm())
-    assert f"{job} does that already" in cluster.refused(judge)
+    assert f"{job} is already doing this" in cluster.refused(judge)
     assert cluster.learner().judged == 1, "a refused gauntlet is not counted"
     cluster.candidate(digest(2))
     assert len(cluster.state.jobs.of_game(GAME, "gauntlet")) == 2
@@ -265,16 +265,16 @@ def test_of_too_many_ended_jobs_the_oldest_are_forgotten(cluster: Commanded, mon
     for name in reversed(names):
         cluster.do(asked.Cancel(job=name, reason=""))
     assert list(cluster.state.jobs.finished) == [names[2], names[1], names[0]]
-    assert "there is no job" in cluster.refused(asked.Cancel(job=names[4], reason=""))
+    assert "unknown job" in cluster.refused(asked.Cancel(job=names[4], reason=""))
 
 
 def test_too_many_waiting_jobs_are_refused(cluster: Commanded, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(queue, "QUEUED_MAX", 2)
     first = cluster.queued(selfplay())
     cluster.queued(selfplay())
-    assert "2 jobs wait" in cluster.refused(asked.Enqueue(task=selfplay(), priority=1))
+    assert "2 jobs are already waiting" in cluster.refused(asked.Enqueue(task=selfplay(), priority=1))
     cluster.leased(first)
-    assert "2 jobs wait or run" in cluster.refused(asked.Enqueue(task=selfplay(), priority=1))
+    assert "2 jobs are already waiting" in cluster.refused(asked.Enqueue(task=selfplay(), priority=1))
     cluster.do(asked.Cancel(job=first, reason=""))
     cluster.queued(selfplay())
 
@@ -303,6 +303,6 @@ def test_a_verdict_belongs_to_the_assignment_that_counts(cluster: Commanded):
     old = cluster.leased(job)
     cluster.do(asked.Expire(node="n1", session=1))
     new = cluster.leased(job, "n2")
-    assert "assigned anew" in cluster.refused(asked.Complete(job=job, fence=old, outcome=gauntlet_outcome()))
+    assert "was reassigned" in cluster.refused(asked.Complete(job=job, fence=old, outcome=gauntlet_outcome()))
     cluster.do(asked.Complete(job=job, fence=new, outcome=gauntlet_outcome("failed")))
     assert cluster.learner().nets[digest(1)].status == "not passed"

@@ -65,7 +65,7 @@ def test_a_second_election_needs_a_second_taking_and_what_was_decided_before_is_
     assert not office(led).leads
     take(led)
     assert office(led).epoch == led.state.epoch > before
-    assert "this is epoch" in led.cluster.refused(asked.Drain(node="n2"), epoch=before)
+    assert "the current epoch is" in led.cluster.refused(asked.Drain(node="n2"), epoch=before)
 
 
 def test_another_node_or_another_life_does_not_hold_it(led: Led):

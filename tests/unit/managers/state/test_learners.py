@@ -45,10 +45,10 @@ def test_counts_of_data_only_grow(cluster: Commanded):
         count = DataCount(games=games, rows=rows, evaluations=rows, newest_at=newest_at)
         return asked.CountData(game=GAME, node="n1", count=count)
 
-    assert cluster.refused(counted(10, 100, 5.0)) == "n1 is no member"
+    assert cluster.refused(counted(10, 100, 5.0)) == "n1 is not a member of the cluster"
     cluster.join()
     cluster.do(counted(10, 100, 5.0))
-    assert "nothing new" in cluster.refused(counted(9, 100, 4.0))
+    assert "have not grown" in cluster.refused(counted(9, 100, 4.0))
     cluster.do(counted(5, 120, 4.0))
     assert cluster.learner().data["n1"] == DataCount(games=10, rows=120, evaluations=120, newest_at=5.0)
 
@@ -70,9 +70,7 @@ def test_the_data_of_so_many_nodes_is_counted_and_that_of_those_who_left_stays(
     for node in ("n1", "n2"):
         cluster.join(node)
     cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=1)))
-    assert "1 nodes is counted already" in cluster.refused(
-        asked.CountData(game=GAME, node="n2", count=DataCount(games=1))
-    )
+    assert "at most 1 nodes" in cluster.refused(asked.CountData(game=GAME, node="n2", count=DataCount(games=1)))
     cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=2)))
     cluster.do(asked.Leave(node="n1"))
     assert cluster.learner().total.games == 2
@@ -121,7 +119,7 @@ def test_a_candidate_that_is_there_already_is_refused_and_the_training_stays(clu
     job = cluster.queued(training())
     fence = cluster.leased(job)
     outcome = training_outcome(A)
-    assert "known already" in cluster.refused(asked.Complete(job=job, fence=fence, outcome=outcome))
+    assert "already known" in cluster.refused(asked.Complete(job=job, fence=fence, outcome=outcome))
     assert cluster.job(job).status == "leased"
 
 
@@ -149,7 +147,7 @@ def test_a_net_that_a_person_brings_is_not_judged_and_plays_no_selfplay(cluster:
     known = cluster.learner().nets[A]
     assert (known.status, known.parent, known.version, known.job) == (NetStatus.UNJUDGED, B, 4, None)
     assert cluster.learner().current is None
-    assert "known already" in cluster.refused(net)
+    assert "already known" in cluster.refused(net)
 
 
 def test_of_too_many_nets_the_oldest_go_that_nobody_needs(cluster: Commanded, monkeypatch: pytest.MonkeyPatch):
@@ -186,7 +184,7 @@ def test_a_disaster_plays_no_selfplay(cluster: Commanded, game, players):
     job = cluster.candidate(B, game)
     fence = cluster.leased(job)
     wins = int(share_of_elo(-150.0, players) * 1000)
-    assert "a disaster" in cluster.refused(asked.Qualify(job=job, fence=fence, games=1000, wins=wins))
+    assert "too weak" in cluster.refused(asked.Qualify(job=job, fence=fence, games=1000, wins=wins))
     assert cluster.learner(game).current == A
     cluster.do(asked.Qualify(job=job, fence=fence, games=1000, wins=wins + 1))
     assert cluster.learner(game).current == B
@@ -206,17 +204,17 @@ def test_an_older_candidate_does_not_replace_a_newer_current_net(cluster: Comman
 def test_games_qualify_for_the_champion_they_met_only(cluster: Commanded):
     first = cluster.candidate(A)
     fence = cluster.leased(first)
-    assert "meets no champion" in cluster.refused(asked.Qualify(job=first, fence=fence, games=64, wins=64))
+    assert "has no champion" in cluster.refused(asked.Qualify(job=first, fence=fence, games=64, wins=64))
     cluster.crowned(B)
     second = cluster.candidate(C)
     fence = cluster.leased(second)
     cluster.sealed(D)
     late = asked.Qualify(job=second, fence=fence, games=64, wins=64)
-    assert "not champion any more" in cluster.refused(late)
-    assert "assigned anew" in cluster.refused(late.model_copy(update={"fence": fence + 1}))
+    assert "has been replaced" in cluster.refused(late)
+    assert "was reassigned" in cluster.refused(late.model_copy(update={"fence": fence + 1}))
     other = cluster.queued(training())
     no_gauntlet = asked.Qualify(job=other, fence=cluster.leased(other), games=64, wins=64)
-    assert "meets no champion" in cluster.refused(no_gauntlet)
+    assert "has no champion" in cluster.refused(no_gauntlet)
 
 
 @pytest.mark.parametrize(
@@ -233,7 +231,7 @@ def test_only_the_games_that_a_gauntlet_was_asked_for_qualify(cluster: Commanded
     job = cluster.trained(B, gate=form).job
     assert job is not None
     body = asked.Qualify(job=job, fence=cluster.leased(job), games=games, wins=wins)
-    assert "not what this gauntlet was asked for" in cluster.refused(body)
+    assert "invalid result" in cluster.refused(body)
     assert cluster.learner().current == A
 
 
@@ -359,7 +357,7 @@ def test_a_promotion_is_a_compare_and_set(cluster: Commanded):
     cluster.judged(B)
     for how in ("gate", "manual"):
         assert "not none" in cluster.refused(promotion(B, expected=None, how=how))
-        assert "champion already" in cluster.refused(promotion(A, expected=A, how=how))
+        assert "already champion" in cluster.refused(promotion(A, expected=A, how=how))
     cluster.do(promotion(B, expected=A))
 
 
@@ -446,7 +444,7 @@ def test_a_rollback_is_a_compare_and_set_between_champions(cluster: Commanded):
     cluster.crowned(B)
     cluster.judged(C)
     assert "the champion is" in cluster.refused(rollback(expected=A, to=A))
-    assert "leads to another" in cluster.refused(rollback(expected=B, to=B))
+    assert "to the current champion" in cluster.refused(rollback(expected=B, to=B))
     assert "was never champion" in cluster.refused(rollback(expected=B, to=C))
 
 
@@ -501,9 +499,9 @@ def test_rollbacks_are_held_until_somebody_says_otherwise_or_a_reign_begins(clus
     def hold(reason: str) -> asked.HoldRollbacks:
         return asked.HoldRollbacks(game=GAME, reason=reason)
 
-    assert "nothing changes" in cluster.refused(hold(""))
+    assert "nothing would change" in cluster.refused(hold(""))
     cluster.do(hold("three in a day"))
-    assert "nothing changes" in cluster.refused(hold("three in a day"))
+    assert "nothing would change" in cluster.refused(hold("three in a day"))
     cluster.do(hold(""))
     cluster.crowned(A)
     cluster.crowned(B)

@@ -41,6 +41,7 @@ COMMAND = encode(Command(client="a", sequence=1, at=5.0, body=BODY))
 NEVER_OTHER = {
     ("ClusterState", "form"),  # there is one
     ("Result", "transitions"),  # happened once, are not kept
+    ("Result", "reason"),  # the state stores the code
     *((name, "kind") for name in ("SelfplayTask", "TrainingTask", "GauntletTask", "CanaryTask")),
     *((name, "kind") for name in ("SelfplayOutcome", "TrainingOutcome", "GauntletOutcome", "CanaryOutcome")),
 }
@@ -226,7 +227,7 @@ def test_bytes_that_are_no_command_are_refused_with_the_place(old, new, reason):
     state, result = MACHINE.apply(MACHINE.initial(), content)
     assert state == MACHINE.initial()
     assert not result.accepted
-    assert result.reason.startswith("no command: ")
+    assert result.reason.startswith("invalid command: ")
     assert reason in result.reason
 
 

@@ -37,7 +37,7 @@ def test_a_member_keeps_its_key_and_nobody_joins_under_its_name_with_another(clu
     for other in (OTHER_KEY, ""):
         refusal = cluster.refused(join_with(other, session=3))
         assert "the folder of n1 has another key" in refusal
-        assert "bring back its identity/node.key" in refusal
+        assert "restore its identity/node.key" in refusal
     assert cluster.state.members["n1"].public_key == KEY
     cluster.do(asked.Leave(node="n1"))
     cluster.do(join_with(OTHER_KEY))
@@ -59,7 +59,7 @@ def test_a_cluster_is_founded_once(cluster: Commanded):
     assert cluster.state.cluster_id == ""
     assert cluster.do(asked.Found(cluster_id="a" * 32)).transitions == ()
     for again in ("a" * 32, "b" * 32):
-        assert "cluster aaaaaaaa" in cluster.refused(asked.Found(cluster_id=again))
+        assert "the id aaaaaaaa" in cluster.refused(asked.Found(cluster_id=again))
     assert cluster.state.cluster_id == "a" * 32
     for text in ("", "A" * 32, "a" * 31, "a" * 33):
         with pytest.raises(ValidationError):
@@ -99,7 +99,7 @@ def test_only_the_present_session_expires(cluster: Commanded):
     job = cluster.queued(selfplay())
     cluster.leased(job)
     assert "session 3, not 2" in cluster.refused(asked.Expire(node="n1", session=2))
-    assert "no member" in cluster.refused(asked.Expire(node="n9", session=1))
+    assert "not a member" in cluster.refused(asked.Expire(node="n9", session=1))
     assert cluster.job(job).status == "leased"
 
 
@@ -110,14 +110,14 @@ def test_a_member_that_leaves_loses_its_jobs(cluster: Commanded):
     assert cluster.state.members == {}
     assert (cluster.job(job).status, cluster.job(job).losses) == ("queued", 1)
     assert [it.what for it in result.transitions] == [TransitionKind.MEMBER_LEFT, TransitionKind.JOB_LOST]
-    assert "no member" in cluster.refused(asked.Leave(node="n1"))
+    assert "not a member" in cluster.refused(asked.Leave(node="n1"))
 
 
 def test_members_have_a_limit_that_those_who_are_there_do_not_meet(cluster: Commanded, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(people, "MEMBERS_MAX", 2)
     cluster.join("n1")
     cluster.join("n2")
-    assert "2 members already" in cluster.refused(asked.Join(node="n3", session=1, cores=1))
+    assert "maximum of 2 members" in cluster.refused(asked.Join(node="n3", session=1, cores=1))
     cluster.join("n2", session=2)
     cluster.do(asked.Leave(node="n1"))
     cluster.join("n3")
@@ -144,7 +144,7 @@ def test_draining_outlives_a_life_and_ends_with_the_membership(cluster: Commande
     cluster.do(asked.Leave(node="n1"))
     cluster.join(session=3)
     assert not cluster.state.members["n1"].draining
-    assert "no member" in cluster.refused(asked.Drain(node="n9"))
+    assert "not a member" in cluster.refused(asked.Drain(node="n9"))
 
 
 # ---- roles ----
@@ -211,7 +211,7 @@ def test_what_was_decided_in_another_epoch_is_refused(cluster: Commanded):
     epoch = cluster.do(take()).seq
     drain = asked.Drain(node="n1")
     for other in (0, epoch - 1, epoch + 1):
-        assert f"this is epoch {epoch}" in cluster.refused(drain, epoch=other)
+        assert f"the current epoch is {epoch}" in cluster.refused(drain, epoch=other)
     cluster.do(drain, epoch=epoch)
     assert cluster.state.members["n1"].draining
 
@@ -227,8 +227,8 @@ def test_voters_are_members_that_can_listen_to_voters(cluster: Commanded):
         ("n1", "n2"),
         [TransitionKind.VOTERS_CHANGED],
     )
-    assert "nothing changes" in cluster.refused(asked.SetVoters(voters=("n1", "n2")))
-    assert "n3 is no member" in cluster.refused(asked.SetVoters(voters=("n1", "n3")))
+    assert "nothing would change" in cluster.refused(asked.SetVoters(voters=("n1", "n2")))
+    assert "n3 is not a member of the cluster" in cluster.refused(asked.SetVoters(voters=("n1", "n3")))
     cluster.do(asked.Join(node="n3", session=1, cores=4))
     assert "n3 cannot be a voter" in cluster.refused(asked.SetVoters(voters=("n1", "n3")))
 
@@ -243,7 +243,7 @@ def test_a_voter_does_not_leave_before_another_takes_its_place(cluster: Commande
 
 
 def test_only_members_take_roles_and_only_the_holder_gives_them_back(cluster: Commanded):
-    assert "no member" in cluster.refused(take())
+    assert "not a member" in cluster.refused(take())
     cluster.join("n1")
     cluster.join("n2")
     cluster.do(take("n1"))
@@ -259,7 +259,7 @@ def test_roles_have_a_limit(cluster: Commanded, monkeypatch: pytest.MonkeyPatch)
     cluster.join()
     cluster.do(take())
     other = asked.TakeRole(role="TRAINER", node="n1", session=1, lease_s=5)
-    assert "1 roles already" in cluster.refused(other)
+    assert "maximum of 1 roles" in cluster.refused(other)
     cluster.do(take())
 
 
@@ -273,7 +273,7 @@ def test_nothing_is_assigned_while_everything_is_halted(cluster: Commanded):
     assert [it.what for it in result.transitions] == [TransitionKind.HALTED]
     assert cluster.state.halt == people.Halt(by="me", reason="smoke", at=START)
     assert "halted by me" in cluster.refused(asked.Assign(job=job, node="n1", session=1))
-    assert "halted already by me" in cluster.refused(asked.HaltAll(by="you", reason=""))
+    assert "already halted by me" in cluster.refused(asked.HaltAll(by="you", reason=""))
     result = cluster.do(asked.ResumeAll(by="you"))
     assert [it.what for it in result.transitions] == [TransitionKind.RESUMED]
     cluster.leased(job)

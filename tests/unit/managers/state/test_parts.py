@@ -17,13 +17,13 @@ def refused(cluster: Splitting, **changes: object) -> str:
 
 def test_a_part_belongs_to_a_gauntlet_that_a_node_has_as_that_one_is():
     cluster = Splitting("b")
-    assert "is no gauntlet that is under way" in refused(cluster, gauntlet="gauntlet-1")
+    assert "is not a gauntlet in progress" in refused(cluster, gauntlet="gauntlet-1")
     other = cluster.task.model_copy(update={"seed": 5})
-    assert "is no gauntlet that is under way" in refused(cluster, of=other)
-    assert "no blocks" in refused(cluster, first=5, last=5)
+    assert "is not a gauntlet in progress" in refused(cluster, of=other)
+    assert "from 5 to 5 is empty" in refused(cluster, first=5, last=5)
     part = cluster.part()
     assert (cluster.job(part).kind, cluster.job(part).game) == ("part", cluster.gauntlet().game)
-    assert "does that already" in refused(cluster)
+    assert "is already doing this" in refused(cluster)
 
 
 def test_no_part_is_queued_once_its_gauntlet_has_ended():
