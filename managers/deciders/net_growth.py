@@ -8,6 +8,7 @@ larger net that has lost is trained beside the loop until the next one.
 
 from dataclasses import dataclass
 from math import ceil
+from typing import NamedTuple
 
 from config.schema import Settings
 from config.sections import NET_SIZES
@@ -15,7 +16,7 @@ from managers.deciders.training_machines import concurrent_runs, machines_max
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
-from managers.state.tasks import EITHER, is_contest
+from managers.state.tasks import is_contest
 from ringrift_core.errors import RulesError
 from ringrift_core.nn.net_size import cost_of, size_of_net
 
@@ -33,17 +34,24 @@ class Rival:
     size: str
 
 
-def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> str | None:
-    """The size in which a net is trained further, or two that compete; None: as it is. A net never shrinks."""
+class NetSizes(NamedTuple):
+    """The sizes that a run trains, as in a TrainingTask."""
+
+    size: str | None = None  # None: that of its parent
+    rival_size: str | None = None
+
+
+def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
+    """The size in which a net is trained further, or two that compete. A net never shrinks."""
     (present, *larger), asked = _sizes_from(game, net), settings.training.size
     if asked != "auto":
-        return asked if asked in larger else None
+        return NetSizes(asked if asked in larger else None)
     learner = state.learner(game)
     is_due = _has_stalled(learner, net) or (_has_doubled(learner, net) and machines_max(state, settings) > 1)
     if not larger or not is_due:
-        return None
+        return NetSizes()
     taking_turns = ceil(len(settings.games) / concurrent_runs(state, settings))
-    return f"{present}{EITHER}{larger[0]}" if net.at > _rest_until(state, game, taking_turns) else None
+    return NetSizes(present, larger[0]) if net.at > _rest_until(state, game, taking_turns) else NetSizes()
 
 
 def rival_beside(state: ClusterState, game: str, settings: Settings) -> Rival | None:
@@ -55,7 +63,8 @@ def rival_beside(state: ClusterState, game: str, settings: Settings) -> Rival | 
     latest = _latest_contest(state, game)
     if latest is None or latest.outcome is None or latest.node not in state.members or not is_contest(latest.task):
         return None
-    smaller, _, larger = (latest.task.size or "").partition(EITHER)
+    smaller, larger = latest.task.size, latest.task.rival_size
+    assert larger is not None, "a contest has two sizes"
     is_competing = any(is_contest(job.task) for job in state.jobs.of_game(game, "training"))
     return None if is_competing or smaller != size_of_net(game, net.size_bytes) else Rival(latest.node, larger)
 
@@ -109,7 +118,7 @@ def _sizes_from(game: str, net: NetRecord) -> tuple[str, ...]:
     return NET_SIZES[NET_SIZES.index(size_of_net(game, net.size_bytes)) :]
 
 
-def run_cost(game: str, net: NetRecord, size: str | None) -> float:
+def run_cost(game: str, net: NetRecord, size: str | None, rival_size: str | None = None) -> float:
     """How many times as long a step takes with the size or sizes of a run as with the net as it is."""
     present = size_of_net(game, net.size_bytes)
-    return sum(cost_of(game, each) for each in (size or present).split(EITHER)) / cost_of(game, present)
+    return sum(cost_of(game, each) for each in (size or present, rival_size) if each) / cost_of(game, present)

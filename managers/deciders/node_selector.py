@@ -232,7 +232,7 @@ def keeper_of(state: ClusterState, job: Job) -> str | None:
     if not is_contest(task):
         return None
     for past in reversed(state.jobs.finished.values()):
-        is_same = isinstance(past.task, TrainingTask) and (past.game, past.task.size) == (job.game, task.size)
+        is_same = is_contest(past.task) and (past.game, past.task.rival_size) == (job.game, task.rival_size)
         if is_same and past.status is JobStatus.SUCCEEDED:
             with_gpus = {it.node for it in state.members.values() if it.gpus}
             return past.node if past.node in with_gpus or not with_gpus else None

@@ -10,7 +10,7 @@ from managers.deciders.decision import Decision, Wait, failure_streak, pause_aft
 from managers.deciders.gauntlet_pace import ALWAYS
 from managers.deciders.gpu_slots import devices_of
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
-from managers.deciders.net_growth import FIRST_SIZE, larger_size, next_size, rival_beside, run_cost
+from managers.deciders.net_growth import FIRST_SIZE, NetSizes, larger_size, next_size, rival_beside, run_cost
 from managers.deciders.training_machines import concurrent_runs, machines_max
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
@@ -83,20 +83,24 @@ class TrainingCoordinator:
         """
         training, learner = self._settings.training, state.learner(game)
         parent = learner.nets.get(learner.player or "")
-        size: str | None = grown or (FIRST_SIZE if training.size == "auto" else training.size)
+        sizes = NetSizes(grown or (FIRST_SIZE if training.size == "auto" else training.size))
         if parent is None:
             run = self._first_size(training.bootstrap_steps)
         else:
-            size = self._grown_size(state, learner, parent) if grown is None else larger_size(game, parent, grown)
-            run = self._pace.run_size(state, game, run_cost(game, parent, size))
+            if grown is None:
+                sizes = self._grown_size(state, learner, parent)
+            else:
+                sizes = NetSizes(larger_size(game, parent, grown))
+            run = self._pace.run_size(state, game, run_cost(game, parent, *sizes))
         seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_form(self._settings) if self._judges_each else None
-        return self._task(learner, parent, size, run, seed).model_copy(update={"gate": gate})
+        task = self._task(learner, parent, sizes.size, run, seed)
+        return task.model_copy(update={"gate": gate, "rival_size": sizes.rival_size})
 
-    def _grown_size(self, state: ClusterState, learner: Learner, net: NetRecord) -> str | None:
+    def _grown_size(self, state: ClusterState, learner: Learner, net: NetRecord) -> NetSizes:
         """As `next_size`; after a failure the net stays as it is, because a larger one needs more memory."""
         if failure_streak(state, learner.game, "training").count:
-            return None
+            return NetSizes()
         return next_size(state, learner.game, net, self._settings)
 
     def rival_task(self, state: ClusterState, game: str) -> TrainingTask | None:

@@ -13,7 +13,7 @@ from managers.state.learners import Learner
 from managers.state.line import Line
 from managers.state.reason_text import reason_text
 from managers.state.record import StateRecord, Time
-from managers.state.tasks import EITHER, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
+from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 from ringrift_core.nn.net_size import size_of_net
 
 DIGEST_CHARS = 10  # of a net's digest, in texts for people
@@ -88,8 +88,8 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
         case _, GauntletOutcome() as outcome:
             assert isinstance(job.task, GauntletTask)
             return "outcome", f"gauntlet of {name(job.task.candidate)}: {verdict_text(outcome)}"
-        case TrainingTask(size=str(sizes)), TrainingOutcome() as outcome if EITHER in sizes:
-            return "outcome", _contest_text(sizes, size_of_net(job.game, outcome.size_bytes))
+        case TrainingTask(size=str(smaller), rival_size=str(larger)), TrainingOutcome() as outcome:
+            return "outcome", _contest_text(smaller, larger, size_of_net(job.game, outcome.size_bytes))
         case _, TrainingOutcome() as outcome:
             losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
             return "step", f"trained {short(outcome.candidate)}: {outcome.steps} steps, {losses or 'no validation'}"
@@ -99,16 +99,14 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
             if _may_have_run(state, job):
                 return "outcome", f"training of {task.steps:,} steps restarted, from its last checkpoint if it has one"
             parent = name(task.parent) if task.parent else "random weights"
-            larger = (task.size or "").partition(EITHER)[2]
-            contest = f"; a {larger} net competes, so this takes longer" if larger else ""
+            contest = f"; a {task.rival_size} net competes, so this takes longer" if task.rival_size else ""
             return "outcome", f"training started: {task.steps:,} steps from {parent}{contest}"
         case _:
             reason = f": {reason_text(job.reason)}" if job.reason else ""
             return "step", f"{job.id} {what.removeprefix('job_')}{reason}"
 
 
-def _contest_text(sizes: str, winner: str) -> str:
-    smaller, _, larger = sizes.partition(EITHER)
+def _contest_text(smaller: str, larger: str, winner: str) -> str:
     if winner == larger:
         return f"the net grows from {smaller} to {larger}, which played better in the same time"
     return f"the net stays {smaller}: a {larger} net played worse in the same time"

@@ -8,7 +8,6 @@ from managers.state.apply import seed_of
 from managers.state.jobs import Job
 from managers.state.members import is_guest
 from managers.state.tasks import (
-    EITHER,
     NET_FREE_EVALUATORS,
     CanaryTask,
     GauntletTask,
@@ -102,12 +101,10 @@ def _selfplay(task: SelfplayTask, folder: NodeFolder, seed: int) -> SelfplaySpec
 
 
 def _training(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> TrainingSpec:
-    same = task.model_dump(exclude={"parent", "size", "games_made", "gate"})
-    size, _, rival = (task.size or "").partition(EITHER)
+    same = task.model_dump(exclude={"parent", "rival_size", "games_made", "gate"})
     return TrainingSpec(
         **same,
-        size=size or None,
-        rival=RivalSpec(size=rival, kept=folder.rival(task.game)) if rival else None,
+        rival=RivalSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,
         data=(folder.shards(task.game), folder.fetched_shards(task.game)),
         out=folder.run(name),
         rounds=folder.rounds(name),

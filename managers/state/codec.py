@@ -5,7 +5,7 @@ from pydantic import ValidationError
 from managers.state.cluster_state import STATE_FORMATS, ClusterState, Result
 from managers.state.commands import Command, Finalize, decode, encode
 from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
-from managers.state.schema1 import convert
+from managers.state.schema1 import convert, training
 from managers.state.wording import explain_result
 from ringrift_core.errors import StorageError
 
@@ -19,7 +19,8 @@ def encode_command(command: Command, state: ClusterState) -> bytes:
     if isinstance(command.body, Finalize):
         return encode(command.model_copy(update={"version": command.body.schema_version}))
     version = state.schema_version
-    body = convert.downgrade_command(command.body, state) if version == 1 else command.body
+    body = training.upgrade_command(command.body)  # programs may pass JobManager.run_training a task of schema 1
+    body = convert.downgrade_command(body, state) if version == 1 else body
     content = encode(command.model_copy(update={"version": version, "body": body}))
     if version < SCHEMA_NEWEST:
         require_schema(state, required_schema(decode(content)), f"the command {body.kind}")

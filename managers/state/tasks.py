@@ -9,10 +9,10 @@ from pydantic import Field
 
 from config.hyperparameters import Hyperparameters
 from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, StateRecord, Stem, Text
+from managers.state.schema import since
 
 ATTEMPTS_MAX = 3  # default for gauntlets
 NET_FREE_EVALUATORS = ("heuristic", "random")  # players that need no net
-EITHER = " or "
 Model = Annotated[str, Field(pattern="^(heuristic|random|[0-9a-f]{64})$")]
 Share = Annotated[float, Field(ge=0, le=1)]
 Seed = Annotated[int, Field(ge=0, lt=1 << 62)]
@@ -61,7 +61,7 @@ class TrainingRun(StateRecord):
     kind: Literal["training"] = "training"
     game: Game
     parent: Digest | None = None
-    size: Name | None = None  # of a new net, or to which the parent grows; two that compete are joined by EITHER
+    size: Name | None = None  # of a new net, or to which the parent grows
     seed: Seed
     steps: Annotated[int, Field(ge=1, lt=1 << 31)]
     rows_made: Count  # total when the job was queued; the next training counts its new rows from here
@@ -79,6 +79,7 @@ class TrainingTask(Hyperparameters, TrainingRun):
     save_every: Annotated[int, Field(ge=1)] = 200
     precision: Literal["auto", "fp32", "bf16"] = "auto"
     gate: GateForm | None = None
+    rival_size: Name | None = since(2, None)  # of a larger net that competes with `size` in this run
 
 
 class GauntletTask(StateRecord):
@@ -234,4 +235,4 @@ JobOutcome = Annotated[
 
 def is_contest(task: Task) -> TypeGuard[TrainingTask]:
     """Whether a task is a training run in which two sizes compete."""
-    return isinstance(task, TrainingTask) and EITHER in (task.size or "")
+    return isinstance(task, TrainingTask) and task.rival_size is not None

@@ -3,7 +3,7 @@
 from functools import cache
 from math import exp, log2
 
-from managers.state.tasks import EITHER, TrainingTask
+from managers.state.tasks import TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, cost_of, weights_of
 from tests.sim.hidden_strengths import FIRST_ELO, Strengths
 
@@ -40,7 +40,8 @@ class SizedStrengths(Strengths):
         if name in self.elo:
             return name
         parent = task.parent or ""
-        began = {size: self.elo.get(parent, FIRST_ELO) for size in (task.size or self.size[parent]).split(EITHER)}
+        sizes = filter(None, (task.size or self.size[parent], task.rival_size))
+        began = {size: self.elo.get(parent, FIRST_ELO) for size in sizes}
         larger = list(began)[1:]
         if larger:  # it has been trained in earlier contests on this node
             began[larger[0]] = max(began[larger[0]], self._rivals.get((node, task.game, larger[0]), 0.0))

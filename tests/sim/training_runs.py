@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 from managers.deciders.net_traffic import helper_bytes
 from managers.deciders.training_machines import helpers_for, machines_for
 from managers.state.jobs import Job
-from managers.state.tasks import EITHER
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from tests.sim.machines import HELPED_WORTH, LINK_BYTES_S, helped_s
 from tests.sim.shards import Shard
@@ -30,7 +29,7 @@ class Run:
 def start_run(node: "FakeNode", job: Job) -> Run:
     """Begin the transfers of a run, and work out how long it takes."""
     sim, task, machines = node.sim, job.task, node.machines
-    sizes = (task.size or sim.world.net_size(task.parent)).split(EITHER)
+    sizes = [size for size in (task.size or sim.world.net_size(task.parent), task.rival_size) if size]
     seconds, team, all_bytes = machines.job_s(task, sim.rng, sum(map(machines.cost, sizes))), {node.name: node}, 0
     if len(sizes) > 1:
         seconds += machines.matches_s(*map(machines.cost, sizes))

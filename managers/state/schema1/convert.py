@@ -2,17 +2,17 @@
 
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body
-from managers.state.schema1 import refusals
+from managers.state.schema1 import refusals, training
 
 
 def upgrade_command(body: Body, state: ClusterState) -> Body:  # noqa: ARG001
     """What a command of version 1 means in `state`, which may have any schema."""
-    return body
+    return training.upgrade_command(body)
 
 
 def downgrade_command(body: Body, state: ClusterState) -> Body:  # noqa: ARG001
     """A command as version 1 encodes it; what version 1 cannot express is left in place."""
-    return body
+    return training.downgrade_command(body)
 
 
 def upgrade_result(result: Result) -> Result:
@@ -27,9 +27,11 @@ def downgrade_result(result: Result) -> Result:
 
 def upgrade_state(state: ClusterState) -> ClusterState:
     """A parsed snapshot of schema 1, with typed fields."""
+    state = training.upgrade_state(state)
     return refusals.upgrade_state(state)
 
 
 def downgrade_state(state: ClusterState) -> ClusterState:
     """A state as schema 1 encodes it, with all newer fields at their defaults."""
+    state = training.downgrade_state(state)
     return refusals.downgrade_state(state)

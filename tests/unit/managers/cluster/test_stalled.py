@@ -7,7 +7,6 @@ from managers.cluster.stalled import StalledJobs
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.state.commands import HaltAll
 from managers.state.jobs import JobStatus
-from managers.state.tasks import EITHER
 from tests.commanded import A, Commanded, selfplay, training
 
 GUEST = "guest.aa000001"
@@ -57,7 +56,7 @@ def test_games_get_hours():
 
 @pytest.mark.parametrize(("share", "minutes"), [(None, 361), (0.5, 21), (1.0, 361)])
 def test_so_do_the_matches_before_and_after_the_steps_of_a_contest(share, minutes):
-    leader = Leader(task=training(parent=A).model_copy(update={"size": f"nano{EITHER}micro"}))
+    leader = Leader(task=training(parent=A).model_copy(update={"size": "nano", "rival_size": "micro"}))
     assert leader.minutes_until_requeued(lambda _: JobProgress(gauge=JobGauge(share=share))) == minutes
 
 

@@ -25,21 +25,22 @@ def lineage(**waits_by_size: list[float]) -> list[NetRecord]:
     return [net(*it, number) for number, it in enumerate(each, 1)]
 
 
-def size_of_next(nets, champions=(), *, how="gate", asked="auto", cluster=None, games=(GAME,)) -> str | None:
+def size_of_next(nets, champions=(), *, how="gate", asked="auto", cluster=None, games=(GAME,)):
     reigns = tuple(
         Reign(sha256=it.sha256, seq=1, at=0.0, kind=how, replaced=None, evidence=None, reason="") for it in champions
     )
     learner = Learner(game=GAME, nets={it.sha256: it for it in nets}, reigns=reigns)
     state = (cluster or Commanded("a")).state.model_copy(update={"learners": {GAME: learner}})
-    return next_size(state, GAME, nets[-1], settings_of(*games, training={"size": asked}))
+    sizes = next_size(state, GAME, nets[-1], settings_of(*games, training={"size": asked}))
+    return sizes if sizes.rival_size else sizes.size
 
 
 @pytest.mark.parametrize(
     ("size", "waits", "wanted"),
     [
         ("nano", [0.5, 0.9, 1.4], None),
-        ("nano", [0.5, 1.4, 1.6], "nano or micro"),
-        ("small", [0.5, 1.7, 1.8], "small or base"),
+        ("nano", [0.5, 1.4, 1.6], ("nano", "micro")),
+        ("small", [0.5, 1.7, 1.8], ("small", "base")),
         ("huge", [0.5, 1.4, 1.6], None),
     ],
 )
@@ -54,13 +55,13 @@ def test_two_sizes_compete_when_many_samples_have_made_no_champion(size, waits, 
 def test_contests_take_a_third_of_the_time_at_most(games, gpus, rest_s):
     cluster = Commanded("a")
     cluster.join(gpus=gpus)
-    job = cluster.queued(training().model_copy(update={"size": "nano or micro"}))
+    job = cluster.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
     fence = cluster.running(job)
     cluster.later(300)
     made = TrainingOutcome(candidate=A, size_bytes=1, version=1, steps=1, samples_total=1, rows=1, evaluations=0)
     cluster.do(Complete(job=job, fence=fence, outcome=made))
     first, last = lineage(nano=[0, 2])
-    for after_s, wanted in ((rest_s - 10, None), (rest_s + 10, "nano or micro")):
+    for after_s, wanted in ((rest_s - 10, None), (rest_s + 10, ("nano", "micro"))):
         nets = [first, last.model_copy(update={"at": cluster.now + after_s})]
         assert size_of_next(nets, cluster=cluster, games=games) == wanted
 
@@ -68,12 +69,12 @@ def test_contests_take_a_third_of_the_time_at_most(games, gpus, rest_s):
 def test_a_contest_that_failed_at_once_is_not_repeated_soon():
     cluster = Commanded("a")
     cluster.join()
-    job = cluster.queued(training().model_copy(update={"size": "nano or micro"}))
+    job = cluster.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
     while job in cluster.state.jobs.active:
         cluster.later(600)
         cluster.do(Fail(job=job, fence=cluster.running(job), reason="not enough memory"))
     first, last = lineage(nano=[0, 2])
-    for after_s, wanted in ((3500, None), (3700, "nano or micro")):
+    for after_s, wanted in ((3500, None), (3700, ("nano", "micro"))):
         assert size_of_next([first, last.model_copy(update={"at": cluster.now + after_s})], cluster=cluster) == wanted
 
 
@@ -85,12 +86,12 @@ def test_a_net_that_still_improves_has_no_contest():
 
 def test_champions_without_a_gauntlet_or_from_other_parents_show_no_gain():
     nets, other = lineage(nano=[0, 1.1]), net("nano", 50, 9)
-    assert size_of_next(nets, nets, how="manual") == "nano or micro"
-    assert size_of_next([other, *nets], [other]) == "nano or micro"
+    assert size_of_next(nets, nets, how="manual") == ("nano", "micro")
+    assert size_of_next([other, *nets], [other]) == ("nano", "micro")
 
 
 @pytest.mark.parametrize("smaller", [3, 9])  # a net that was kept between contests has fewer samples than its parent
-@pytest.mark.parametrize(("waits", "wanted"), [([3.5, 4.4], None), ([3.5, 4.6], "micro or small")])
+@pytest.mark.parametrize(("waits", "wanted"), [([3.5, 4.4], None), ([3.5, 4.6], ("micro", "small"))])
 def test_the_wait_begins_again_with_a_larger_net(smaller, waits, wanted):
     nets = lineage(nano=[smaller], micro=waits)
     assert size_of_next(nets, nets[:1]) == wanted
@@ -120,14 +121,14 @@ def test_a_size_that_a_person_asks_for_is_a_larger_one():
 
 
 def test_a_run_takes_as_long_as_the_nets_that_it_trains():
-    as_it_is, grown, both = (run_cost(GAME, net("nano"), size) for size in (None, "micro", "nano or micro"))
+    as_it_is, grown, both = (run_cost(GAME, net("nano"), *sizes) for sizes in ([None], ["micro"], ["nano", "micro"]))
     assert as_it_is == 1
     assert 3 < grown < 7
     assert both == pytest.approx(1 + grown)
 
 
 @pytest.mark.parametrize(
-    ("gpus", "waits", "wanted"), [(5, [3.9, 4.1], "nano or micro"), (5, [2.9, 3.1], None), (1, [3.9, 4.1], None)]
+    ("gpus", "waits", "wanted"), [(5, [3.9, 4.1], ("nano", "micro")), (5, [2.9, 3.1], None), (1, [3.9, 4.1], None)]
 )
 def test_with_machines_to_spare_a_net_that_still_improves_has_a_contest_at_each_doubling(gpus, waits, wanted):
     cluster, nets = Commanded("a"), lineage(nano=waits)

@@ -60,22 +60,22 @@ def test_the_fastest_at_such_jobs_comes_first_and_the_unmeasured_count_as_fast(c
 
 
 def test_a_contest_returns_to_the_node_that_keeps_the_larger_net(cluster: Commanded):
-    def queued(size: str | None, parent: str | None) -> str:
-        return cluster.queued(training(parent=parent).model_copy(update={"size": size}))
+    def queued(sizes, parent):
+        return cluster.queued(training(parent=parent).model_copy(update={"size": sizes[0], "rival_size": sizes[1]}))
 
-    for node, size, parent, net, seconds in (("a", None, None, A, 10), ("c", "nano or micro", A, B, 400)):
+    for node, size, parent, net, seconds in (("a", (None, None), None, A, 10), ("c", ("nano", "micro"), A, B, 400)):
         name = queued(size, parent)
         fence = cluster.running(name, node)
         cluster.later(seconds)
         complete(cluster, name, fence, training_outcome(net))
-    again = queued("nano or micro", A)
+    again = queued(("nano", "micro"), A)
     assert ranked(cluster, again)[0] == "c"
     cluster.join("d", gpus=1)
     assert keeper_of(cluster.state, job(cluster, again)) is None
     cluster.join("c", session=2, gpus=1)
     assert keeper_of(cluster.state, job(cluster, again)) == "c"
     cluster.failed(again)
-    assert keeper_of(cluster.state, job(cluster, queued("micro or small", B))) is None
+    assert keeper_of(cluster.state, job(cluster, queued(("micro", "small"), B))) is None
 
 
 def test_a_node_that_was_slow_at_a_part_comes_later_for_a_gauntlet_and_help_speeds_up_nobody():

@@ -19,7 +19,7 @@ from tests.unit.managers.jobs.test_job_manager import Node, until
 from tests.unit.managers.report.test_pace_text import said
 
 TWO = {"machines": 2}
-CONTEST = training().model_copy(update={"size": "nano or micro"})
+CONTEST = training().model_copy(update={"size": "nano", "rival_size": "micro"})
 
 
 def after_contest(winner="nano") -> Commanded:

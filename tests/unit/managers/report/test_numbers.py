@@ -106,7 +106,7 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
 )
 def test_the_output_says_that_two_sizes_compete_and_which_one_won(winner, wanted):
     loop = alone()
-    job = loop.queued(training().model_copy(update={"size": "nano or micro"}))
+    job = loop.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
     fence = loop.running(job)
     (began,) = outcomes_of(loop.state, loop.results[-1])
     made = training_outcome(digest(1)).model_copy(update={"size_bytes": WEIGHT_BYTES * weights_of(GAME, winner)})

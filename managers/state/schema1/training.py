@@ -1,0 +1,61 @@
+"""Schema 1 stores the two sizes of a contest in one field, as in `size="nano or micro"`."""
+
+from collections.abc import Callable
+
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import Body, Enqueue
+from managers.state.jobs import Job
+from managers.state.tasks import TrainingTask
+
+SEPARATOR = " or "
+
+Convert = Callable[[TrainingTask], TrainingTask]
+
+
+def upgrade_command(body: Body) -> Body:
+    """Move the second size of a contest to `rival_size`."""
+    return _convert_command(body, _split_sizes)
+
+
+def downgrade_command(body: Body) -> Body:
+    """Join both sizes of a contest in `size`."""
+    return _convert_command(body, _join_sizes)
+
+
+def upgrade_state(state: ClusterState) -> ClusterState:
+    """Move the second size of every contest to `rival_size`."""
+    return _convert_state(state, _split_sizes)
+
+
+def downgrade_state(state: ClusterState) -> ClusterState:
+    """Join both sizes of every contest in `size`."""
+    return _convert_state(state, _join_sizes)
+
+
+def _split_sizes(task: TrainingTask) -> TrainingTask:
+    size, _, rival_size = (task.size or "").partition(SEPARATOR)
+    return task.model_copy(update={"size": size, "rival_size": rival_size}) if size and rival_size else task
+
+
+def _join_sizes(task: TrainingTask) -> TrainingTask:
+    if task.size is None or task.rival_size is None:
+        return task
+    return task.model_copy(update={"size": f"{task.size}{SEPARATOR}{task.rival_size}", "rival_size": None})
+
+
+def _convert_command(body: Body, convert: Convert) -> Body:
+    if isinstance(body, Enqueue) and isinstance(body.task, TrainingTask):
+        return body.model_copy(update={"task": convert(body.task)})
+    return body
+
+
+def _convert_state(state: ClusterState, convert: Convert) -> ClusterState:
+    def convert_jobs(jobs: dict[str, Job]) -> dict[str, Job]:
+        return jobs | {
+            name: job.model_copy(update={"task": task})
+            for name, job in jobs.items()
+            if job.task.kind == "training" and (task := convert(job.task)) is not job.task
+        }
+
+    tables = {"active": convert_jobs(state.jobs.active), "finished": convert_jobs(state.jobs.finished)}
+    return state.model_copy(update={"jobs": state.jobs.model_copy(update=tables)})
