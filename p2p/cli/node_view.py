@@ -61,7 +61,9 @@ def nodes_table(nodes: Iterable[NodeRow]) -> Table:
         state = f"{state}, draining" if node.draining else state
         state = f"{state}, unfit: {node.unfit}" if node.unfit else state
         memory = f"{node.memory_bytes / GIB:.0f} GiB"
-        versions = ", ".join(f"{part} {str(value)[:DIGEST_CHARS]}" for part, value in node.versions or ())
+        versions = ", ".join(
+            f"{part} {value[:DIGEST_CHARS] if part == 'rules' else value}" for part, value in node.versions or ()
+        )
         table.add(name, state, node.cores, node.gpus, memory, node.session, versions or None)
     return table
 

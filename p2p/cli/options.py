@@ -29,14 +29,17 @@ NodeConfOption = Annotated[
 def print_version(asked: bool) -> None:
     """Print the installed version and exit, if `--version` was given."""
     if asked:
-        from importlib.metadata import version
+        from config.version import full_version
 
-        typer.echo(version("ringrift"))
+        typer.echo(full_version())
         raise typer.Exit
 
 
 VersionOption = Annotated[
-    bool, typer.Option("--version", help="Print the version and exit.", is_eager=True, callback=print_version)
+    bool,
+    typer.Option(
+        "--version", help="Print the version with its commit and exit.", is_eager=True, callback=print_version
+    ),
 ]
 
 

@@ -6,10 +6,10 @@ broken library kills this process, or a disk hangs, the doctor lacks only these 
 
 import platform
 import sys
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from config.version import full_version
 from p2p.doctor.facts import FolderFacts, LearnerFacts
 from p2p.doctor.finding import CheckResult, fail, warn
 
@@ -32,16 +32,8 @@ def main() -> int:
 def learner() -> LearnerFacts:
     """The versions of Python and the libraries, as jobs would load them."""
     major, minor, patch = (int(part.rstrip("+")) for part in platform.python_version_tuple())
-    facts = LearnerFacts(python=(major, minor, patch), ringrift=own_version())
+    facts = LearnerFacts(python=(major, minor, patch), ringrift=full_version())
     return facts.model_copy(update={**torch_found(), **kernels_found()})
-
-
-def own_version() -> str:
-    """The installed version of RingRift; `from a folder` if it is not installed as a package."""
-    try:
-        return version("ringrift")
-    except PackageNotFoundError:
-        return "from a folder"
 
 
 def torch_found() -> dict[str, object]:

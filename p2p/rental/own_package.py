@@ -1,7 +1,7 @@
 """Packs the RingRift that runs here into the source archive that rented machines install. Reads files.
 
-The archive has the modules and the data files that pyproject.toml names, and no other file of the folders: a checkout
-may hold settings with secrets.
+The archive has the modules and the package data that pyproject.toml names, and the installer. It has no other file,
+because users may have put secrets into example settings and units.
 """
 
 import gzip
@@ -14,10 +14,11 @@ from dataclasses import dataclass
 from importlib import metadata
 from pathlib import Path
 
+from config.version import COMMIT_FILE, ROOT, read_commit
 from ringrift_core.errors import StorageError
 
-ROOT = Path(__file__).parents[2]  # a checkout, or site-packages
 PROJECT = "pyproject.toml"
+INSTALLER = ("LICENSE", "README.md", "constraints.txt", PROJECT, "deploy/install_programs.sh", "deploy/bootstrap/*.sh")
 SHARE = "share/ringrift"  # where an installation has the files that a checkout has beside its packages
 
 
@@ -39,14 +40,15 @@ def own_package() -> Package:
 
 
 def archive_of(files: Mapping[str, Path]) -> bytes:
-    """A gzipped tar archive of files, by their names in it; equal files make equal archives."""
+    """A gzipped tar archive of source files by name, with their commit; equal sources make equal archives."""
     packed = io.BytesIO()
     with (
         gzip.GzipFile(fileobj=packed, mode="wb", mtime=0) as file,
         tarfile.open(fileobj=file, mode="w", format=tarfile.PAX_FORMAT) as archive,
     ):
         for name, path in files.items():
-            content, head = path.read_bytes(), tarfile.TarInfo(name)
+            content = read_commit(path.parents[1]).encode() if name == COMMIT_FILE else path.read_bytes()
+            head = tarfile.TarInfo(name)
             is_program = path.suffix == ".sh" or path.stat().st_mode & 0o100  # installers may drop the mode
             head.size, head.mode = len(content), 0o755 if is_program else 0o644
             archive.addfile(head, io.BytesIO(content))
@@ -58,8 +60,7 @@ def _files() -> Iterator[tuple[str, Path]]:
     setup = tomllib.loads((top / PROJECT).read_text(encoding="utf-8"))["tool"]["setuptools"]
     modules = [f"{it.rstrip('*')}/**/*.py" for it in setup["packages"]["find"]["include"]]
     data = [f"{name.replace('.', '/')}/{it}" for name, patterns in setup["package-data"].items() for it in patterns]
-    beside = [it for patterns in setup["data-files"].values() for it in patterns]
-    for base, patterns in ((ROOT, modules + data), (top, beside)):
+    for base, patterns in ((ROOT, modules + data), (top, INSTALLER)):
         for path in sorted(path for it in patterns for path in base.glob(it) if path.is_file()):
             yield path.relative_to(base).as_posix(), path
 

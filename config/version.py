@@ -1,0 +1,37 @@
+"""The version number of RingRift, and the commit of this installation.
+
+The build runs this file too, so it imports only the standard library.
+"""
+
+import re
+import subprocess
+from functools import cache
+from pathlib import Path
+
+VERSION = "0.4.0"
+ROOT = Path(__file__).parents[1]  # a checkout, or site-packages
+COMMIT_FILE = "config/commit.txt"  # a placeholder in a checkout; builds and `git archive` fill it in
+COMMIT = re.compile("[0-9a-f]{7,64}")
+COMMIT_CHARS = 8
+GIT_TIMEOUT_S = 10.0
+
+
+@cache
+def full_version() -> str:
+    """The version with the commit as its local part (PEP 440), such as `0.4.0+g1a2b3c4d` or `0.4.0+unknown`."""
+    commit = read_commit(ROOT)
+    return f"{VERSION}+g{commit[:COMMIT_CHARS]}" if commit else f"{VERSION}+unknown"
+
+
+def read_commit(root: Path) -> str:
+    """The commit of the source in a folder; "" if neither a build nor git can tell."""
+    try:
+        commit = (root / COMMIT_FILE).read_text("ascii", "replace").strip()
+        if not COMMIT.fullmatch(commit) and (root / ".git").exists():
+            # With --git-dir, git also reads the checkout of another user, as a service has to.
+            command = ["git", "--git-dir", str(root / ".git"), "rev-parse", "HEAD"]
+            git = subprocess.run(command, capture_output=True, text=True, timeout=GIT_TIMEOUT_S, check=True)  # noqa: S603
+            commit = git.stdout.strip()
+    except (OSError, subprocess.SubprocessError):
+        return ""
+    return commit if COMMIT.fullmatch(commit) else ""
