@@ -12,6 +12,8 @@ from managers.events.event import DataEventType, Event
 from managers.events.events import EVENTS
 from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
 from managers.state.jobs import Job
+from managers.state.record import shortened
+from managers.state.settings import ChangeSource, Revision
 from managers.state.tasks import (
     CanaryOutcome,
     GauntletOutcome,
@@ -54,10 +56,19 @@ def _payloads_of(transition: StateTransition, before: ClusterState, after: Clust
             yield from JOB_EVENTS[transition.what](job, before, after)
     elif transition.game is not None and transition.what in GAME_EVENTS:
         yield from GAME_EVENTS[transition.what](transition.game, before, after)
+    elif transition.what is TransitionKind.SETTINGS_CHANGED and after.settings is not None:
+        yield from _settings_changed(after.settings.history[-1])
     elif transition.what is TransitionKind.HALTED and after.halt is not None:
         yield DataEventType.LOOP_HALTED, {"reason": after.halt.reason or NO_REASON, "by": after.halt.by}
     elif transition.what is TransitionKind.RESUMED:
         yield DataEventType.LOOP_RESUMED, {}
+
+
+def _settings_changed(revision: Revision) -> TypedPayloads:
+    origin = revision.origin
+    if origin.source is not ChangeSource.SEED:  # a seed records what is already in force
+        payload: Payload = {"revision": origin.revision, "by": origin.by, "trigger": origin.source.value}
+        yield DataEventType.SETTINGS_CHANGED, {**payload, "changes": shortened(revision.summary)}
 
 
 # ---- jobs ----

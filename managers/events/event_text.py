@@ -20,7 +20,9 @@ from managers.events.events import (
 from managers.events.outcomes import Weight, short
 from managers.state.reason_text import reason_text
 
-OUTCOMES = frozenset({Type.MODEL_PROMOTED, Type.MODEL_PROMOTION_FAILED, Type.LOOP_HALTED, Type.LOOP_RESUMED})
+OUTCOMES = frozenset(
+    {Type.MODEL_PROMOTED, Type.MODEL_PROMOTION_FAILED, Type.LOOP_HALTED, Type.SETTINGS_CHANGED, Type.LOOP_RESUMED}
+)
 TROUBLES = frozenset(
     {
         *(Type.WORK_FAILED, Type.WORK_LOST, Type.TRAINING_FAILED, Type.MODEL_ROLLED_BACK, Type.REGRESSION_DETECTED),
@@ -128,6 +130,7 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.REGRESSION_DETECTED: lambda it: f"{it.config_key}: the champion has lost {it.elo_drop:.0f} Elo.",
         Type.ELO_UPDATED: lambda it: f"{it.config_key}: {short(it.model_id)} is rated {it.new_elo:.0f} Elo.",
         Type.CURRICULUM_REBALANCED: lambda _: "Selfplay time was rebalanced among the configurations.",
+        Type.SETTINGS_CHANGED: lambda event: f"{event.by} changed the settings: {event.changes}.",
         Type.LOOP_HALTED: lambda it: f"{it.by or 'Someone'} halted all jobs: {it.reason}.",
         Type.LOOP_RESUMED: lambda _: "All jobs were resumed.",
         Type.DAEMON_STARTED: lambda it: f"{it.daemon}{_on(it)} has started.",

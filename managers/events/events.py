@@ -273,6 +273,16 @@ class CurriculumRebalanced(Event):
     trigger: Label | None = None
 
 
+class SettingsChanged(Event):
+    """Cluster-wide settings were changed; `trigger` is set, undo or restart."""
+
+    type = DataEventType.SETTINGS_CHANGED
+    revision: Positive
+    by: Label
+    trigger: Label
+    changes: Reason
+
+
 class LoopHalted(Event):
     """No new work is begun until the loop is resumed."""
 
@@ -380,6 +390,7 @@ EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
             *(SelfplayComplete, TrainingThresholdReached, TrainingStarted, TrainingProgress, TrainingCompleted),
             *(TrainingFailed, EvaluationStarted, EvaluationProgress, EvaluationCompleted, CurrentNetChanged),
             *(ModelPromoted, ModelPromotionFailed, ModelRolledBack, RegressionDetected, EloUpdated),
+            SettingsChanged,
             *(CurriculumRebalanced, LoopHalted, LoopResumed, DaemonStarted, DaemonStopped, DaemonStatusChanged),
             *(DiskSpaceLow, MemoryPressure, CanonicalDamaged, DataSyncCompleted, EventsMissed, StateReplaced),
         )

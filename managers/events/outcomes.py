@@ -13,6 +13,7 @@ from managers.state.learners import Learner
 from managers.state.line import Line
 from managers.state.reason_text import reason_text
 from managers.state.record import StateRecord, Time
+from managers.state.settings import ChangeSource, Revision
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 from ringrift_core.nn.net_size import size_of_net
 
@@ -67,6 +68,8 @@ def _text_of(state: ClusterState, transition: StateTransition) -> WeightedText:
     job = state.jobs.get(transition.job or "")
     if transition.what.startswith("job_") and job is not None:
         return _of_job(state, transition.what, job, transition.node)
+    if transition.what is TransitionKind.SETTINGS_CHANGED and state.settings is not None:
+        return _describe_revision(state.settings.history[-1])
     if transition.what is TransitionKind.HALTED and state.halt is not None:
         return "outcome", f"halted by {state.halt.by}: {state.halt.reason}"
     if transition.what is TransitionKind.RESUMED:
@@ -76,6 +79,12 @@ def _text_of(state: ClusterState, transition: StateTransition) -> WeightedText:
         return tell(state.learner(transition.game))
     subject = transition.game or transition.node or ""
     return "step", f"{subject} {transition.what.value.replace('_', ' ')}".strip()
+
+
+def _describe_revision(revision: Revision) -> WeightedText:
+    if revision.origin.source is ChangeSource.SEED:
+        return "step", f"initial settings from {revision.origin.by}: {revision.summary}"
+    return "outcome", f"settings changed by {revision.origin.by}: {revision.summary}"
 
 
 def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | None) -> WeightedText:

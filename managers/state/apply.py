@@ -27,6 +27,7 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner
 from managers.state.record import with_newest
 from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
+from managers.state.settings import ClusterSettings, Provenance, add_revision
 from managers.state.tally import counted
 from managers.state.tasks import (
     CanaryOutcome,
@@ -418,6 +419,13 @@ def _resume(change: WorkingState, _body: asked.ResumeAll) -> None:
     change.note(TransitionKind.RESUMED)
 
 
+def _change_settings(change: WorkingState, body: asked.ChangeSettings) -> None:
+    settings = change.state.settings or ClusterSettings()
+    origin = Provenance(revision=body.expected + 1, by=body.by, source=body.source)
+    change.update(settings=add_revision(settings, origin, body.values, body.unset, at=change.now, reason=body.reason))
+    change.note(TransitionKind.SETTINGS_CHANGED)
+
+
 def seed_of(name: str, seq: int) -> int:
     """Derive a seed from a name and a seq; the same on every node."""
     return int.from_bytes(hashlib.sha256(f"{name}/{seq}".encode()).digest()[:8], "big") >> (64 - SEED_BITS)
@@ -449,4 +457,5 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.HoldRollbacks: _hold_rollbacks,
     asked.HaltAll: _halt,
     asked.ResumeAll: _resume,
+    asked.ChangeSettings: _change_settings,
 }

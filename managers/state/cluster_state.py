@@ -11,6 +11,7 @@ from managers.state.members import LEADER, Halt, Member, RoleLease
 from managers.state.record import ClusterId, Count, Name, StateRecord, Text, Time
 from managers.state.refusal import CommandRefusal
 from managers.state.schema import SCHEMA_NEWEST, since
+from managers.state.settings import ClusterSettings
 
 
 def state_format(schema_version: int) -> str:
@@ -41,6 +42,7 @@ class TransitionKind(StrEnum):
     ROLLBACKS_HELD = "rollbacks_held"
     HALTED = "halted"
     RESUMED = "resumed"
+    SETTINGS_CHANGED = "settings_changed"
     MEMBER_JOINED = "member_joined"
     MEMBER_CHANGED = "member_changed"
     MEMBER_LEFT = "member_left"
@@ -89,6 +91,7 @@ class ClusterState(StateRecord):
     roles: dict[str, RoleLease] = Field(default_factory=dict)
     voters: tuple[Name, ...] = ()  # members that should vote in the consensus; none in a cluster of one
     halt: Halt | None = None
+    settings: ClusterSettings | None = since(2, None)  # None: not seeded, so each node uses its own
     answered: dict[str, LatestAnswer] = Field(default_factory=dict)  # by client
 
     def learner(self, game: str) -> Learner:

@@ -23,6 +23,7 @@ from managers.state.record import (
     Time,
 )
 from managers.state.schema import SCHEMA_NEWEST
+from managers.state.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
 from managers.state.tasks import GateForm, JobOutcome, Task
 
 VERSION = 1  # of a command that names none; a version is that of the schema in which the command is encoded
@@ -264,10 +265,24 @@ class ResumeAll(StateRecord):
     by: Name
 
 
+class ChangeSettings(StateRecord):
+    """Set and unset cluster-wide settings, if their revision is still `expected`; 0 seeds them."""
+
+    SINCE = 2
+
+    kind: Literal["change_settings"] = "change_settings"
+    expected: Annotated[int, Field(ge=0, lt=1 << 40)]
+    values: SettingValues
+    unset: Annotated[tuple[SettingKey, ...], Field(max_length=KEYS_MAX)] = ()
+    by: Name
+    source: ChangeSource
+    reason: Text = ""
+
+
 Body = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave
     | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
-    | HaltAll | ResumeAll | Finalize,
+    | HaltAll | ResumeAll | ChangeSettings | Finalize,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

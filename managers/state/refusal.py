@@ -74,6 +74,8 @@ class RefusalCode(StrEnum):
     HALTED = auto()
     ALREADY_HALTED = auto()
     NOT_HALTED = auto()
+    STALE_SETTINGS = auto()
+    SETTINGS_TOO_LARGE = auto()
 
 
 class CommandRefusal(StateRecord):

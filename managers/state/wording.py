@@ -73,6 +73,8 @@ REFUSALS: Mapping[RefusalCode, str] = {
     RefusalCode.ALREADY_FOUNDED: "the cluster already has the id {cluster_id}",
     RefusalCode.HALTED: "halted by {by}",
     RefusalCode.ALREADY_HALTED: "already halted by {by}",
+    RefusalCode.STALE_SETTINGS: "the settings are at revision {current}, not {given}",
+    RefusalCode.SETTINGS_TOO_LARGE: "the settings would exceed {keys} values or {bytes} bytes",
     RefusalCode.NOT_HALTED: "nothing is halted",
 }
 

@@ -35,6 +35,8 @@ FIELDS = {
     "available_bytes": "available memory",
     "baseline_elo": "rating of the net at its promotion",
     "board_type": "set from `config_key`",
+    "changes": "the settings that were set or unset, as text",
+    "revision": "revision of the cluster's settings",
     "by": "who requested it",
     "config_key": "the configuration, such as `hex8_2p`; may be written as `config`",
     "consecutive_regressions": "successive checks that found a regression",

@@ -88,6 +88,7 @@ def everything() -> Told:
     job = cluster.queued(canary(B))
     cluster.do(asked.Complete(job=job, fence=cluster.running(job), outcome=canary_outcome(ratings=(rating(B),))))
     cluster.do(regression(60.0))
+    cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.HoldRollbacks(game=GAME, reason="a person looks"))
     cluster.do(asked.Cancel(job=cluster.queued(training(gate=GateForm())), reason=""))
     cluster.do(asked.AddNet(game=GAME, sha256=D, size_bytes=1, version=0, parent=None))

@@ -51,7 +51,7 @@ def work(job: str, kind: str) -> dict[str, object]:
 
 
 def test_every_kind_of_transition_is_told_or_silent_for_a_reason():
-    told = {*JOB_EVENTS, *GAME_EVENTS, *HALTS}
+    told = {*JOB_EVENTS, *GAME_EVENTS, *HALTS, TransitionKind.SETTINGS_CHANGED}
     assert told | set(SILENT) == set(TransitionKind)
     assert told & set(SILENT) == set()
 

@@ -69,6 +69,7 @@ def full() -> ClusterState:
         job = cluster.queued(canary(b))
         cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(ratings=(rating(b),))))
     cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=5, rows=6, evaluations=7, newest_at=8)))
+    cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.HoldRollbacks(game=GAME, reason="two in a day"))
     _queue_everything(cluster, a)
     cluster.crowned(c, GAME_OF_THREE)
