@@ -43,6 +43,11 @@ class NodeFolder:
         return self.root / "data"
 
     @property
+    def formats(self) -> Path:
+        """The format versions of the files that cannot hold their own."""
+        return self.root / "data" / "formats.json"
+
+    @property
     def logs(self) -> Path:
         """Log files for people."""
         return self.root / "logs"

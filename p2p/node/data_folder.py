@@ -13,6 +13,7 @@ from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogSettings
 from managers.log.log_files import DiskFiles, InUseError
 from managers.runtime.every import wait_for_beat
+from managers.runtime.folder_formats import check_formats
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.runtime.steady_clock import SteadyClock
@@ -73,10 +74,14 @@ async def opened_state(settings: Settings) -> AsyncIterator[LocalConsensus[Clust
 
 @asynccontextmanager
 async def owned(folder: NodeFolder) -> AsyncIterator[None]:
-    """Lock a data folder against other processes until the block ends; InUseError if another one holds the lock."""
+    """Lock a data folder against other processes until the block ends; InUseError if another one holds the lock.
+
+    StorageError if the folder has files of a newer format.
+    """
     files = DiskFiles(folder.lock_folder)
     await asyncio.to_thread(files.lock)
     try:
+        await asyncio.to_thread(check_formats, folder)
         yield
     finally:
         files.unlock()

@@ -3,9 +3,11 @@
 from collections.abc import Mapping
 from pathlib import Path
 
+from ringrift_core.errors import StorageError
 from ringrift_core.storage import make_folder, read_bounded, write_whole
 
 UNRATED = "unrated.txt"
+FORMAT = "ringrift.unrated/1"  # in the first line, after "# ", which earlier releases read as the name of no match
 BYTES_MAX = 1 << 24
 
 
@@ -13,10 +15,13 @@ def read_unrated(folder: Path) -> dict[str, str]:
     """Why each listed match does not count, by its stem; StorageError if the list exists but cannot be read."""
     path = folder / UNRATED
     lines = read_bounded(path, BYTES_MAX).decode("ascii", "replace").splitlines() if path.exists() else []
-    return {stem: why for stem, _, why in (line.partition(" ") for line in lines)}
+    if lines and lines[0].startswith("# ringrift.") and lines[0] != f"# {FORMAT}":
+        raise StorageError(f"{path} has the unknown format {lines[0][2:42]}: upgrade RingRift")
+    return {stem: why for stem, _, why in (line.partition(" ") for line in lines) if stem != "#"}
 
 
 def write_unrated(folder: Path, unrated: Mapping[str, str]) -> None:
     """Replace the list; StorageError if it cannot be written."""
     make_folder(folder)
-    write_whole(folder / UNRATED, "".join(f"{stem} {why}\n" for stem, why in unrated.items()).encode())
+    entries = "".join(f"{stem} {why}\n" for stem, why in unrated.items())
+    write_whole(folder / UNRATED, f"# {FORMAT}\n{entries}".encode())

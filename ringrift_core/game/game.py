@@ -9,7 +9,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.explain import why_illegal
 from ringrift_core.game.notation import Ids, Position, legal_sequences, likely_id, ply_text
-from ringrift_core.game.record import GameRecord, as_number, parse_head, plies_of
+from ringrift_core.game.record import RECORD_VERSION, GameRecord, as_number, parse_head, plies_of
 from ringrift_core.game.rules import entries, jit
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -130,6 +130,7 @@ class Game:
     def to_json(self, game_id: str) -> GameRecord:
         """The record of the game: head, plies, end (null while the game is active)."""
         head: GameRecord = {
+            "record_version": RECORD_VERSION,
             "id": game_id,
             "bd": self.board.board_type,
             "n": self.variant.players,

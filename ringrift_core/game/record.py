@@ -20,6 +20,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.typed_text import keyword
 
 GameRecord = dict[str, Any]
+RECORD_VERSION = 1
 WHOLE_BYTES_MAX = 1 << 28  # of one line, such as a stored match, and of games that are not on one line each
 GZIP = b"\x1f\x8b"  # first bytes of a compressed file; its name may not end in .gz
 START = re.compile(r"[^\s\ufeff]")  # first character of a game; joined files have byte-order marks in the middle
@@ -106,6 +107,8 @@ def parse_head(record: GameRecord) -> GameHead:
     """Parse the head of a record; RulesError says what is missing or wrong."""
     if not isinstance(record, dict):
         raise RulesError("invalid game record: it must be a JSON object")
+    if as_number(version := record.get("record_version", 1)) != RECORD_VERSION:
+        raise RulesError(f"the game record has the unknown version {repr(version)[:SHOWN]}: upgrade RingRift")
     board_type, players, swap = record.get("bd"), as_number(record.get("n")), as_number(record.get("sw", 0))
     if not isinstance(board_type, str) or type(players) is not int or swap not in (0, 1):
         found = ", ".join(f"{key} {repr(record.get(key))[:SHOWN]}" for key in ("bd", "n", "sw") if key in record)

@@ -33,6 +33,7 @@ VALID_S = 600.0  # a choice that no second measurement has confirmed
 VALID_S_MAX = 30 * 86_400.0
 WAIT_S = 60.0  # longest wait for another process that measures the same device
 LOOK_S = 0.1  # between two looks during that wait
+FORMAT = "ringrift.tuning/1"
 FILE_BYTES_MAX = 1 << 16
 
 Measure = Callable[[], RunSettings]
@@ -146,6 +147,8 @@ def _read(path: Path, question: str) -> StoredChoice | None:
     except (StorageError, ValueError, RecursionError):
         return None
     match form:
+        case {"form": stored_format} if stored_format != FORMAT:
+            return None
         case {"question": str(asked), "choice": [str(precision), int(batch), float(rate), int(threads), *more]}:
             if asked != question or precision not in CPU_PRECISIONS or batch <= 0 or threads <= 0:
                 return None
@@ -160,7 +163,7 @@ def _read(path: Path, question: str) -> StoredChoice | None:
 
 def _write(path: Path, question: str, found: StoredChoice) -> None:
     """Store a choice, if the folder can be written to."""
-    form: dict[str, object] = {"question": question, "choice": astuple(found.choice)}
+    form: dict[str, object] = {"form": FORMAT, "question": question, "choice": astuple(found.choice)}
     if found.valid_s:
         form |= {"measured_at": found.measured_at, "valid_s": found.valid_s}
     try:

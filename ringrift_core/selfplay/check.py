@@ -116,7 +116,7 @@ def quarantine(path: Path, reason: str) -> Path:
                 arrays.with_suffix(ending).rename(target.with_suffix(ending))
     except OSError as error:
         raise StorageError(f"{arrays}: cannot be moved to {room}: {error.strerror}") from error
-    note = {"shard": arrays.name, "reason": reason}
+    note = {"form": "ringrift.quarantine/1", "shard": arrays.name, "reason": reason}
     write_whole(target.with_suffix(".reason.json"), (json.dumps(note, indent=1) + "\n").encode())
     sync_folder(room)
     sync_folder(arrays.parent)

@@ -33,6 +33,7 @@ class RoundHead(BaseModel):
 class ClosedRound(BaseModel):
     """What the helpers have delivered."""
 
+    form: Literal["ringrift.closed-round/1"] = "ringrift.closed-round/1"
     changes: dict[str, Path]  # by helper
     helpers: Annotated[int, Field(ge=0)]  # in the next round
 

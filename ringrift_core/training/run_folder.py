@@ -13,6 +13,7 @@ from ringrift_core.storage import read_bounded, write_whole
 RUN, WINDOW, STATE, CANDIDATE, LOCK = "run.json", "window.json", "state.pt", "candidate.pth", "lock"
 JOURNAL = "train.jsonl"  # losses
 SAVED = "saved.json"  # the step of the saved state, for those who do not read that
+SAVED_FORMAT = "ringrift.saved-step/1"
 TUNED = "tuned.json"  # precision and threads, measured on the machine where the run last ran
 RUN_BYTES_MAX = 1 << 20
 SAVED_BYTES_MAX = 1 << 10
@@ -66,14 +67,14 @@ def window_shards(folder: Path) -> tuple[str, ...]:
 
 def note_saved(folder: Path, step: int) -> None:
     """Record the step of the state that a run has just saved."""
-    write_whole(folder / SAVED, json.dumps({"step": step}).encode())
+    write_whole(folder / SAVED, json.dumps({"form": SAVED_FORMAT, "step": step}).encode())
 
 
 def saved_step(folder: Path) -> int:
     """The step of a run's saved state, or of the one before; 0 when none is recorded."""
     try:
         match json.loads(read_bounded(folder / SAVED, SAVED_BYTES_MAX)):
-            case {"step": int(step)}:
+            case {"step": int(step), **other} if other.get("form", SAVED_FORMAT) == SAVED_FORMAT:
                 return max(0, step)
     except (StorageError, ValueError, RecursionError):
         pass

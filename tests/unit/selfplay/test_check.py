@@ -271,7 +271,7 @@ def test_quarantine_moves_a_shard_with_the_reason(path):
         assert not path.exists()
         assert not path.with_suffix(".json").exists()
         note = json.loads(moved.with_suffix(".reason.json").read_text())
-        assert note == {"shard": path.name, "reason": verdict.reason}
+        assert note == {"form": "ringrift.quarantine/1", "shard": path.name, "reason": verdict.reason}
         assert check_folder(path.parent, 0.0).verdicts == ()
         shutil.copy(moved.with_suffix(".json"), path.with_suffix(".json"))
 

@@ -1,0 +1,64 @@
+"""Records and checks the format versions of the files in a data folder that cannot hold their own.
+
+Earlier releases and users' programs reject a new field in these files (docs/formats/versions.md).
+"""
+
+import logging
+from collections.abc import Mapping
+
+from pydantic import BaseModel, ValidationError
+
+from config.version import VERSION
+from managers.runtime.node_folder import NodeFolder
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import read_bounded, write_whole
+
+BYTES_MAX = 1 << 16
+FILE_VERSIONS = {
+    "data/formats.json": 1,
+    "data/gpus.json": 1,
+    "data/guests.txt": 1,
+    "data/jobs/*/spec.json": 1,
+    "data/rollback_history.json": 1,
+    "data/spool/*/*.txt": 1,
+    "data/withdrawn.json": 1,
+    "identity/node.key": 1,
+}
+
+logger = logging.getLogger(__name__)
+
+
+class FolderFormats(BaseModel):
+    """The content of `data/formats.json`."""
+
+    versions: Mapping[str, int]  # by path or pattern
+
+
+def check_formats(folder: NodeFolder) -> None:
+    """Check the versions in a locked folder, and record those that are missing.
+
+    StorageError if a newer release has changed a format, so that this one would misread or overwrite the file.
+    """
+    stored = _read_versions(folder)
+    for name, version in stored.items():
+        if version > FILE_VERSIONS.get(name, version):
+            raise StorageError(
+                f"{folder.root / name} has format version {version}, but RingRift {VERSION} reads only up to "
+                f"{FILE_VERSIONS[name]}: upgrade this node"
+            )
+    if (versions := {**FILE_VERSIONS, **stored}) != stored:
+        try:
+            write_whole(folder.formats, FolderFormats(versions=versions).model_dump_json(indent=1).encode())
+        except StorageError as error:  # a missing entry means version 1, so a full disk need not stop the node
+            logger.warning("cannot record the format versions: %s", error)
+
+
+def _read_versions(folder: NodeFolder) -> Mapping[str, int]:
+    if not folder.formats.exists():
+        return {}
+    try:
+        return FolderFormats.model_validate_json(read_bounded(folder.formats, BYTES_MAX)).versions
+    except ValidationError:
+        raise StorageError(
+            f"{folder.formats} is damaged; delete it unless a release after {VERSION} has used this folder"
+        ) from None

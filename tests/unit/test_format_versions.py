@@ -1,0 +1,65 @@
+"""Small stored files are read without a version, as releases wrote them, and never with a newer one."""
+
+import asyncio
+import json
+
+import pytest
+
+from managers.runtime.node_folder import NodeFolder
+from p2p.node.data_folder import owned
+from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.evaluation.unrated import UNRATED, read_unrated, write_unrated
+from ringrift_core.game.record import parse_head
+from ringrift_core.training.run_folder import SAVED, note_saved, saved_step
+
+
+async def open_folder(folder):
+    async with owned(folder):
+        return json.loads(folder.formats.read_text())["versions"]
+
+
+def test_a_folder_gets_versions_and_keeps_those_of_unknown_files(tmp_path):
+    folder = NodeFolder(tmp_path)
+    versions = asyncio.run(open_folder(folder))
+    assert versions["data/withdrawn.json"] == 1
+    folder.formats.write_text('{"versions": {"data/later.json": 3}}')
+    assert asyncio.run(open_folder(folder)) == {**versions, "data/later.json": 3}
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [('{"versions": {"data/gpus.json": 2}}', "gpus.json has format version 2.*upgrade"), ("{", "is damaged")],
+)
+def test_a_folder_of_unknown_formats_is_refused_unchanged(tmp_path, content, message):
+    folder = NodeFolder(tmp_path)
+    asyncio.run(open_folder(folder))
+    folder.formats.write_text(content)
+    with pytest.raises(StorageError, match=message):
+        asyncio.run(open_folder(folder))
+    assert folder.formats.read_text() == content
+
+
+def test_the_list_of_unrated_matches(tmp_path):
+    path = tmp_path / UNRATED
+    path.write_text("0123 refuted\n")
+    write_unrated(tmp_path, read_unrated(tmp_path))
+    assert read_unrated(tmp_path) == {"0123": "refuted"}
+    path.write_text(path.read_text().replace("/1", "/2"))
+    with pytest.raises(StorageError, match="unrated/2: upgrade"):
+        read_unrated(tmp_path)
+
+
+def test_the_saved_step(tmp_path):
+    path = tmp_path / SAVED
+    path.write_text('{"step": 12}')
+    note_saved(tmp_path, saved_step(tmp_path))
+    assert saved_step(tmp_path) == 12
+    path.write_text(path.read_text().replace("/1", "/2"))
+    assert saved_step(tmp_path) == 0
+
+
+def test_a_game_record():
+    record = {"bd": "hex8", "n": 2}
+    assert parse_head(record) == parse_head({**record, "record_version": "1"})
+    with pytest.raises(RulesError, match="unknown version 2"):
+        parse_head({**record, "record_version": 2})
