@@ -6,7 +6,7 @@ of games. The state applies the rollback as a compare-and-set and blocks the dig
 A guest can invent games, so where guests may judge, the test must also fail without the games of any one of them.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
 
@@ -128,13 +128,16 @@ def observations_of(learner: Learner) -> Observations:
 
 def get_rollback_history(
     learners: Iterable[Learner],
-    versions: object = None,  # noqa: ARG001 - programs for 0.1.0 pass it; the state has the version numbers now
+    versions: Mapping[str, int] | None = None,
     model_id: str | None = None,
     limit: int | None = None,
 ) -> tuple[RollbackEvent, ...]:
-    """The rollbacks of some configurations, or of the one that `model_id` names, newest first."""
+    """The rollbacks of some configurations, or of the one that `model_id` names, newest first.
+
+    `versions` has numbers by digest; any other net gets its generation.
+    """
     chosen = (learner for learner in learners if model_id in {None, learner.game})
-    events = [_event(learner, rollback) for learner in chosen for rollback in learner.rollbacks]
+    events = [_event(learner, rollback, versions or {}) for learner in chosen for rollback in learner.rollbacks]
     events.sort(key=lambda event: event.timestamp, reverse=True)
     return tuple(events[:limit])
 
@@ -144,12 +147,12 @@ def utc(at: float) -> datetime:
     return datetime.fromtimestamp(at, UTC)
 
 
-def _event(learner: Learner, rollback: StateRollback) -> RollbackEvent:
+def _event(learner: Learner, rollback: StateRollback, versions: Mapping[str, int]) -> RollbackEvent:
     return RollbackEvent(
         model_id=learner.game,
-        from_version=learner.version_of(rollback.from_sha256) or VERSION_MIN,
+        from_version=versions.get(rollback.from_sha256) or learner.version_of(rollback.from_sha256) or VERSION_MIN,
         from_sha256=rollback.from_sha256,
-        to_version=learner.version_of(rollback.to_sha256) or VERSION_MIN,
+        to_version=versions.get(rollback.to_sha256) or learner.version_of(rollback.to_sha256) or VERSION_MIN,
         to_sha256=rollback.to_sha256,
         reason=rollback.reason or "no reason given",
         trigger=Trigger(rollback.trigger),

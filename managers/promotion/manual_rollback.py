@@ -2,7 +2,7 @@
 
     result = await pipeline.rollback.rollback_model("square8_2p", to_version=3, reason="Manual override")
 
-A model id is a config key; versions are the numbers in the replicated state, which every page and command shows.
+A model id is a config key; version_numbers.py decides which net a version means.
 """
 
 import asyncio
@@ -11,8 +11,9 @@ from datetime import UTC, datetime
 from functools import partial
 
 from config.schema import Settings
-from managers.deciders.rollback_manager import RollbackManager, get_rollback_history
+from managers.deciders.rollback_manager import RollbackManager
 from managers.promotion.model_installer import ModelInstaller
+from managers.promotion.version_numbers import VersionNumbers
 from managers.runtime.limited_wait import wait_while_possible
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import RollBack
@@ -22,10 +23,9 @@ from managers.state.proposer import Proposer
 from managers.state.record import Count, Digest, Game, StateRecord, Text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry import ModelRegistry, RollbackEvent, Trigger
+from ringrift_core.registry import RollbackEvent, Trigger
 
 WRITE_S = 10.0  # for a rollback to be written, while the connection of the request stays open
-SHORT = 16  # digits of a digest in messages
 BASELINE = "baseline"  # name of the metrics that `set_baseline` stores
 
 
@@ -99,7 +99,8 @@ class ManualRollback:
         if not reason.strip():
             raise RulesError("a manual rollback needs a reason")
         learner = self._learner(model_id)
-        to = await asyncio.to_thread(former_champion, learner, to_version, to_sha256, self._installer.registry)
+        numbers = await asyncio.to_thread(VersionNumbers, learner, self._installer.registry)
+        to = numbers.select(to_version, to_sha256)
         body = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
         if body is None:
             why = "no champion" if learner.champion is None else "no unblocked former champion"
@@ -110,9 +111,9 @@ class ManualRollback:
         return RollbackResult(
             model_id=model_id,
             success=answer.accepted,
-            from_version=learner.version_of(body.expected),
+            from_version=numbers.listed.get(body.expected),
             from_sha256=body.expected,
-            to_version=learner.version_of(body.to),
+            to_version=numbers.listed.get(body.to),
             to_sha256=body.to,
             reason=reason,
             failure_reason=None if answer.accepted else answer.reason,
@@ -124,7 +125,7 @@ class ManualRollback:
     ) -> tuple[RollbackEvent, ...]:
         """The rollbacks of a configuration, or of all without a model id, newest first."""
         learners = tuple(self._consensus.state.learners.values()) if model_id is None else (self._learner(model_id),)
-        return get_rollback_history(learners, limit=limit)
+        return (await asyncio.to_thread(self._installer.rollback_history, learners))[:limit]
 
     async def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
         """Store metrics of the production net with its version, as a baseline; RulesError if the net is unknown.
@@ -151,30 +152,3 @@ class ManualRollback:
 
     def _learner(self, model_id: str) -> Learner:
         return self._consensus.state.learner(str(ConfigKey.parse(model_id)))
-
-
-def former_champion(
-    learner: Learner, to_version: int | None, to_sha256: str | None, registry: ModelRegistry
-) -> str | None:
-    """The digest of the former champion with a version number or with these first digits of its digest.
-
-    None if neither is given. RulesError if they name none, or several: nets with the same parent have the same number.
-    A number that no net has in the state is looked up in this node's registry, as released versions do; reads the disk.
-    """
-    if to_version is None and to_sha256 is None:
-        return None
-    former = dict.fromkeys(reign.sha256 for reign in reversed(learner.reigns) if reign.sha256 != learner.champion)
-    numbered = {it.sha256 for it in learner.nets.values() if it.version == to_version} or {
-        it.sha256 for it in registry.versions(ConfigKey.parse(learner.game)) if it.version == to_version
-    }
-    fits = [it for it in former if it.startswith(to_sha256 or "") and (to_version is None or it in numbered)]
-    if len(fits) == 1:
-        return fits[0]
-    what = f"version {to_version}" if to_sha256 is None else f"the digest {to_sha256[:SHORT]}"
-    if not fits:
-        raise RulesError(f"{learner.game} has no former champion with {what}; `ringrift-p2p models` lists the nets")
-    digests = ", ".join(it[:SHORT] for it in fits)
-    raise RulesError(
-        f"{len(fits)} former champions of {learner.game} have {what}; choose one by its digest "
-        f"(--to-version DIGEST, or to_sha256 over HTTP): {digests}"
-    )

@@ -6,11 +6,12 @@ have put it there. Then the champion is installed again, and the unexpected file
 """
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from config.schema import Settings
 from managers.deciders.net_traffic import installs_champions
 from managers.deciders.rollback_manager import get_rollback_history, utc
+from managers.promotion.version_numbers import VersionNumbers, record_numbering
 from managers.runtime.finding import Finding
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
@@ -18,7 +19,7 @@ from managers.state.learners import Learner
 from managers.state.members import nodes_in
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry import ModelRegistry, read_history, write_history
+from ringrift_core.registry import ModelRegistry, RollbackEvent, read_history, write_history
 from ringrift_core.registry.model_files import digest_of, write_verified
 
 INSTALL_S = 10.0  # for a champion's net that this node has
@@ -41,11 +42,11 @@ class ModelInstaller:
         self.installed: Mapping[str, str] = {}  # digest of the canonical file as last seen, by configuration
 
     def repair(self, now: float) -> tuple[Finding, ...]:
-        """Repair the registry after a process that was killed while it wrote; call it before jobs begin."""
-        if not self._folder.models.exists():
-            return ()
+        """Repair the registry after an interrupted write and record its numbering; call it before jobs begin."""
         try:
-            return tuple(Finding("repaired", text, "registry") for text in self.registry.repair(utc(now)))
+            repairs = self.registry.repair(utc(now)) if self._folder.models.exists() else ()
+            record_numbering(self._folder, self.registry, self._stored_history())
+            return tuple(Finding("repaired", text, "registry") for text in repairs)
         except RingriftError as error:
             return (Finding("failed", str(error), "registry"),)
 
@@ -162,10 +163,25 @@ class ModelInstaller:
         learners = state.learners.values()
         if not any(learner.rollbacks for learner in learners):
             return
-        events = get_rollback_history(learners)
-        try:
-            known = read_history(self._folder.rollback_history)
-        except StorageError:
-            known = ()
-        if known != events:
+        events = self.rollback_history(learners)
+        if events != self._stored_history():
             write_history(self._folder.rollback_history, events)
+
+    def rollback_history(self, learners: Collection[Learner]) -> tuple[RollbackEvent, ...]:
+        """The rollbacks in the state, newest first; those in the history file stay as they were written."""
+        stored = {_identity(event): event for event in self._stored_history()}
+        versions: dict[str, int] = {}
+        for learner in learners:
+            if any(_identity(event) not in stored for event in get_rollback_history([learner])):
+                versions |= VersionNumbers(learner, self.registry).listed
+        return tuple(stored.get(_identity(event), event) for event in get_rollback_history(learners, versions))
+
+    def _stored_history(self) -> tuple[RollbackEvent, ...]:
+        try:
+            return read_history(self._folder.rollback_history)
+        except StorageError:
+            return ()  # a damaged file is rebuilt from the state
+
+
+def _identity(event: RollbackEvent) -> tuple[object, ...]:
+    return event.timestamp, event.from_sha256, event.to_sha256

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from pydantic import ConfigDict, Field
 
+from managers.promotion.version_numbers import VersionNumbers
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
 from managers.state.ratings import promotion_elo
@@ -13,7 +14,6 @@ from managers.state.record import StateRecord
 from managers.state.tasks import CanaryOutcome, GauntletOutcome
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.model_version import ModelVersion
 
 MODELS_MAX = 5000  # in an answer
 
@@ -31,7 +31,7 @@ class ModelRow(StateRecord):
     """A net in a list."""
 
     game: str
-    version: int | None  # the same on all nodes: generation along its parents, so nets of one parent share it
+    version: int | None  # `generation`, or `registry_version` on a node that was upgraded from 0.1 or 0.2
     sha256: str
     status: str  # as a candidate; "registered": it is in the registry but not in the state
     role: str | None  # champion, current, previous, candidate or blocked: the first that fits
@@ -44,6 +44,8 @@ class ModelRow(StateRecord):
     path: str | None  # below models/
     reason: str  # of its status, or why it is blocked
     reigns: tuple[ReignRow, ...] = ()  # when it was champion, the latest last
+    generation: int | None = None  # along its parents: the same on all nodes, and shared by nets of one parent
+    registry_version: int | None = None  # its number in this node's ModelRegistry
 
 
 class EloRow(StateRecord):
@@ -62,11 +64,9 @@ def model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[str, .
     """All nets of these configurations, the latest first. Reads the disk; StorageError when that fails."""
     rows: list[ModelRow] = []
     for game in games:
-        present = registry.files.root.exists()
-        versions = {it.sha256: it for it in registry.versions(ConfigKey.parse(game))} if present else {}
         learner = state.learner(game)
-        digests = dict.fromkeys((*versions, *learner.nets))
-        rows += [_row(learner, sha256, versions.get(sha256)) for sha256 in digests]
+        numbers = VersionNumbers(learner, registry)
+        rows += [_row(learner, sha256, numbers) for sha256 in numbers.generations]
     return tuple(sorted(rows, key=lambda row: -row.at)[:MODELS_MAX])
 
 
@@ -102,14 +102,17 @@ def role_of(learner: Learner, sha256: str) -> str | None:
     return "candidate" if net is not None and net.status in {"candidate", "passed"} else None
 
 
-def _row(learner: Learner, sha256: str, known: ModelVersion | None) -> ModelRow:
+def _row(learner: Learner, sha256: str, numbers: VersionNumbers) -> ModelRow:
+    known = numbers.stored.get(sha256)
     net, rating = learner.nets.get(sha256), learner.rating(sha256)
     assert net is not None or known is not None, "it comes from one of the two"
     size = known.size_bytes if known is not None else net.size_bytes if net is not None else 0
     at = net.at if net is not None else known.registered_at.timestamp() if known is not None else 0.0
     return ModelRow(
         game=learner.game,
-        version=learner.version_of(sha256) if net is not None or known is None else max(0, known.label),
+        version=numbers.listed.get(sha256),
+        generation=numbers.generations[sha256],
+        registry_version=numbers.registered.get(sha256),
         sha256=sha256,
         status="registered" if net is None else net.status.value,
         role=role_of(learner, sha256),

@@ -2,7 +2,7 @@
 
 `model_path` names a file under `models/` of the node that received the command. The leader gets the digest of the file
 instead, as `versions/DIGEST.pth`, and fetches the net from this node. A version is sent as a digest too, because
-leaders of earlier versions use their own numbering. In responses, paths become those of this node.
+the leader may number its nets differently. In responses, paths become those of this node.
 """
 
 import asyncio
@@ -14,9 +14,10 @@ from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from managers.promotion.manual_rollback import RollbackResult, former_champion
+from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import VERSION, version_path
 from managers.promotion.promotion_ticket import Ticket
+from managers.promotion.version_numbers import VersionNumbers
 from p2p.api.distribution_api import file_of, learner_of
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import Translation
@@ -77,11 +78,11 @@ class OrderTranslation:
 
     async def _rollback(self, content: bytes) -> bytes:
         form = parse_form(content, RollbackSection)
-        learner = self._node.state.learner(str(ConfigKey.parse(form.game)))
-        named = await asyncio.to_thread(
-            former_champion, learner, form.to_version, form.to_sha256, self._installer.registry
-        )
-        return changed(content, {"to_version": None, "to_sha256": named})
+        numbers = await self._numbers(str(ConfigKey.parse(form.game)))
+        return changed(content, {"to_version": None, "to_sha256": numbers.select(form.to_version, form.to_sha256)})
+
+    async def _numbers(self, game: str) -> VersionNumbers:
+        return await asyncio.to_thread(VersionNumbers, self._node.state.learner(game), self._installer.registry)
 
     # ---- answers ----
 
@@ -91,11 +92,11 @@ class OrderTranslation:
             return (await self._ticket(ticket)).model_dump_json().encode()
         if (result := read(content, RollbackResult)) is None:
             return content
-        learner = self._node.state.learner(result.model_id)
+        numbers = await self._numbers(result.model_id)
         here = {
-            "from_version": learner.version_of(result.from_sha256 or ""),
-            "to_version": learner.version_of(result.to_sha256 or ""),
-            "canonical_path": await self._installer.installed_path(learner.game, result.to_sha256 or "", INSTALL_S),
+            "from_version": numbers.listed.get(result.from_sha256 or ""),
+            "to_version": numbers.listed.get(result.to_sha256 or ""),
+            "canonical_path": await self._installer.installed_path(result.model_id, result.to_sha256 or "", INSTALL_S),
         }
         return result.model_copy(update=here).model_dump_json().encode()
 

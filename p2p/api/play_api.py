@@ -104,7 +104,7 @@ class PlayApi:
                 await self._node.intake.inputs.net(str(key), net.sha256)
             except RingriftError as error:
                 raise RequestError(f"the file of this net cannot be fetched: {error}", 503) from error
-        row = SeatRow(name=_name(net), sha256=net.sha256, version=net.version, sims=sims, seconds=seat.seconds)
+        row = SeatRow(name=_name(net), sha256=net.sha256, version=net.generation, sims=sims, seconds=seat.seconds)
         return {"who": str(path), "row": row.model_dump()}
 
     async def _nets(self, key: ConfigKey) -> tuple[ModelRow, ...]:
@@ -118,7 +118,10 @@ class PlayApi:
         nets = sorted(await self._nets(ConfigKey.parse(game)), key=lambda net: net.role != CHAMPION)
         rows = [
             PlayerRow(
-                who=CHAMPION if net.role == CHAMPION else net.sha256, name=_name(net), version=net.version, elo=net.elo
+                who=CHAMPION if net.role == CHAMPION else net.sha256,
+                name=_name(net),
+                version=net.generation,
+                elo=net.elo,
             )
             for net in nets[:PLAYERS_MAX]
         ]
@@ -156,4 +159,4 @@ def _level_name(level: Level) -> str:
 
 
 def _name(net: ModelRow) -> str:
-    return net.sha256[:8] if net.version is None else f"v{net.version}"
+    return net.sha256[:8] if net.generation is None else f"v{net.generation}"

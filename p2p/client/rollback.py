@@ -41,12 +41,19 @@ class RollbackManager:
         found = node_http().get(f"{ROUTE}/{key}", ShouldAnswer)
         return found.should_rollback, found.reason
 
-    def rollback_model(self, model_id: str, to_version: int | None = None, reason: str = BY_HAND) -> RollbackResult:
-        """Make a former champion champion again, by default the previous one; the net that it replaces is blocked."""
+    def rollback_model(
+        self, model_id: str, to_version: int | None = None, reason: str = BY_HAND, to_sha256: str | None = None
+    ) -> RollbackResult:
+        """Make a former champion champion again, by default the previous one; the net that it replaces is blocked.
+
+        RulesError if `to_version` is unknown or may mean two nets; `to_sha256` selects one by its digest.
+        """
         key = str(ConfigKey.parse(model_id))
         try:
             body = {"model_id": key, "to_version": to_version, "reason": reason}
-            return node_http().post(ROUTE, RollbackResult, body)
+            return node_http().post(
+                ROUTE, RollbackResult, body if to_sha256 is None else body | {"to_sha256": to_sha256}
+            )
         except NodeRefusal as refusal:
             if refusal.status != 409:
                 raise

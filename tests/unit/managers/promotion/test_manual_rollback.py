@@ -97,7 +97,7 @@ def test_a_number_means_the_same_net_on_every_node_and_page(tmp_path, nets):
         return shown, result.to_version, result.to_sha256
 
     found = []
-    for name, order in (("a", nets), ("b", nets[::-1])):
+    for name, order in (("a", nets), ("b", (nets[0], nets[2], nets[1]))):
         registry = ModelRegistry(tmp_path / name / "models")
         for net in order:
             registry.register(net.path, NOW)
@@ -111,15 +111,15 @@ def test_a_number_that_no_net_has_in_the_state_keeps_its_meaning_in_the_registry
         return rollback.rollback_model(GAME, to_version=2, reason="an old script")
 
     assert asked(tmp_path / "a", nets, back_to_2, versions=(0, 0, 0)).to_sha256 == nets[1].sha256
-    with pytest.raises(RulesError, match="no former champion with version 2"):  # it is the champion's number
+    with pytest.raises(RulesError, match="2 nets of hex8_2p have version 2"):  # it is also the champion's number
         asked(tmp_path / "b", nets, back_to_2, versions=(0, 1, 2))
 
 
 def test_a_version_that_two_former_champions_have_is_refused_with_their_digests(tmp_path, nets):
     one, two, _ = (net.sha256 for net in nets)
-    with pytest.raises(RulesError, match="2 former champions of hex8_2p have version 2") as refusal:
+    with pytest.raises(RulesError, match="2 nets of hex8_2p have version 2") as refusal:
         asked(tmp_path, nets, lambda it: it.rollback_model(GAME, to_version=2, reason="weak"), versions=(2, 2, 3))
-    assert f"{two[:16]}, {one[:16]}" in str(refusal.value)
+    assert all(digest[:16] in str(refusal.value) for digest in (one, two))
 
     async def ask(rollback: ManualRollback) -> object:
         return await rollback.rollback_model(GAME, reason="weak", to_sha256=one[:6])

@@ -1,0 +1,46 @@
+"""Stores which of a net's two numbers a node lists as its version (docs/formats/numbering.md)."""
+
+import json
+from enum import StrEnum
+from pathlib import Path
+
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+
+FILE_NAME = "numbering.json"
+FORMAT = "ringrift.numbering/1"
+BYTES_MAX = 4096
+
+
+class Numbering(StrEnum):
+    """A way to number the nets of a game."""
+
+    GENERATION = "generation"  # one more than the parent; the same on all nodes
+    REGISTRY = "registry"  # in order of arrival at one node
+
+
+def read_numbering(models: Path) -> Numbering | None:
+    """The numbering of a models folder; None if it is not recorded, StorageError if the file is invalid."""
+    path = models / FILE_NAME
+    if not path.exists():
+        return None
+    try:
+        content = json.loads(read_bounded(path, BYTES_MAX))
+    except (ValueError, RecursionError):
+        content = None
+    for numbering in Numbering:
+        if content == _content(numbering):
+            return numbering
+    choices = " or ".join(json.dumps(_content(numbering)) for numbering in Numbering)
+    raise StorageError(f"{path} is damaged or from a newer release; it must contain {choices}")
+
+
+def write_numbering(models: Path, numbering: Numbering) -> None:
+    """Replace the file atomically."""
+    make_folder(models)
+    write_whole(models / FILE_NAME, f"{json.dumps(_content(numbering))}\n".encode())
+    sync_folder(models)
+
+
+def _content(numbering: Numbering) -> dict[str, str]:
+    return {"format": FORMAT, "numbering": numbering.value}
