@@ -13,7 +13,7 @@ from functools import partial
 from config.schema import Settings
 from managers.deciders.rollback_manager import RollbackManager
 from managers.promotion.model_installer import ModelInstaller
-from managers.promotion.version_numbers import VersionNumbers
+from managers.promotion.version_numbers import SHORT, VersionNumbers
 from managers.runtime.limited_wait import wait_while_possible
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import RollBack
@@ -93,20 +93,19 @@ class ManualRollback:
         """Make a former champion the champion again, and block the digest of the net that it replaces.
 
         `to_version` or the first digits of `to_sha256` name the former champion; without them it is the previous one.
-        RulesError without a reason, or if they name none or several. StorageError when the rollback cannot be written:
-        it is not retried, but a slow disk may still have written it, which the history shows.
+        An impossible rollback returns `success=False`. RulesError without a reason, or for an unknown or ambiguous
+        version. StorageError when the rollback cannot be written: it is not retried, but a slow disk may still have
+        written it, which the history shows.
         """
         if not reason.strip():
             raise RulesError("a manual rollback needs a reason")
         learner = self._learner(model_id)
         numbers = await asyncio.to_thread(VersionNumbers, learner, self._installer.registry)
         to = numbers.select(to_version, to_sha256)
+        if refusal := _refusal(learner, to):
+            return RollbackResult(model_id=model_id, success=False, reason=reason, failure_reason=refusal)
         body = self._manager.rollback(learner, Trigger.MANUAL, reason, to)
-        if body is None:
-            why = "no champion" if learner.champion is None else "no unblocked former champion"
-            return RollbackResult(
-                model_id=model_id, success=False, reason=reason, failure_reason=f"{model_id} has {why}"
-            )
+        assert body is not None, "the game has a champion and a target"
         answer = await self._written(body)
         return RollbackResult(
             model_id=model_id,
@@ -152,3 +151,16 @@ class ManualRollback:
 
     def _learner(self, model_id: str) -> Learner:
         return self._consensus.state.learner(str(ConfigKey.parse(model_id)))
+
+
+def _refusal(learner: Learner, target: str | None) -> str:
+    """Why a rollback to a net, or to the previous champion, is impossible; "" if it is possible."""
+    if learner.champion is None:
+        return f"{learner.game} has no champion"
+    if target is None:
+        return "" if learner.rollback_target else f"{learner.game} has no unblocked former champion"
+    if target == learner.champion:
+        return f"{target[:SHORT]} is already champion of {learner.game}"
+    if all(reign.sha256 != target for reign in learner.reigns):
+        return f"{learner.game} has no former champion with the digest {target[:SHORT]}"
+    return ""

@@ -30,9 +30,10 @@ class VersionNumbers:
         self.listed = self.registered if self._numbering is Numbering.REGISTRY else self.generations
 
     def select(self, version: int | None, prefix: str | None) -> str | None:
-        """The digest of the former champion with a version number, these first digits, or both.
+        """The digest of the net with a version number, these first digits, or both.
 
-        None if neither is given. RulesError if they select no net, or may mean several.
+        None if neither is given. An unknown prefix is returned as it is, because the leader may know more nets.
+        RulesError for an unknown number, or if a former champion is one of several possible nets.
         """
         if version is None and prefix is None:
             return None
@@ -45,9 +46,11 @@ class VersionNumbers:
                 if net.startswith(prefix or "") and version in {None, generation, self.registered.get(net)}
             }  # fmt: skip
         target = f"version {version}" if prefix is None else f"the digest {prefix[:SHORT]}"
-        if not matches & former:
+        if not matches:
+            if version is None:
+                return prefix
             raise RulesError(f"{game} has no former champion with {target}; `ringrift-p2p models` lists the nets")
-        if len(matches) > 1:
+        if len(matches) > 1 and matches & former:
             raise self._ambiguous(f"{len(matches)} nets of {game} have {target}", matches)
         return min(matches)
 

@@ -83,6 +83,15 @@ def test_a_version_of_this_node_travels_as_its_digest(tmp_path: Path, nets: list
     asked(tmp_path, nets, ask)
 
 
+def test_an_impossible_rollback_is_left_for_the_leader_to_refuse(tmp_path: Path, nets: list[SavedNet]):
+    async def scenario(_client: Client, pipeline: Pipeline) -> None:
+        translation = follower(pipeline)[1]["POST /admin/rollback"]
+        for target, digest in (({"to_version": 2}, nets[1].sha256), ({"to_sha256": ABSENT}, ABSENT)):
+            assert await told(translation, {"model_id": GAME, **target}) == {"model_id": GAME, "to_sha256": digest}
+
+    asked(tmp_path, nets, scenario)
+
+
 def test_answers_name_the_files_of_the_node_that_was_asked(tmp_path: Path, nets: list[SavedNet]):
     async def ask(_client: Client, pipeline: Pipeline) -> None:
         (tmp_path / MINE).write_bytes(b"no net")

@@ -208,6 +208,11 @@ def test_a_rollback_is_carried_out_and_becomes_history(tmp_path, nets, body):
     ("body", "status", "message"),
     [
         ({"model_id": GAME}, 409, "no unblocked former champion"),
+        ({"model_id": GAME, "to_version": 1}, 409, "is already champion"),
+        ({"model_id": GAME, "to_version": 2}, 409, "no former champion with the digest"),
+        ({"model_id": GAME, "to_sha256": "ab" * 32}, 409, "no former champion with the digest abab"),
+        ({"model_id": GAME, "to_sha256": "ab" * 4}, 409, "no former champion with the digest abab"),
+        ({"model_id": "hex8_3p", "to_sha256": "ab" * 4}, 409, "has no champion"),
         ({"model_id": GAME, "to_version": 9}, 400, "hex8_2p has no former champion with version 9"),
         ({"model_id": GAME, "reason": " "}, 400, "needs a reason"),
         ({"model_id": "hex9_2p"}, 400, "unknown game"),
