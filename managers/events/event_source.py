@@ -62,6 +62,8 @@ def _payloads_of(transition: StateTransition, before: ClusterState, after: Clust
         yield DataEventType.LOOP_HALTED, {"reason": after.halt.reason or NO_REASON, "by": after.halt.by}
     elif transition.what is TransitionKind.RESUMED:
         yield DataEventType.LOOP_RESUMED, {}
+    elif transition.what is TransitionKind.UPGRADE_FINALIZED and before.seq:  # founding a cluster is not an upgrade
+        yield DataEventType.UPGRADE_FINALIZED, {"schema_version": after.schema_version}
 
 
 def _settings_changed(revision: Revision) -> TypedPayloads:

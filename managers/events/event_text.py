@@ -21,7 +21,14 @@ from managers.events.outcomes import Weight, short
 from managers.state.reason_text import reason_text
 
 OUTCOMES = frozenset(
-    {Type.MODEL_PROMOTED, Type.MODEL_PROMOTION_FAILED, Type.LOOP_HALTED, Type.SETTINGS_CHANGED, Type.LOOP_RESUMED}
+    {
+        Type.MODEL_PROMOTED,
+        Type.MODEL_PROMOTION_FAILED,
+        Type.LOOP_HALTED,
+        Type.SETTINGS_CHANGED,
+        Type.LOOP_RESUMED,
+        Type.UPGRADE_FINALIZED,
+    }
 )
 TROUBLES = frozenset(
     {
@@ -133,6 +140,7 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.SETTINGS_CHANGED: lambda event: f"{event.by} changed the settings: {event.changes}.",
         Type.LOOP_HALTED: lambda it: f"{it.by or 'Someone'} halted all jobs: {it.reason}.",
         Type.LOOP_RESUMED: lambda _: "All jobs were resumed.",
+        Type.UPGRADE_FINALIZED: lambda it: f"The upgrade was finalized: the state schema is now {it.schema_version}.",
         Type.DAEMON_STARTED: lambda it: f"{it.daemon}{_on(it)} has started.",
         Type.DAEMON_STOPPED: lambda it: f"{it.daemon}{_on(it)} has stopped.",
         Type.DAEMON_STATUS_CHANGED: _service,

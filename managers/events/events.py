@@ -298,6 +298,13 @@ class LoopResumed(Event):
     by: Label | None = None
 
 
+class UpgradeFinalized(Event):
+    """The cluster has switched to a newer state schema; earlier releases can no longer take part."""
+
+    type = DataEventType.UPGRADE_FINALIZED
+    schema_version: Count
+
+
 class DaemonEvent(Event):
     """A fact about one service of a node."""
 
@@ -393,6 +400,7 @@ EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
             SettingsChanged,
             *(CurriculumRebalanced, LoopHalted, LoopResumed, DaemonStarted, DaemonStopped, DaemonStatusChanged),
             *(DiskSpaceLow, MemoryPressure, CanonicalDamaged, DataSyncCompleted, EventsMissed, StateReplaced),
+            UpgradeFinalized,
         )
     }
 )

@@ -17,6 +17,7 @@ from managers.log.log_format import (
     LOG_BYTES_MAX,
     LOG_MAGIC,
     SALT_BYTES,
+    VERSION,
     encode_frame,
     encode_snapshot,
     head,
@@ -62,6 +63,12 @@ class DurableLog:
         self._firsts: list[int] = []  # number of the first record of each log file
         self._bytes = 0  # of frames since the snapshot
         self._damaged = False
+        self._schema = VERSION
+
+    @property
+    def schema(self) -> int:
+        """The state schema that a program must support to open this log; it never decreases."""
+        return self._schema
 
     @property
     def last(self) -> int:
@@ -107,6 +114,16 @@ class DurableLog:
         self._bytes += len(frame)
         self._last += len(bodies)
         return self._last
+
+    def raise_schema(self, schema: int) -> None:
+        """Durably lock out programs that do not support a schema; call it before writing anything that needs it.
+
+        Every release reads the newest log file, and refuses one of an unknown version before it changes anything.
+        """
+        if schema > self._schema:
+            self._check_usable()
+            with self._as_storage_errors():
+                self._begin_segment(schema)
 
     def wants_compaction(self, records: int, size_bytes: int) -> bool:
         """Whether a snapshot is due: enough records, bytes or log files since the last one, or a damaged newer one."""
@@ -166,6 +183,7 @@ class DurableLog:
         self._last, self._snapshot, self._firsts = found.tail.content.last, found.number, list(found.firsts)
         self._bytes = sum(map(len, found.records))
         self._damaged = bool(found.damaged)
+        self._schema = found.tail.content.version
         self._reopen(found)
         return RecoveredLog(found.number, found.snapshot, found.records, found.damaged)
 
@@ -187,17 +205,19 @@ class DurableLog:
         if content.frames:
             self._begin_segment()
 
-    def _begin_segment(self) -> None:
-        """Continue in a new log file. Its name implies that all records before it are durable."""
-        first = self._last + 1
+    def _begin_segment(self, schema: int = VERSION) -> None:
+        """Continue in a new log file, which replaces an empty one. Its name implies that all records are durable."""
+        first, schema = self._last + 1, max(schema, self._schema)
         name, salt = file_name(LOG, first), self._new_salt()
         file = self._create_aside(name)
-        for _ in self._write(file, name, head(LOG_MAGIC, salt, first)):
+        for _ in self._write(file, name, head(LOG_MAGIC, salt, first, schema)):
             pass
         if self._segment is not None:
             self._close_file(self._segment.file)
         self._segment = LogSegment(name, file, salt)
-        self._firsts.append(first)
+        self._schema = schema
+        if first not in self._firsts:
+            self._firsts.append(first)
 
     def _create_aside(self, name: str) -> LogFile:
         with suppress(FileNotFoundError):

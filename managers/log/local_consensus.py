@@ -19,6 +19,7 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.replica import Listener, Machine, Replica
 from managers.state.ports import BusyError, Consensus
+from managers.state.schema_marks import read_finalized_schema
 from ringrift_core.errors import RulesError, StorageError
 
 S = TypeVar("S")
@@ -165,7 +166,7 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
         try:
             if self._log is not None:
                 self._writing_since = asyncio.get_running_loop().time()
-                await self._on_disk(partial(self._log.append, [proposal.body for proposal in batch]))
+                await self._on_disk(partial(_append, self._log, [proposal.body for proposal in batch]))
             self._refusal = ""
         except StorageError as error:
             self._refusal = str(error)
@@ -238,6 +239,11 @@ class LocalConsensus(Replica[S, R], Consensus[S, R]):
 
     async def _on_disk(self, call: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._writer, call)
+
+
+def _append(log: DurableLog, commands: list[bytes]) -> None:
+    log.raise_schema(max(map(read_finalized_schema, commands)))
+    log.append(commands)
 
 
 def _advance(steps: Generator[None, None, None]) -> bool:

@@ -10,9 +10,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
 
+from managers.state.schema_marks import SCHEMA_NEWEST
 from ringrift_core.errors import RulesError, StorageError
 
-VERSION = 1
+VERSION = 1  # of snapshots; that of a log file is the state schema that a reader of the log must support
 LOG_MAGIC, SNAPSHOT_MAGIC = b"RINGLOG\n", b"RINGSNP\n"
 HEAD = struct.Struct("<8sI16sQ")  # magic, version, salt, number: first of a log, last of a snapshot
 FRAME_MAGIC = b"\xf1RRF"
@@ -54,6 +55,7 @@ class LogContent:
     salt: bytes
     frames: tuple[Frame, ...]
     later: int | None  # offset of a valid frame head after a damaged spot, if any
+    version: int = VERSION
 
     @property
     def last(self) -> int:
@@ -66,9 +68,9 @@ class LogContent:
         return self.frames[-1].end if self.frames else HEAD_BYTES
 
 
-def head(magic: bytes, salt: bytes, number: int) -> bytes:
+def head(magic: bytes, salt: bytes, number: int, version: int = VERSION) -> bytes:
     """Encode the head of a log file or snapshot."""
-    fields = HEAD.pack(magic, VERSION, salt, number)
+    fields = HEAD.pack(magic, version, salt, number)
     return fields + _check(b"", fields)
 
 
@@ -99,7 +101,7 @@ def encode_snapshot(salt: bytes, number: int, state: bytes) -> bytes:
 
 def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
     """Decode the state in a snapshot; StorageError, whose text begins with `name`, when anything in it is damaged."""
-    salt = _salt(content, SNAPSHOT_MAGIC, number, name)
+    salt, _ = _decode_head(content, SNAPSHOT_MAGIC, number, name)
     start = HEAD_BYTES + SIZE.size
     state = content[start:]
     if len(content) < start or SIZE.unpack_from(content, HEAD_BYTES) != (len(state), _check(salt, state)):
@@ -109,7 +111,7 @@ def decode_snapshot(content: bytes, number: int, name: str) -> bytes:
 
 def decode_log(content: bytes, first: int, name: str) -> LogContent:
     """Decode a log file up to its first invalid frame; StorageError when the head is damaged or a record is missing."""
-    salt = _salt(content, LOG_MAGIC, first, name)
+    salt, version = _decode_head(content, LOG_MAGIC, first, name)
     frames: list[Frame] = []
     number, at = first, HEAD_BYTES
     while frame := _frame(content, salt, at):
@@ -117,25 +119,26 @@ def decode_log(content: bytes, first: int, name: str) -> LogContent:
             raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {MEND}")
         frames.append(frame)
         number, at = frame.last + 1, frame.end
-    return LogContent(first, salt, tuple(frames), next(_frame_heads(content, salt, at + 1), None))
+    return LogContent(first, salt, tuple(frames), next(_frame_heads(content, salt, at + 1), None), version)
 
 
-def _salt(content: bytes, magic: bytes, number: int, name: str) -> bytes:
-    """Check a file's head, which must contain `number`, and return the salt."""
+def _decode_head(content: bytes, magic: bytes, number: int, name: str) -> tuple[bytes, int]:
+    """Check a file's head, which must contain `number`, and return its salt and version."""
     fields, check = content[: HEAD.size], content[HEAD.size : HEAD_BYTES]
     if len(content) < HEAD_BYTES or not content.startswith(magic) or check != _check(b"", fields):
         raise StorageError(f"{name}: damaged, or not a file of this log; {MEND}")
     _, version, salt, found = HEAD.unpack(fields)
-    if version != VERSION:
+    newest = SCHEMA_NEWEST if magic == LOG_MAGIC else VERSION
+    if not 1 <= version <= newest:
         raise StorageError(
-            f"{name} has format version {version}, but this program reads version {VERSION}: use the program "
+            f"{name} has format version {version}, but this program reads version {newest}: use the program "
             "that wrote it"
         )
     if found != number:
         raise StorageError(
             f"{name} was written for record {found} of the log, but its name gives another number; {MEND}"
         )
-    return bytes(salt)
+    return bytes(salt), version
 
 
 def _frame(content: bytes, salt: bytes, at: int) -> Frame | None:

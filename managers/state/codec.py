@@ -6,6 +6,7 @@ from managers.state.cluster_state import STATE_FORMATS, ClusterState, Result
 from managers.state.commands import Command, Finalize, decode, encode
 from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
 from managers.state.schema1 import convert, training
+from managers.state.schema_marks import SchemaTooNewError, read_snapshot_schema
 from managers.state.wording import explain_result
 from ringrift_core.errors import StorageError
 
@@ -59,6 +60,8 @@ def encode_state(state: ClusterState) -> bytes:
 
 def decode_state(content: bytes) -> ClusterState:
     """Decode a snapshot; StorageError if it is invalid or has an unknown schema."""
+    if (schema := read_snapshot_schema(content)) > SCHEMA_NEWEST:
+        raise SchemaTooNewError("the snapshot", schema)
     try:
         state = ClusterState.model_validate_json(content)
     except ValidationError as error:

@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING, Any
 
 from pydantic import BaseModel, Field
 
+from managers.state import schema_marks
 from ringrift_core.errors import RingriftError
 
 if TYPE_CHECKING:
     from managers.state.cluster_state import ClusterState
 
-SCHEMA_NEWEST = 2
+SCHEMA_NEWEST = schema_marks.SCHEMA_NEWEST
 SINCE_KEY = "x-since-schema"
 FINALIZE_COMMAND = "ringrift-p2p upgrade finalize"
 

@@ -17,6 +17,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command, Leave
 from managers.state.learners import Learner
 from managers.state.machine import StateMachine
+from managers.state.schema_marks import read_snapshot_schema
 from p2p.backup.files import LastingFile, copy_files, lasting_files
 from p2p.backup.head import STATE, read_head
 from p2p.membership.recovery import ID_BYTES, SEQ_LEAP
@@ -98,6 +99,7 @@ def _write_log(folder: NodeFolder, dump: bytes) -> None:
     log = DurableLog(DiskFiles(aside))
     log.recover()
     try:
+        log.raise_schema(read_snapshot_schema(dump))
         while log.last < SNAPSHOTS:
             log.append([EMPTY_RECORD])
             log.compact(dump)

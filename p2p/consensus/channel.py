@@ -32,7 +32,8 @@ from p2p.net.node_key import KEY_BYTES, SIGNATURE_BYTES, NodeKey, verify
 from ringrift_core.errors import RingriftError
 
 # Oldest and newest protocol version that this node supports. From 2 on an idle group sends less (heartbeats.py).
-VERSIONS = (1, 2)
+VERSIONS = (1, 3)
+VERSION_BY_SCHEMA = {1: 1, 2: 3}  # the oldest protocol version whose nodes support a state schema
 HELLO_DOMAIN = "ringrift-raft/1"  # no other protocol begins with this
 PROOF_DOMAIN = b"ringrift-raft-proof/1"  # so that no signature made for another purpose is a valid proof
 KEYS_DOMAIN = b"ringrift-raft-keys/1"
@@ -119,9 +120,18 @@ class Channel:
     """One side of one connection. After a ChannelError it can no longer be used and the connection must be closed."""
 
     def __init__(
-        self, me: LocalIdentity, keys: PublicKeys, random_bytes: RandomBytes, *, dialled: str | None = None
+        self,
+        me: LocalIdentity,
+        keys: PublicKeys,
+        random_bytes: RandomBytes,
+        *,
+        dialled: str | None = None,
+        oldest: int = 1,
     ) -> None:
-        """`dialled` is the node that this side has dialled; None when the other side dialled."""
+        """`dialled` is the node that this side has dialled; None when the other side dialled.
+
+        Peers must support at least the protocol version `oldest`.
+        """
         self.peer: str | None = None  # the id of the other node, once it has proven its identity
         self.version = 0  # the agreed protocol version; valid once `peer` is set
         self._me = me
@@ -130,7 +140,8 @@ class Channel:
         self._side = Side.ACCEPTOR if dialled is None else Side.DIALLER
         self._private = X25519PrivateKey.from_private_bytes(random_bytes(KEY_BYTES))
         public = self._private.public_key().public_bytes_raw()
-        self._hello = Hello(self._side.value, *VERSIONS, me.cluster_id, me.node, public, random_bytes(NONCE_BYTES))
+        versions = max(oldest, VERSIONS[0]), VERSIONS[1]
+        self._hello = Hello(self._side.value, *versions, me.cluster_id, me.node, public, random_bytes(NONCE_BYTES))
         self._claimed = ""  # the id that the other side claims, not proven yet
         self._transcript = b""
         self._out: Sealer | None = None

@@ -14,7 +14,8 @@ from ringrift_core.errors import InvariantError
 
 LogEntry = tuple[bytes, int, int]  # command, index, term
 BODIES, NO_OP, MEMBERSHIP = b"\x00", b"\x01", b"\x02"  # as in pysyncobj.syncobj._COMMAND_TYPE
-BODY_BYTES_MAX = (1 << 20) + 16  # a command of the cluster's state and the tag of its proposer
+TAG_BYTES = 16  # a body is the tag of its proposer, followed by a command of the cluster's state
+BODY_BYTES_MAX = (1 << 20) + TAG_BYTES
 ENTRY_BYTES_MAX = 4 << 20
 INTEGER_MAX = (1 << 63) - 1
 NODE = re.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")  # as NODE_NAME in config, whose import would load pydantic

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Protocol, Self
 
-from p2p.consensus.channel import Channel, ChannelError, LocalIdentity, RandomBytes
+from p2p.consensus.channel import VERSION_BY_SCHEMA, Channel, ChannelError, LocalIdentity, RandomBytes
 from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.round_trip import read_round_trip_s
 from p2p.net.refusal_log import Bucket
@@ -25,6 +25,7 @@ WRITE_BYTES_MAX = 256 << 20
 STALL_S = 1.0  # between two checks: then it was this process that was stopped
 LINES_BURST = 20.0  # log lines at once
 LINES_PER_S = 0.2
+TOO_OLD = "its release does not support the finalized state schema; upgrade it"
 
 logger = logging.getLogger(__name__)
 
@@ -176,6 +177,7 @@ class Links:
         self._accepting: set[asyncio.Task[None]] = set()
         self._lines = Bucket(LINES_BURST, LINES_PER_S, LINES_BURST, 0.0)
         self._unwritten = 0
+        self._oldest_version = 1  # of the protocol, that peers may use
         self._round_trips: dict[str, float] = {}  # seconds, by peer
 
     @property
@@ -221,6 +223,12 @@ class Links:
         for node in self._peers.keys() - before.keys():
             self._dials[node] = self._tasks.create_task(self._keep_dialling(node), name=f"dial {node}")
 
+    def require_schema(self, schema: int) -> None:
+        """Close the connections to peers that do not support a state schema, and refuse such peers from now on."""
+        self._oldest_version = VERSION_BY_SCHEMA[schema]
+        for link in [link for link in self._live.values() if link.version < self._oldest_version]:
+            link.drop(TOO_OLD)
+
     def send(self, peer: str, frame: bytes) -> bool:
         """Send a frame to a peer; False where it is not connected."""
         link = self._live.get(peer)
@@ -244,7 +252,7 @@ class Links:
 
     def channel(self, dialled: str | None) -> Channel:
         """Create the secure channel of a new connection."""
-        return Channel(self._me, self.key_of, self._random_bytes, dialled=dialled)
+        return Channel(self._me, self.key_of, self._random_bytes, dialled=dialled, oldest=self._oldest_version)
 
     def may_greet(self, link: Link) -> bool:
         """Register a link for its handshake; False when too many incoming ones are in progress."""
@@ -259,6 +267,9 @@ class Links:
         self._greeting.discard(link)
         peer = link.peer
         assert peer is not None
+        if link.version < self._oldest_version:  # raised during the handshake
+            link.drop(TOO_OLD)
+            return
         old = self._live.get(peer)
         if old is not None:
             # A peer that dials again has lost its old connection. If both dialled, both sides keep the smaller id's.

@@ -214,7 +214,7 @@ class VoterRunner:
                 async with asyncio.timeout(max(TICK_S, self._raft.rest_s)):
                     await self._due.wait()
             self._due.clear()
-            for effect in self._raft.tick():
+            for effect in self._fence(self._raft.tick()):
                 self._carry_out(effect)
             if self._behind and not self._pipe.unread_bytes:
                 self._resend_all()
@@ -253,6 +253,11 @@ class VoterRunner:
 
     # ---- effects ----
 
+    def _fence(self, effects: list[Effect]) -> list[Effect]:
+        """Disconnect the voters that are too old for the log, before any of these effects reaches them."""
+        self.links.require_schema(self._raft.schema)
+        return effects
+
     def _carry_out(self, effect: Effect) -> None:
         if isinstance(effect, Send):
             self.links.send(effect.peer, effect.frame)
@@ -277,7 +282,7 @@ class VoterRunner:
         """Send the whole state again once the control process reads again; it skips what it has already applied."""
         self._behind = False
         logger.warning("the control process had stopped reading; resending the full state")
-        for effect in self._raft.replay():
+        for effect in self._fence(self._raft.replay()):
             if isinstance(effect, Send):
                 self.links.send(effect.peer, effect.frame)
             else:
@@ -334,6 +339,7 @@ async def _serve(pipe: ControlPipe, messages: AsyncGenerator[ToRaft, None], dial
         raft = Raft(begin.node, begin.voters, store, timing)
         shell = VoterRunner(raft, pipe)
         async with Links(me, shell, secrets.token_bytes, link_timing) as shell.links, asyncio.TaskGroup() as tasks:
+            shell.links.require_schema(raft.schema)
             asyncio.get_running_loop().add_reader(dialled, _take_connection, dialled, shell.links)
             work = [tasks.create_task(shell.tick()), tasks.create_task(shell.beat())]
             if timing is LAN:

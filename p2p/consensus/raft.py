@@ -216,6 +216,11 @@ class Raft:
         return self.tick()
 
     @property
+    def schema(self) -> int:
+        """The state schema that peers must support; the caller disconnects all others before it sends any frame."""
+        return self._store.schema
+
+    @property
     def rest_s(self) -> float:
         """For how long no tick is needed if nothing arrives; 0 unless this voter follows a leader."""
         if self._core.role is not RaftRole.FOLLOWER or self._core.leader is None or self._leadership_offered:

@@ -19,6 +19,7 @@ from managers.log.replica import Listener, Machine, Replica
 from managers.runtime.task_group import leave_group
 from managers.state.ports import Consensus
 from p2p.consensus.base import DUMP_BYTES_MAX
+from p2p.consensus.codec import TAG_BYTES
 from p2p.consensus.effects import (
     Applied,
     ProposalFailed,
@@ -50,7 +51,7 @@ from p2p.consensus.pipe import (
     parts,
 )
 from p2p.consensus.raft_child import RaftChild
-from p2p.consensus.requests import LIFE_BYTES, TAG_BYTES, Requests
+from p2p.consensus.requests import LIFE_BYTES, Requests
 from ringrift_core.errors import RulesError, StorageError
 
 S = TypeVar("S")

@@ -12,14 +12,14 @@ from typing import Generic, TypeVar
 
 from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError
+from p2p.consensus.codec import TAG_BYTES
 from p2p.consensus.effects import ProposalFailed
 from p2p.consensus.pipe import Answered, GroupAction, GroupChangeRequest, Propose, ToRaft
 from ringrift_core.errors import RulesError, StorageError
 
 R = TypeVar("R")
 LIFE_BYTES = 8  # the random part of a tag
-COUNT_BYTES = 8
-TAG_BYTES = LIFE_BYTES + COUNT_BYTES
+COUNT_BYTES = TAG_BYTES - LIFE_BYTES
 WAITING_MAX = 4096  # proposals
 WAITING_BYTES_MAX = 64 << 20
 AGAIN_MIN_S, AGAIN_MAX_S = 0.02, 0.5  # before a proposal that reached no log is tried again; doubles

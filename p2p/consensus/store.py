@@ -17,10 +17,13 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_files import LogFiles
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.log_recovery import read_back
+from managers.state.schema_marks import FINALIZE_KIND, read_finalized_schema, read_snapshot_schema
 from p2p.consensus.base import Base, base_of
 from p2p.consensus.codec import (
+    TAG_BYTES,
     LogEntry,
     MembershipChange,
+    bodies_of,
     change_of,
     changed,
     entries,
@@ -64,6 +67,7 @@ class RaftStore:
         self._removed: deque[LogEntry] = deque()  # the entries after these on the disk, which are removed here
         self._whole = False  # the next sync writes everything
         self._commit_due = False
+        self._added_schema = 1  # the highest that an entry or base has needed since the store was opened
         self.is_new = False  # a group was founded here since the store was opened, so nothing can be forgotten
 
     def open(self) -> None:
@@ -119,6 +123,11 @@ class RaftStore:
         return self._base
 
     @property
+    def schema(self) -> int:
+        """The state schema that a reader of this log must support, even if its finalization is not committed yet."""
+        return max(self._log.schema, self._added_schema)
+
+    @property
     def size_bytes(self) -> int:
         """The size of all commands in the log."""
         return self._bytes
@@ -158,6 +167,7 @@ class RaftStore:
     def replace_base(self, base: Base) -> None:
         """Set a new base; the entries must begin with the two of the base by the next `sync`."""
         self._base = base
+        self._added_schema = max(self._added_schema, read_snapshot_schema(base.dump))
         self._whole = True
         self.setRaftCommitIndex(max(self._meta.commit_index, base.last[1]))
 
@@ -170,6 +180,7 @@ class RaftStore:
 
         A change of the commit index alone is written once a second at most, since the leader sends it again.
         """
+        self._log.raise_schema(self._added_schema)
         if self._whole:
             self._write_all()
         elif self._removed or self._durable_entries < len(self._entries) or self._meta_due():
@@ -262,6 +273,9 @@ class RaftStore:
         self._entries.append(added)
         self._bytes += len(command)
         self._note_changes((added,))
+        if FINALIZE_KIND in command:
+            schemas = (read_finalized_schema(body[TAG_BYTES:]) for body in bodies_of(command))
+            self._added_schema = max((self._added_schema, *schemas))
 
     def clear(self) -> None:
         """Remove all entries."""

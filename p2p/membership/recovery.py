@@ -23,8 +23,7 @@ from managers.log.log_files import DiskFiles
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
-from p2p.consensus.codec import bodies_of
-from p2p.consensus.requests import TAG_BYTES
+from p2p.consensus.codec import TAG_BYTES, bodies_of
 from p2p.consensus.state_copy import read_copy
 from p2p.consensus.store import RaftStore
 from p2p.membership.adoption import FACT

@@ -8,8 +8,9 @@ from functools import partial
 
 import pytest
 
+from p2p.consensus import channel
 from p2p.consensus import links as module
-from p2p.consensus.channel import VERSIONS, LocalIdentity
+from p2p.consensus.channel import LocalIdentity
 from p2p.consensus.links import Links, LinkTiming
 from p2p.consensus.pipe import RaftPeer
 from tests import waiting
@@ -36,7 +37,7 @@ class Told:
         self.heard: list[tuple[str, object]] = []
 
     def connected(self, peer: str, version: int) -> None:
-        assert version == VERSIONS[1]
+        assert version == channel.VERSIONS[1]
         assert self.last(peer) in {None, "-"}, "connected twice"
         self.heard.append((peer, "+"))
 
@@ -264,5 +265,22 @@ def test_what_is_no_voter_gets_no_answer(content: bytes):
                 with suppress(ConnectionError):
                     assert await reader.read() == b""
             writer.close()
+
+    asyncio.run(run())
+
+
+def test_a_voter_that_is_too_old_for_the_log_is_disconnected_at_once(monkeypatch):
+    monkeypatch.setattr(channel, "VERSIONS", (1, 2))
+
+    async def run() -> None:
+        async with ends(A, B) as (a, b):
+            a.links.set_peers([b.peer()])
+            b.links.set_peers([a.peer()])
+            await until(lambda: a.links.connected)
+            a.links.require_schema(1)
+            assert a.links.send(B, b"schema 1")
+            a.links.require_schema(2)
+            assert not a.links.send(B, b"schema 2")
+            assert not (await dial(b.links, a)).settled.done()
 
     asyncio.run(run())

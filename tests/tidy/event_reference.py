@@ -82,6 +82,7 @@ FIELDS = {
     "quality_score": "share of samples that are usable",
     "reason": "text for people",
     "recommendation": "text for people",
+    "schema_version": "of the replicated state",
     "restarts": "since the node started",
     "sample_count": "new samples",
     "samples": "samples of the shard, or of the window",

@@ -5,6 +5,7 @@ from managers.events.event_source import events_of
 from managers.state import commands as asked
 from managers.state.cluster_state import Result, TransitionKind
 from managers.state.learners import DataCount
+from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import GateForm
 from tests.commanded import (
     GAME,
@@ -27,8 +28,8 @@ A, B, C, D = map(digest, range(10, 14))
 class Told(Commanded):
     """Keeps the events of every command, and the kinds of transitions that there were."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, schema: int = SCHEMA_NEWEST) -> None:
+        super().__init__(schema=schema)
         self.events: tuple[Event, ...] = ()  # of the last command
         self.every: list[Event] = []
         self.whats: set[TransitionKind] = set()
@@ -65,8 +66,9 @@ def regression(drop_elo: float | None, trigger: str = "auto_elo") -> asked.RollB
 
 def everything() -> Told:
     """A cluster to which everything has happened."""
-    cluster = Told()
+    cluster = Told(schema=1)
     cluster.join()
+    cluster.do(asked.Finalize(schema_version=SCHEMA_NEWEST))
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=1, lease_s=30))
     cluster.do(asked.SetVoters(voters=("n1",)))
     cluster.do(asked.SetVoters(voters=()))

@@ -51,7 +51,7 @@ def work(job: str, kind: str) -> dict[str, object]:
 
 
 def test_every_kind_of_transition_is_told_or_silent_for_a_reason():
-    told = {*JOB_EVENTS, *GAME_EVENTS, *HALTS, TransitionKind.SETTINGS_CHANGED}
+    told = {*JOB_EVENTS, *GAME_EVENTS, *HALTS, TransitionKind.SETTINGS_CHANGED, TransitionKind.UPGRADE_FINALIZED}
     assert told | set(SILENT) == set(TransitionKind)
     assert told & set(SILENT) == set()
 
@@ -380,3 +380,10 @@ def test_a_rollback_for_other_reasons_is_no_regression(cluster: Told, drop_elo, 
 def test_a_halt_says_who_and_why(cluster: Told):
     assert cluster.told(asked.HaltAll(by="me", reason="")) == [("LOOP_HALTED", {"reason": NO_REASON, "by": "me"})]
     assert cluster.told(asked.ResumeAll(by="me")) == [("LOOP_RESUMED", {})]
+
+
+def test_finalizing_is_an_event_except_when_a_cluster_is_founded():
+    finalize, upgraded = asked.Finalize(schema_version=2), Told(schema=1)
+    upgraded.join()
+    assert upgraded.told(finalize) == [("UPGRADE_FINALIZED", {"schema_version": 2})]
+    assert Told(schema=1).told(finalize) == []

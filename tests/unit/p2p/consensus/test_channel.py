@@ -26,7 +26,7 @@ FRAMES = (b"one", b"", b"x" * 1000, b"last")
 
 def test_both_sides_know_each_other_and_frames_go_both_ways():
     one, other = met()
-    assert (one.version, other.version) == (2, 2)
+    assert (one.version, other.version) == (3, 3)
     for source, target in ((one, other), (other, one)):
         assert target.receive(b"".join(map(source.seal, FRAMES))).frames == FRAMES
 
@@ -184,9 +184,9 @@ def test_another_voter_than_the_one_dialled_is_refused():
 
 def test_versions_that_do_not_meet_are_refused_and_named(monkeypatch):
     new = acceptor()
-    monkeypatch.setattr(module, "VERSIONS", (3, 4))
+    monkeypatch.setattr(module, "VERSIONS", (4, 5))
     with pytest.raises(
-        ChannelError, match="supports protocol versions 3 to 4, this node 1 to 2; update both to the same release"
+        ChannelError, match="supports protocol versions 4 to 5, this node 1 to 3; update both to the same release"
     ):
         meet(dialler(), new)
 

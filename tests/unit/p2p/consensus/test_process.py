@@ -46,6 +46,7 @@ class FakeRaft:
     """A voter that writes down what is done to it and hands out what it is given."""
 
     rest_s = 0.0
+    schema = 2
 
     def __init__(self) -> None:
         self.done: list[tuple[Any, ...]] = []
@@ -129,7 +130,7 @@ def test_effects_go_where_they_belong_in_their_order():
         LEADS,
         ProposalFailed(1, "no", maybe=False),
     ]
-    assert it.links.told == [("send", "b", b"frame")]
+    assert it.links.told == [("require_schema", 2), ("send", "b", b"frame")]
 
 
 def test_what_the_control_process_says_is_done():
@@ -194,7 +195,7 @@ def test_a_control_process_that_does_not_read_is_told_nothing_more_and_then_ever
     it = Parts()
     it.pipe.unread_bytes = process.UNREAD_BYTES_MAX + 1
     assert it.tick(Applied(1, (b"1",)), LEADS, Send("b", b"frame")) == []
-    assert it.links.told == [("send", "b", b"frame")]
+    assert it.links.told == [("require_schema", 2), ("send", "b", b"frame")]
     it.shell.connected("c", 2)
     assert it.pipe.said == []  # no signs of life pile up either
     it.pipe.unread_bytes = 1
