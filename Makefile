@@ -12,7 +12,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test check kernels tools bench learn soak hosts night night-sim fmt clean
+.PHONY: demo test test-fast check kernels tools bench learn soak hosts night night-sim fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -20,6 +20,11 @@ demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champio
 test: $(VENV)/dev.stamp  ## static checks and all tests
 	$(MAKE) --no-print-directory --jobs=3 check kernels tools
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile --no-loadscope-reorder
+
+test-fast: $(VENV)/dev.stamp kernels  ## lint, and the unit tests of settings, rules, managers and the node; about a minute
+	$(BIN)/ruff check .
+	$(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile $(addprefix tests/unit/,config game managers p2p) \
+	    --ignore=tests/unit/p2p/api/test_games_api.py
 
 check: $(VENV)/dev.stamp  ## formatting, lint, types, floors
 	$(BIN)/ruff format --check .
