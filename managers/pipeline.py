@@ -165,6 +165,7 @@ class Pipeline:
             )
         for finding in await asyncio.to_thread(self.node.installer.repair, self.node.clock()):
             logger.warning("%s: %s: %s", finding.game, finding.what, finding.text)
+        await self.promotion.log.open(self.node.folder.promotion_requests)
         self.consensus.on_applied(self._on_applied)
         self.consensus.on_snapshot(self._on_snapshot)
         if self.consensus.leader_term is not None:  # leads already, as in a cluster of one: joins without waiting

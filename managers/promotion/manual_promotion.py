@@ -8,12 +8,14 @@ that is not recorded yet, or was refused, is known to this leader alone.
 
 import asyncio
 from collections.abc import Callable
+from itertools import islice
 
 from managers.deciders.promotion_controller import PromotionController, passed_nets, present_state
 from managers.promotion.model_installer import ModelInstaller
-from managers.promotion.net_intake import NetIntake, version_path
+from managers.promotion.net_intake import NetIntake
 from managers.promotion.promotion_result import PromotionResult, last_evaluation, requested_form
 from managers.promotion.promotion_ticket import Progress, Request, Ticket, net_of, number_of, ticket_of
+from managers.promotion.request_log import RequestLog
 from managers.runtime.service import Beat
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState, Result
@@ -56,10 +58,12 @@ class ManualPromotion:
         self._installer = installer
         self._controller = controller
         self._clock = clock
-        self._queue: asyncio.Queue[tuple[Ticket, str, asyncio.Future[None]]] = asyncio.Queue()  # `submit` bounds it
+        self._queue: asyncio.Queue[tuple[Ticket, asyncio.Future[None]]] = asyncio.Queue()  # `submit` bounds it
         self._turn = asyncio.Lock()
         self._tickets: dict[int, Ticket] = {}
         self._epoch: int | None = None  # in which the tickets were taken
+        self.log = RequestLog()
+        self._epoch_start = 0  # the last position in the log before this epoch
 
     @property
     def last_evaluation(self) -> PromotionResult | None:
@@ -100,29 +104,64 @@ class ManualPromotion:
         if request.force and not request.reason.strip():
             raise RulesError("a forced promotion needs a reason")
         _, sha256 = await self._intake.find(request.model_path, request.key)
-        named = request.model_copy(update={"model_path": version_path(sha256)})
-        ticket = Ticket(number=number_of(sha256), request=named)
+        ticket = Ticket(number=number_of(sha256), request=request)
         self._controller.requested.add(sha256)
         known = self.ticket(ticket.number)
         if known is not None and known.progress is not Progress.DONE and not request.force:
-            return known
+            return self._with_public_number(known, await self.log.add(known, None))
         if self._count_open() >= REQUESTS_MAX:
             raise BusyError(f"{REQUESTS_MAX} promotion requests are already waiting; try again when one has finished")
         self._here[ticket.number] = ticket
         entered = asyncio.get_running_loop().create_future()
-        self._queue.put_nowait((ticket, request.model_path, entered))
+        self._queue.put_nowait((ticket, entered))
+        position = await self.log.add(ticket, known)
         await asyncio.wait({entered}, timeout=ACCEPT_S)
-        return self.ticket(ticket.number) or ticket
+        return self._with_public_number(self.ticket(ticket.number) or ticket, position)
 
     @property
     def _here(self) -> dict[int, Ticket]:
-        """The requests that the state does not have, by number; those of an earlier epoch are another leader's now."""
-        if self._epoch != self._proposer.epoch:
-            self._tickets, self._epoch = {}, self._proposer.epoch
+        """The requests that the state does not have, by number."""
+        self._forget_earlier_epoch()
         return self._tickets
 
+    def _forget_earlier_epoch(self) -> None:
+        """Drop the requests from before an election: another leader may have taken newer ones for their nets."""
+        if self._epoch != self._proposer.epoch:
+            self._tickets, self._epoch = {}, self._proposer.epoch
+            self._epoch_start = 0 if self._is_alone else self.log.last_position
+
     def ticket(self, number: int) -> Ticket | None:
-        """The request with this number; None if this leader knows none: then it can be submitted again."""
+        """The request with this number, or at this position among those that this node has accepted.
+
+        None if this leader knows none: then it can be submitted again.
+        """
+        self._forget_earlier_epoch()
+        logged = self.log.accepted.get(self.log.latest_positions(self._epoch_start).get(number, number))
+        if logged is None:
+            current = self._current_ticket(number)
+            return None if current is None else self.log.restore_path(current, number)
+        current = logged if logged.progress is Progress.DONE else self._current_ticket(logged.number)
+        return None if current is None else current.model_copy(update={"number": number, "request": logged.request})
+
+    def accepted_tickets(self, most: int) -> dict[int, Ticket]:
+        """This leader's latest request for each net, by `number_of` and newest first; also waiting or refused ones."""
+        self._forget_earlier_epoch()
+        return {
+            number: self._with_public_number(ticket, position)
+            for number, position in islice(self.log.latest_positions(self._epoch_start).items(), most)
+            if (ticket := self.ticket(number)) is not None
+        }
+
+    def _with_public_number(self, ticket: Ticket, position: int) -> Ticket:
+        """A ticket under its position, as programs of 0.1 expect, unless an election or a restart could reuse that."""
+        is_stable = self._is_alone and position <= self.log.saved_position
+        return ticket.model_copy(update={"number": position}) if is_stable else ticket
+
+    @property
+    def _is_alone(self) -> bool:
+        return len(self._consensus.state.members) <= 1
+
+    def _current_ticket(self, number: int) -> Ticket | None:
         state, here = self._consensus.state, self._here.get(number)
         found = net_of(state, number) if here is None else None
         if found is None:
@@ -146,11 +185,11 @@ class ManualPromotion:
 
     # ---- the way into the state ----
 
-    async def _enter(self, ticket: Ticket, model_path: str, entered: asyncio.Future[None]) -> None:
+    async def _enter(self, ticket: Ticket, entered: asyncio.Future[None]) -> None:
         """Record a request in the state, where its ticket is found from then on; one that is refused is kept here."""
         refused = None
         try:
-            net = await self._intake.admit(model_path, ticket.request.key)
+            net = await self._intake.admit(ticket.request.model_path, ticket.request.key)
             async with self._turn:  # so that two requests for a net have one gauntlet
                 is_wanted = (
                     self._here.get(ticket.number) is ticket

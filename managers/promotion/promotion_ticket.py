@@ -3,6 +3,7 @@
 The number of a ticket is derived from the digest of its net, so it outlives a leader, and no two nets share one.
 """
 
+from collections.abc import Mapping
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
@@ -16,9 +17,11 @@ from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.record import Count, StateRecord, Text
 from managers.state.tasks import GauntletTask
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.registry.promotion_policy import FORCED_PREFIX
 
 PATH_CHARS_MAX = 4096  # as on Linux; every status shows it
 DIGITS = 12  # of a digest, in the number of its ticket: JavaScript keeps such a number exact
+NUMBER_MIN = 16**DIGITS
 
 ModelPath = Annotated[str, Field(max_length=PATH_CHARS_MAX)]
 
@@ -79,15 +82,27 @@ def net_of(state: ClusterState, number: int) -> tuple[Learner, NetRecord] | None
 
 def ticket_of(state: ClusterState, learner: Learner, net: NetRecord) -> Ticket:
     """The ticket of a net: done once its latest gauntlet or promotion has an outcome that counts."""
-    request = Request.of(ConfigKey.parse(learner.game), version_path(net.sha256))
+    request = _rebuild_request(state, learner, net)
     ticket = Ticket(number=number_of(net.sha256), request=request, progress=Progress.WORKING)
     if net.status is NetStatus.CANDIDATE or (net.status is NetStatus.PASSED and net.against == learner.champion):
         return ticket
     return ticket.model_copy(update={"progress": Progress.DONE, "result": result_of(state, learner, net)})
 
 
-def tickets_in(state: ClusterState, most: int) -> tuple[Ticket, ...]:
-    """The tickets of the latest requests that the state remembers, the latest first."""
+def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> Request:
+    """The latest request for a net, as far as the state shows it."""
+    key, path = ConfigKey.parse(learner.game), version_path(net.sha256)
+    promotions = [reign for reign in learner.reigns if reign.sha256 == net.sha256 and reign.kind != "rollback"]
+    if net.status is NetStatus.PROMOTED and promotions and promotions[-1].kind == "manual":
+        return Request.of(key, path, force=True, reason=promotions[-1].reason.removeprefix(FORCED_PREFIX))
+    for job in (*state.jobs.of_game(learner.game, "gauntlet"), state.jobs.judging(net.sha256, net.gauntlet)):
+        if job is not None and isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256:
+            return Request.of(key, path).model_copy(update={"gauntlet_games": job.task.form.games})
+    return Request.of(key, path)
+
+
+def tickets_in(state: ClusterState, most: int, accepted: Mapping[int, Ticket]) -> tuple[Ticket, ...]:
+    """The latest tickets, newest first: those that this leader has `accepted`, then the others in the state."""
     judged = [
         (job.queued_at, job.game, job.task.candidate)
         for job in (*state.jobs.finished.values(), *state.jobs.active.values())
@@ -99,4 +114,5 @@ def tickets_in(state: ClusterState, most: int) -> tuple[Ticket, ...]:
     ]  # fmt: skip
     latest = dict.fromkeys((game, sha256) for _, game, sha256 in sorted(judged + forced, reverse=True))
     nets = [(state.learner(game), state.learner(game).nets.get(sha256)) for game, sha256 in tuple(latest)[:most]]
-    return tuple(ticket_of(state, learner, net) for learner, net in nets if net is not None)
+    recorded = (ticket_of(state, learner, net) for learner, net in nets if net is not None)
+    return (*accepted.values(), *(ticket for ticket in recorded if ticket.number not in accepted))[:most]

@@ -11,7 +11,7 @@ from managers.deciders.net_traffic import installs_champions
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.training_coordinator import gate_form
 from managers.promotion.promotion_result import last_evaluation
-from managers.promotion.promotion_ticket import tickets_in
+from managers.promotion.promotion_ticket import Ticket, tickets_in
 from managers.report.status_records import (
     REQUESTS_MAX,
     ChampionRow,
@@ -105,11 +105,13 @@ def distribution(state: ClusterState, learner: Learner, champion: str, nets: Net
     return Distribution(nodes=tuple(sorted(has)), missing=missing, awaited=awaited)
 
 
-def promotion_status(state: ClusterState, settings: Settings, games: Iterable[str]) -> PromotionStatus:
+def promotion_status(
+    state: ClusterState, settings: Settings, games: Iterable[str], accepted: Mapping[int, Ticket]
+) -> PromotionStatus:
     """The latest gauntlet, the requests to promote, and the net that may be promoted next in each configuration."""
     return PromotionStatus(
         last_evaluation=last_evaluation(state),
-        requests=tickets_in(state, REQUESTS_MAX),
+        requests=tickets_in(state, REQUESTS_MAX, accepted),
         games={
             game: PromotionGame(waiting=waiting_net(state.learner(game)), thresholds=thresholds(settings, game))
             for game in games

@@ -25,6 +25,7 @@ from managers.files.shard_table import MissingShards
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.promotion_result import opponent_results
+from managers.promotion.promotion_ticket import Ticket
 from managers.report.cluster_rows import champion_rows, distributions, elo_of, node_rows, promotion_status
 from managers.report.efficiency_text import describe_efficiency
 from managers.report.estimate import UNKNOWN
@@ -120,6 +121,7 @@ class Sight:
     games_spread: Mapping[str, tuple[float, float] | None] = field(default_factory=dict)  # lowest and highest rates
     recent: tuple[OutcomeLine, ...] = ()
     events: tuple[Entry, ...] = ()
+    promotions: Mapping[int, Ticket] = field(default_factory=dict)  # requests that this node has accepted
     nets: NetReports = NO_REPORTS
     silent: Mapping[str, str] = field(default_factory=dict)  # other nodes without heartbeats, and for how long
     known_nodes: Seen = NOTHING  # other nodes, as far as this one knows them; the leader has their heartbeats
@@ -192,7 +194,7 @@ def status_of(sight: Sight) -> Status:
         jobs_total=len(state.jobs.active),
         work_queue=_queue(state),
         gpu_efficiency=None if sight.gpu_efficiency is None else describe_efficiency(sight.gpu_efficiency),
-        promotion_status=promotion_status(state, sight.settings, sight.games),
+        promotion_status=promotion_status(state, sight.settings, sight.games, sight.promotions),
         model_distribution=distributions(state, sight.nets),
         daemons={it.name: daemon_row(it) for it in sight.services[:DAEMONS_MAX]},
         loops=dict(_loops(sight)),

@@ -22,7 +22,7 @@ from managers.pipeline import Pipeline
 from managers.report.advice import troubles_of
 from managers.report.curves import Sample, Sampler
 from managers.report.status import Sight, status_of, work_of
-from managers.report.status_records import EVENTS_MAX, OUTCOMES_MAX, Status, encode_status
+from managers.report.status_records import EVENTS_MAX, OUTCOMES_MAX, REQUESTS_MAX, Status, encode_status
 from managers.runtime.finding import Finding
 from managers.runtime.health import Health, health_of
 from managers.runtime.service import ServiceStatus
@@ -199,6 +199,7 @@ class StatusBoard:
             games_spread={game: rate.spread_per_h(now) for game, rate in self._rates.items()},
             recent=tuple(self._recent),
             events=pipeline.journal.latest(EVENTS_MAX),
+            promotions=pipeline.promotion.accepted_tickets(REQUESTS_MAX),
             nets=pipeline.net_reports,
             silent=silent,
             withdrawn=frozenset(pipeline.files.withdrawn_since()),

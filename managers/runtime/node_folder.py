@@ -128,6 +128,11 @@ class NodeFolder:
         return self.root / "data" / "gpus.json"
 
     @property
+    def promotion_requests(self) -> Path:
+        """The latest promotion requests that this node has accepted."""
+        return self.root / "data" / "promotion_requests.json"
+
+    @property
     def rollback_history(self) -> Path:
         """The rollbacks, newest first."""
         return self.root / "data" / "rollback_history.json"

@@ -16,8 +16,9 @@ from pydantic import BaseModel, ValidationError
 
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import VERSION, version_path
-from managers.promotion.promotion_ticket import Ticket
+from managers.promotion.promotion_ticket import Ticket, number_of
 from managers.promotion.version_numbers import VersionNumbers
+from p2p.api.answers import PromotionsAnswer
 from p2p.api.distribution_api import file_of, learner_of
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import Translation
@@ -50,6 +51,7 @@ class OrderTranslation:
         """The translations, by route."""
         return {
             "POST /admin/promote": Translation(self._promotion, self._answer, plain_refusal),
+            "GET /admin/promote": Translation(answer=self._requests),
             "GET /admin/promote/{number}": Translation(answer=self._answer),
             "POST /admin/distribute-model": Translation(self._distribution, self._answer, plain_refusal),
             "POST /admin/rollback": Translation(self._rollback, self._answer, plain_refusal),
@@ -62,12 +64,15 @@ class OrderTranslation:
         if form.dry_run:
             return content
         path, sha256 = await file_of(self._node, form.model_path, form.key)
+        self._node.promotion.log.remember_path(number_of(sha256), form.model_path)
         return changed(content, {"model_path": self._offered(path, sha256)})
 
     async def _distribution(self, content: bytes) -> bytes:
         form = parse_form(content, DistributeForm)
         path, sha256 = await file_of(self._node, form.model_path)
         key = ConfigKey.parse(learner_of(self._node, form, path, sha256).game)
+        if form.force:
+            self._node.promotion.log.remember_path(number_of(sha256), form.model_path)
         game = {"board_type": key.board_type, "num_players": key.players}
         return changed(content, {"model_path": self._offered(path, sha256), **game})
 
@@ -89,7 +94,7 @@ class OrderTranslation:
     async def _answer(self, content: bytes) -> bytes:
         """A ticket or the result of a rollback, with the files and versions of this node."""
         if (ticket := read(content, Ticket)) is not None:
-            return (await self._ticket(ticket)).model_dump_json().encode()
+            return (await self._ticket(ticket, INSTALL_S)).model_dump_json().encode()
         if (result := read(content, RollbackResult)) is None:
             return content
         numbers = await self._numbers(result.model_id)
@@ -100,8 +105,15 @@ class OrderTranslation:
         }
         return result.model_copy(update=here).model_dump_json().encode()
 
-    async def _ticket(self, ticket: Ticket) -> Ticket:
+    async def _requests(self, content: bytes) -> bytes:
+        if (response := read(content, PromotionsAnswer)) is None:
+            return content
+        tickets = tuple([await self._ticket(ticket, 0.0) for ticket in response.requests])
+        return response.model_copy(update={"requests": tickets}).model_dump_json().encode()
+
+    async def _ticket(self, ticket: Ticket, install_s: float) -> Ticket:
         named = VERSION.search(ticket.request.model_path)
+        ticket = self._node.promotion.log.restore_path(ticket, ticket.number if named is None else number_of(named[1]))
         path = None if named is None else self._catalogue.unlisted.get(named[1])
         if named is not None and path is not None:
             error = re.sub(rf"\S*{named[1]}[.]pth", lambda _: str(path), ticket.error)
@@ -109,7 +121,7 @@ class OrderTranslation:
         result = ticket.result
         if result is None or result.canonical_path is None:
             return ticket
-        installed = await self._installer.installed_path(result.game, result.sha256 or "", INSTALL_S)
+        installed = await self._installer.installed_path(result.game, result.sha256 or "", install_s)
         here = {"canonical_path": installed, "remark": "" if installed else NOT_HERE_YET}
         return ticket.model_copy(update={"result": result.model_copy(update=here)})
 

@@ -9,8 +9,8 @@
     GET  /admin/rollback/{game}    whether the champion should be rolled back
     POST /admin/rollback/{game}/baseline   {"metrics"}: kept with the version in production
 
-`model_path` names a file under `models/` of the node that receives the request; a child process reads it. The ticket
-names the net by its digest, so every leader knows its number.
+`model_path` names a file under `models/` of the node that receives the request; a child process reads it. The numbers
+of tickets are described in docs/formats/promotion-requests.md.
 """
 
 import asyncio
@@ -52,7 +52,7 @@ def _promotions(node: NodeFacade) -> Handlers:
 
     async def requests(_request: web.Request) -> web.Response:
         state = node.state
-        found = await asyncio.to_thread(tickets_in, state, REQUESTS_MAX)
+        found = await asyncio.to_thread(tickets_in, state, REQUESTS_MAX, node.promotion.accepted_tickets(REQUESTS_MAX))
         return json_answer(PromotionsAnswer(requests=found, last_evaluation=last_evaluation(state)))
 
     async def one(request: web.Request) -> web.Response:

@@ -19,7 +19,7 @@ from pydantic import BaseModel, ValidationError
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import GatePlan, PromotionResult
-from managers.promotion.promotion_ticket import Progress, Request, Ticket
+from managers.promotion.promotion_ticket import NUMBER_MIN, Progress, Request, Ticket
 from p2p.api.answers import DistributionAnswer
 from p2p.api.promotion_forms import RollbackSection
 from p2p.client.cluster_status import with_reports
@@ -109,7 +109,8 @@ class PromotionClient:
             if error.status != NOT_FOUND:
                 raise
             return None
-        same = found.request.model_path == ticket.request.model_path  # earlier leaders count requests from 1
+        # A small number is a position at one leader, so after an election it may belong to another request.
+        same = ticket.number >= NUMBER_MIN or found.request.model_path == ticket.request.model_path
         return found if same else None
 
     async def plan(self, request: Request) -> GatePlan:

@@ -39,6 +39,9 @@ class PresentState:
     blocked: frozenset[str] = frozenset()
 
 
+FORCED_PREFIX = "forced: "  # before the user's own reason
+
+
 class PromotionKind(Enum):
     """The cause of a promotion: a passed gate, or a user's request."""
 
@@ -89,7 +92,7 @@ class PromotionPolicy:
         refusal = _refuse_state(key, candidate, rules_digest, present)
         return PromotionDecision(
             promoted=refusal is None,
-            reason=refusal or f"forced: {reason}",
+            reason=refusal or f"{FORCED_PREFIX}{reason}",
             kind=PromotionKind.MANUAL,
             key=key,
             candidate=candidate,

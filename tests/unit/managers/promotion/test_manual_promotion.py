@@ -362,12 +362,16 @@ def request(net: str, **more: object) -> Request:
 def test_a_ticket_names_its_net_and_is_found_by_its_number():
     async def ask(desk: Desk) -> object:
         ticket = await desk.promotion.submit(request(A, gauntlet_games=60))
-        return ticket, desk.promotion.ticket(ticket.number), tickets_in(desk.consensus.state, 10)
+        return (
+            ticket,
+            desk.promotion.ticket(ticket.number),
+            tickets_in(desk.consensus.state, 10, desk.promotion.accepted_tickets(10)),
+        )
 
     _, (ticket, found, everything) = asked(ask, blocks=None)
     assert ticket == found
     assert everything == (found,)
-    assert (ticket.request.model_path, ticket.progress) == (f"versions/{A}.pth", Progress.WORKING)
+    assert (ticket.request.model_path, ticket.progress) == (A, Progress.WORKING)
     assert (ticket.number, ticket.number > 10**9) == (number_of(A), True), "earlier leaders look up shorter numbers"
 
 
