@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 from aiohttp import web
 
+from p2p.api.first_release import first_release_responses
 from p2p.api.guard import Gate, guard
 from p2p.api.openapi import openapi_json
 from p2p.api.request_metrics import RequestMetrics, counting_middleware
@@ -19,7 +20,7 @@ BODY_BYTES_MAX = max(route.body_bytes_max for route in ROUTES)
 
 def node_app(handlers: Handlers, gate: Gate, metrics: RequestMetrics, *, aliased: bool = False) -> web.Application:
     """An application with these handlers; with `aliased`, only those that the monitoring ports serve."""
-    middlewares = [counting_middleware(metrics), errors_as_answers, guard(gate)]
+    middlewares = [counting_middleware(metrics), errors_as_answers, guard(gate), first_release_responses]
     app = web.Application(middlewares=middlewares, client_max_size=BODY_BYTES_MAX)
     rows = [route for route in ROUTES if route.aliased] if aliased else ROUTES
     app.add_routes(mounted(handlers, rows))
