@@ -66,3 +66,9 @@ def detach(node: "Pipeline") -> None:
 def attached() -> Attached | None:
     """The node of this process; None if there is none, and accessors must use HTTP."""
     return _nodes[-1] if _nodes else None
+
+
+def node_on_this_thread() -> "Pipeline | None":
+    """The node whose event loop runs on the calling thread. It cannot respond to a request, but can be read."""
+    node = attached()
+    return node.pipeline if node is not None and node.thread == threading.get_ident() else None

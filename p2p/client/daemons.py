@@ -7,6 +7,7 @@ from enum import StrEnum
 from managers.report.status_records import DaemonRow, LoopRow, Status
 from managers.runtime.service import State
 from p2p.api.answers import DaemonAnswer
+from p2p.client.attached import node_on_this_thread
 from p2p.client.cluster_status import STATUS
 from p2p.client.node_http import node_http, segment
 from p2p.net.node_errors import NodeRefusal
@@ -74,6 +75,10 @@ class DaemonManager:
 
     def get_all_daemon_status(self) -> Mapping[str, DaemonRow]:
         """The status of every daemon, by name."""
+        if (pipeline := node_on_this_thread()) is not None:
+            from managers.report.status import daemon_row  # noqa: PLC0415 - only a process with a node needs it
+
+            return {name: daemon_row(service) for name, service in pipeline.node.services.items()}
         return node_http().get(STATUS, Status).daemons
 
 

@@ -7,6 +7,7 @@ from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Request
 from managers.state.ports import BusyError
 from p2p.api.answers import PromotionsAnswer
+from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.client.promotion_client import GATE, PromotionClient, over_http
 from p2p.net.node_errors import NodeRefusal
@@ -27,6 +28,8 @@ class PromotionController:
     @property
     def last_evaluation(self) -> PromotionResult | None:
         """The result of the latest finished gauntlet, whoever requested it."""
+        if (pipeline := node_on_this_thread()) is not None:
+            return pipeline.promotion.last_evaluation
         return node_http().get(GATE, PromotionsAnswer).last_evaluation
 
     async def evaluate_and_promote(

@@ -3,7 +3,7 @@
     manager = RollbackManager(ModelRegistry())
     should, reason = manager.should_rollback("square8_2p")
 
-Its methods block, so on the thread of a node call them with asyncio.to_thread.
+On the thread of a node, call all methods except `should_rollback` with asyncio.to_thread.
 """
 
 from collections.abc import Mapping
@@ -12,6 +12,7 @@ from dataclasses import fields
 from config.sections import RollbackSettings
 from managers.promotion.manual_rollback import RollbackResult
 from p2p.api.answers import BaselineAnswer, ConfigAnswer, RollbacksAnswer, ShouldAnswer
+from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.net.node_errors import NodeRefusal
 from ringrift_core.errors import RulesError
@@ -38,6 +39,8 @@ class RollbackManager:
         """Whether the champion should be rolled back, and why or why not."""
         key = str(ConfigKey.parse(model_id))
         self._check_thresholds()
+        if (pipeline := node_on_this_thread()) is not None:
+            return pipeline.rollback.should_rollback(key)
         found = node_http().get(f"{ROUTE}/{key}", ShouldAnswer)
         return found.should_rollback, found.reason
 
@@ -74,8 +77,11 @@ class RollbackManager:
         """RulesError if the node has other thresholds."""
         if self._thresholds is None:
             return
-        given = node_http().get("/config", ConfigAnswer).settings["rollback"]
-        theirs = RollbackSettings.model_validate(given, extra="ignore")
+        if (pipeline := node_on_this_thread()) is not None:
+            theirs = pipeline.node.settings.rollback
+        else:
+            given = node_http().get("/config", ConfigAnswer).settings["rollback"]
+            theirs = RollbackSettings.model_validate(given, extra="ignore")
         for field in fields(RollbackThresholds):
             mine, node = getattr(self._thresholds, field.name), getattr(theirs, field.name)
             if node != mine:

@@ -10,13 +10,16 @@ import pytest
 
 import p2p.client
 from config.node_section import NodeSettings
+from config.schema import Settings
 from p2p.api.server import listening
 from p2p.client import NodeUnreachable, RollbackManager, attach, detach
 from p2p.client.attached import attached
 from p2p.client.daemons import get_daemon_manager
 from p2p.client.health import get_health_check_orchestrator
 from p2p.client.node_http import node_http
+from p2p.node.running import running_node
 from ringrift_core.errors import RulesError
+from ringrift_core.registry import RollbackThresholds
 from tests.commanded import NODE
 from tests.http_door import FakeDoor, answering
 
@@ -64,6 +67,26 @@ def test_coroutines_ask_the_node_from_whatever_loop(tmp_path: Path):
             await daemons.stop("NO_SUCH")
 
     inside(test, tmp_path)
+
+
+def test_reads_that_need_no_request_work_on_the_thread_of_the_node(tmp_path: Path):
+    def read() -> tuple[object, ...]:
+        daemons = get_daemon_manager()
+        with pytest.raises(RulesError, match="elo_drop_threshold is 7"):
+            RollbackManager(thresholds=RollbackThresholds(elo_drop_threshold=7)).should_rollback("hex8_2p")
+        return (
+            RollbackManager(thresholds=RollbackThresholds()).should_rollback("hex8_2p"),
+            p2p.client.PromotionController().last_evaluation,
+            daemons.get_daemon_status("JOB_REAPER").restarts,
+            "STATUS_BOARD" in daemons.get_all_daemon_status(),
+        )
+
+    async def main() -> None:
+        node = NodeSettings(data_dir=tmp_path, port=0, metrics_port=0, health_port=0, disable_local_tasks=True)
+        async with running_node(Settings(node=node)):
+            assert read() == ((False, "hex8_2p has no champion"), None, 0, True)
+
+    asyncio.run(main())
 
 
 def test_what_waits_is_refused_on_the_thread_of_the_node_and_works_from_others(tmp_path: Path):
