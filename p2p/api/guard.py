@@ -45,6 +45,7 @@ CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
 CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # codes for refused bodies; others: bad_body
 NEEDS_TOKEN = "authentication required: Authorization: Bearer TOKEN"  # noqa: S105 - a message
 SET_ADMIN_TOKEN = f"; requests through a proxy always need a token, so start the node with {ADMIN_VARIABLE}"
+USE_HTTP_1_1 = "; HTTP/1.0 counts as coming through a proxy, so programs on the node's machine should use HTTP/1.1"
 SET_PUBLIC_URL = "if this node is behind a web server, set node.public_url to the address that browsers use"
 
 
@@ -134,6 +135,7 @@ async def _admit(gate: Gate, request: web.Request, peer: Peer, host: HostHeader)
     if principal not in route.principals:
         if shown is None:
             advice = SET_ADMIN_TOKEN if peer.proxied and gate.credentials.admin is None else ""
+            advice += USE_HTTP_1_1 if request.version < HttpVersion11 else ""
             raise _refused(NO_CREDENTIAL, 401, f"{NEEDS_TOKEN}{advice}", CHALLENGE)
         raise _refused("not_allowed", 403, f"{principal} may not {request.method} {route.pattern}")
     if not asks:

@@ -56,6 +56,32 @@ def test_the_block_of_the_guide_lets_a_visitor_sign_in(tmp_path: Path, name: str
     asyncio.run(run())
 
 
+@pytest.mark.parametrize("directive", ["", 'proxy_set_header Connection "";'])
+def test_only_http_1_0_reveals_an_nginx_whose_process_is_hidden(tmp_path: Path, monkeypatch, directive: str):
+    """As in a container or on macOS. With the directive, its request is the same as that of a local client."""
+    monkeypatch.setattr("p2p.net.local_proxies.PROGRAMS", frozenset())
+    block = SHORTEST["nginx"].replace("1.1;", f"1.0; {directive}")
+
+    async def run() -> None:
+        async with guarded_node() as node:
+            visitor = copy(node)
+            (visitor.port,) = free_ports(1)
+            with web_server("nginx", block, tmp_path / "nginx", visitor.port, node.port):
+                assert (await visitor.ask("GET", "/status")).status == 401
+                assert (await visitor.ask("GET", "/status", bearer(ADMIN_TOKEN))).status == 200
+
+    asyncio.run(run())
+
+
+def test_a_local_client_of_http_1_0_is_told_why_it_needs_a_token():
+    async def run() -> None:
+        async with guarded_node() as node:
+            refused = await node.send(b"GET /status HTTP/1.0\r\n\r\n")
+            assert (refused.status, b"use HTTP/1.1" in refused.body) == (401, True)
+
+    asyncio.run(run())
+
+
 def test_with_a_public_address_no_connection_is_local():
     async def run() -> None:
         async with guarded_node(public_url=PUBLIC) as node:
