@@ -13,6 +13,7 @@ from ringrift_core.evaluation.gauntlet_result import FOLDER, read_gauntlet
 from ringrift_core.evaluation.record import STEM_DIGITS, printable
 from ringrift_core.evaluation.stored_match import read_match
 
+NODE_DATABASE = "node.sqlite"  # beside the results folder of a node
 STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")
 
 
@@ -23,12 +24,16 @@ def check_results(paths: list[Path], echo: Callable[[str], None], *, as_json: bo
         raise StorageError(f"no matches or gauntlets under {', '.join(map(str, paths))}")
     reports: list[dict[str, object]] = []
     for path in files:
-        fault = None
+        fault, absent = None, []
         try:
-            text = _gauntlet(path) if path.parent.name == FOLDER else _match(path)
+            if path.parent.name == FOLDER:
+                absent = _absent_matches(path)
+                text = _gauntlet(path, absent)
+            else:
+                text = _match(path)
         except StorageError as error:
             fault = text = str(error)
-        reports.append({"path": str(path), "fault": fault})
+        reports.append({"path": str(path), "fault": fault, "absent_matches": absent})
         if not as_json:
             echo(f"{'WRONG ' + text if fault else f'ok    {path}: {text}'}")
     wrong = sum(report["fault"] is not None for report in reports)
@@ -44,11 +49,20 @@ def _match(path: Path) -> str:
     return printable(f"{match.config_key} {match.purpose}, {names}, {len(match.games)} games")
 
 
-def _gauntlet(path: Path) -> str:
+def _gauntlet(path: Path, absent: list[str]) -> str:
     result = read_gauntlet(path)
     with _naming(path):
-        check_gauntlet(result, path.parent.parent)
-    return printable(f"{result.config_key} gauntlet of {result.candidate.name}: {result.verdict}")
+        check_gauntlet(result, path.parent.parent, absent)
+    note = f"; matches not on this node and not replayed: {len(absent)} of {len(result.rows)}" if absent else ""
+    return printable(f"{result.config_key} gauntlet of {result.candidate.name}: {result.verdict}{note}")
+
+
+def _absent_matches(gauntlet: Path) -> list[str]:
+    """The matches that a gauntlet in a node's folder lacks: every node fetches the gauntlet, but not its matches."""
+    folder = gauntlet.resolve().parent.parent
+    if not (folder.parent.parent / NODE_DATABASE).exists():
+        return []
+    return [row.match for row in read_gauntlet(gauntlet).rows if not (folder / f"{row.match}.json").exists()]
 
 
 @contextmanager

@@ -4,6 +4,7 @@ A match is valid if each of its games begins with its opening, has only legal de
 is valid if its matches are valid and agree with its rows.
 """
 
+from collections.abc import Collection
 from math import isclose
 from pathlib import Path
 
@@ -46,13 +47,16 @@ def check_match(match: StoredMatch) -> None:
             raise StorageError(f"game {first + row} does not match its record: {faults[row]}")
 
 
-def check_gauntlet(result: GauntletResult, folder: Path) -> tuple[StoredMatch, ...]:
+def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str] = ()) -> tuple[StoredMatch, ...]:
     """Check the matches of a gauntlet, in `folder`, and its rows against them; StorageError says what is wrong.
 
-    Returns the matches, in the order of the rows.
+    Returns the matches, in the order of the rows. For the `absent` ones only the statistics are checked.
     """
     matches: list[StoredMatch] = []
     for row in result.rows:
+        if row.match in absent:
+            _check_row(row)
+            continue
         match = read_match(folder / f"{row.match}.json")
         expected = (result.candidate, *[row.agent] * (match.players - 1))
         if (match.config_key, match.agents, match.book) != (result.config_key, expected, result.book):

@@ -93,7 +93,8 @@ NOTES = {
     "ringrift results check": (
         "PATHS are files or folders; in folders, files named with 16 hex digits are checked "
         "([forms](../formats/match.md)). Exit code 1 if a file is wrong, 2 if there is none. With `--json`: "
-        "`results` (path, fault or null), `wrong`."
+        "`results` (path, fault or null, `absent_matches`), `wrong`. In a node's folder a gauntlet may lack its "
+        "matches, because other nodes hold them; then only its statistics are checked."
     ),
     "ringrift tournament": (
         "With two players every pair of agents plays. With more, each agent plays against copies of each other "

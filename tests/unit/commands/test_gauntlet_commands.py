@@ -101,6 +101,18 @@ def test_results_are_checked_with_the_matches_they_name(tmp_path: Path, capsys):
         check_results([folder_of_others(tmp_path)], said.append, as_json=False)
 
 
+def test_a_node_may_hold_a_gauntlet_without_its_matches_but_not_with_damaged_ones(tmp_path: Path, capsys):
+    results, lines = tmp_path / "data" / "results" / "hex8_2p", []
+    gauntlet(wish(results), as_json=False)
+    (tmp_path / "data" / "node.sqlite").touch()
+    match = next(results.glob("*.json"))
+    match.write_text("{}")
+    assert check_results([results / "gauntlets"], lines.append, as_json=False) == 1
+    match.unlink()
+    assert check_results([tmp_path], lines.append, as_json=False) == 0
+    assert lines[-2].endswith("matches not on this node and not replayed: 1 of 1")
+
+
 def folder_of_others(folder: Path) -> Path:
     other = folder / "other"
     other.mkdir()
