@@ -73,7 +73,14 @@ async def loop(asked: argparse.Namespace) -> None:
     (version,) = await asyncio.to_thread(ModelRegistry(folder.models).versions, ConfigKey.parse(asked.game))
     net = version.sha256
     bodies: Sequence[Body] = (
-        AddNet(game=asked.game, sha256=net, size_bytes=version.size_bytes, version=version.label, parent=None),
+        AddNet(
+            game=asked.game,
+            sha256=net,
+            size_bytes=version.size_bytes,
+            arch=version.arch,
+            version=version.label,
+            parent=None,
+        ),
         Promote(game=asked.game, candidate=net, expected=None, how="manual", reason="benchmark"),
     )
     async with running_node(settings) as pipeline:

@@ -159,7 +159,14 @@ def intake_of(folder: NodeFolder) -> Admit:
         make_folder(target.parent)
         await asyncio.to_thread(shutil.copy, path, target)
         return AdmittedNet(
-            sha256=target.stem, size_bytes=1, version=1, parent=None, evaluations=0, samples_total=0, rules_digest=""
+            sha256=target.stem,
+            size_bytes=1,
+            arch="nano",
+            version=1,
+            parent=None,
+            evaluations=0,
+            samples_total=0,
+            rules_digest="",
         )
 
     return admit

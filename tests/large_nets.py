@@ -12,7 +12,7 @@ RENTED = tuple(f"guest.aa{number:06x}" for number in range(100))
 
 def train_huge(cluster: Commanded, net: str, game: str = GAME, node: str = RENTED[0]) -> None:
     job = cluster.queued_training(game, gate=None)
-    outcome = training_outcome(net).model_copy(update={"size_bytes": HUGE_BYTES})
+    outcome = training_outcome(net).model_copy(update={"size_bytes": HUGE_BYTES, "arch": "huge"})
     cluster.do(Complete(job=job, fence=cluster.running(job, node), outcome=outcome))
 
 

@@ -11,9 +11,9 @@ from pydantic.dataclasses import dataclass as checked_dataclass
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body
-from managers.state.jobs import Job, JobStatus
+from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.line import Line
-from ringrift_core.jobs.out_of_memory import is_out_of_memory
+from managers.state.wording import job_reason
 
 PAUSE_S = 60.0  # after a failed job, before another one of its kind is queued; doubles with each further failure
 PAUSE_MAX_S = 3600.0
@@ -44,7 +44,7 @@ class Decision:
 def retry_text(job: Job, now: float) -> str:
     """When a queued job that has failed is tried again, and why it failed; "" when it may begin now."""
     wait_s = job.not_before - now
-    return f"next attempt in {wait_s:.0f} s; attempt {job.attempts} failed: {job.reason}" if wait_s > 0 else ""
+    return f"next attempt in {wait_s:.0f} s; attempt {job.attempts} failed: {job_reason(job)}" if wait_s > 0 else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +54,7 @@ class FailureStreak:
     count: int
     ended_at: float
     reason: str
+    cause: JobCause | None = None
 
     def pause_left_s(self, now: float, failures_max: int) -> float:
         """Seconds until another job of the kind may be queued; `failures_max` failures make the pause PAUSE_MAX_S."""
@@ -68,7 +69,7 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
 
     Failed jobs that overlap in time count as one failure: the later one was queued before the earlier one had failed.
     """
-    count, ended_at, reason, since = 0, 0.0, "", math.inf
+    count, ended_at, reason, cause, since = 0, 0.0, "", None, math.inf
     for job in reversed(state.jobs.finished.values()):
         if not count and state.now - (job.ended_at or 0.0) > PAUSE_MAX_S:
             break  # the state keeps thousands of ended jobs, and several controllers come here on every pass
@@ -79,12 +80,12 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
                 break
             continue  # cancelled: neither a failure nor a success
         if not count:
-            ended_at, reason = job.ended_at or 0.0, job.reason
+            ended_at, reason, cause = job.ended_at or 0.0, job_reason(job), job.cause
         if (job.ended_at or 0.0) <= since:
             count, since = count + 1, job.queued_at
         else:
             since = max(since, job.queued_at)  # of overlapping jobs the one queued last counts
-    return FailureStreak(count, ended_at, reason)
+    return FailureStreak(count, ended_at, reason, cause)
 
 
 def _has_played(job: Job) -> bool:
@@ -104,4 +105,4 @@ def pause_after_failures(state: ClusterState, game: str, kind: str, now: float, 
         return None
     times = "" if setback.count == 1 else f" {setback.count} times in a row"
     why = f"failed{times} ({setback.reason}); next attempt in {left_s:.0f} s"
-    return Wait(game, kind, why, is_trouble=True, lacks_memory=is_out_of_memory(setback.reason))
+    return Wait(game, kind, why, is_trouble=True, lacks_memory=setback.cause is JobCause.OUT_OF_MEMORY)

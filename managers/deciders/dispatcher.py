@@ -23,7 +23,7 @@ from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, retry_text
 from managers.deciders.game_assignment import Assignment
 from managers.deciders.gpu_slots import gpu_slots
-from managers.deciders.job_memory import GB, exhausted_nodes, job_bytes, needed_bytes
+from managers.deciders.job_memory import GB, job_bytes, needed_bytes
 from managers.deciders.net_growth import rival_beside
 from managers.deciders.net_traffic import is_rented
 from managers.deciders.node_selector import NodeSelector, Ranked
@@ -167,7 +167,6 @@ class RoomTable:
         self._selector = selector
         self._rooms = rooms
         self._assigned = assigned
-        self._exhausted = exhausted_nodes(state)
         self._nowhere: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
         self._ranked: dict[tuple[str, tuple[str, ...], bool], list[Room]] = {}  # for selfplay, by what it plays
         self._ways: dict[tuple[str, tuple[str, ...], bool, int], RoomQueue] = {}  # the same, and by cores
@@ -237,7 +236,7 @@ class RoomTable:
 
         A selfplay job may return to that node AGEING_S after its retry was due.
         """
-        node = self._exhausted.get(job.id)
+        node = job.exhausted_node
         if node is None or (job.kind == "selfplay" and now - job.not_before > AGEING_S):
             return None
         enough = (it for most, it in self._largest if most >= job_bytes(job))

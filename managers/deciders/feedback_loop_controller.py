@@ -16,6 +16,7 @@ from managers.state.commands import Body, Cancel, Judge
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.tasks import GauntletTask
+from managers.state.wording import net_reason
 
 
 class FeedbackLoopController:
@@ -59,7 +60,9 @@ class FeedbackLoopController:
             return Decision(waits=(Wait(learner.game, "gauntlet", why),))
         seed = seed_of(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
         body = Judge(game=learner.game, candidate=net.sha256, seed=seed, form=gate_form(self._settings))
-        why = "the champion has changed" if stale else "its gauntlet failed verification" if refuted else net.reason
+        why = (
+            "the champion has changed" if stale else "its gauntlet failed verification" if refuted else net_reason(net)
+        )
         return Decision((body,), (Wait(learner.game, "gauntlet", f"tested again: {why}"),) if why else ())
 
     def _overtaken(self, state: ClusterState, learner: Learner) -> Iterator[Body]:

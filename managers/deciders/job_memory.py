@@ -1,11 +1,9 @@
-"""How much memory jobs need, and which nodes ran out of memory on a job; pure."""
+"""How much memory jobs need; pure."""
 
 from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.selfplay_teams import processes_of
-from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
+from managers.state.jobs import Job
 from managers.state.tasks import Task
-from ringrift_core.jobs.out_of_memory import is_out_of_memory
 
 MB = 1_000_000
 GB = 1_000 * MB
@@ -17,7 +15,6 @@ NET_BYTES = 750 * MB  # games with a net: 490 to 680 on all boards; training on 
 LARGE_TRAINING_BYTES = 1_200 * MB  # on hexagonal: 1,150
 CUDA_BYTES = 800 * MB  # extra when the net runs on a GPU: libraries, pinned memory, and more games in play
 LARGE_BOARDS = frozenset({"square19", "hexagonal"})
-CLIENT = "jobs/"  # prefix of the client names with which JobManager proposes commands about a job
 
 
 def needed_bytes(task: Task, *, gpus: bool = False) -> int:
@@ -35,20 +32,3 @@ def needed_bytes(task: Task, *, gpus: bool = False) -> int:
 def job_bytes(job: Job, *, gpus: bool = False) -> int:
     """The same for all processes of a job."""
     return processes_of(job) * needed_bytes(job.task, gpus=gpus)
-
-
-def exhausted_nodes(state: ClusterState) -> dict[str, str]:
-    """By queued job: the node that ran out of memory on its latest attempt.
-
-    The state does not keep the node of a failed attempt. But it remembers the client that reported the failure, whose
-    name is NODE/SESSION/jobs/JOB/NUMBER.
-    """
-    queued = (job for job in state.jobs.active.values() if job.status is JobStatus.QUEUED)
-    failed = {job.id for job in queued if is_out_of_memory(job.reason)}
-    found: dict[str, str] = {}
-    for client in state.answered if failed else ():  # the latest one last
-        life, _, attempt = client.partition(f"/{CLIENT}")
-        job = attempt.rpartition("/")[0]
-        if job in failed:
-            found[job] = life.rpartition("/")[0]
-    return found

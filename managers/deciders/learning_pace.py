@@ -20,7 +20,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, Jobs, JobStatus
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
 from ringrift_core.jobs.spec import searches_of
-from ringrift_core.nn.net_size import cost_of, size_of_net
+from ringrift_core.nn.net_size import cost_of
 from ringrift_core.training.window_size import window_rows
 
 PASSES = 2.0  # how often each new row is drawn
@@ -221,7 +221,7 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
             batch=run.batch,
             reserve=_reserve(state, settings, job, run),
             rows_per_s=rows / between_s if between_s > 0 else 0.0,
-            growth=1.0 if player is None else max(1.0, _cost_of_net(job) / _cost_of_file(game, player.size_bytes)),
+            growth=1.0 if player is None else max(1.0, _cost_of_net(job) / cost_of(game, player.arch)),
             since=earlier.queued_at,
             latest_at=latest.queued_at,
         )
@@ -231,11 +231,7 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
 def _cost_of_net(job: Job) -> float:
     """The cost of the net that a run has made."""
     assert isinstance(job.outcome, TrainingOutcome)
-    return _cost_of_file(job.game, job.outcome.size_bytes)
-
-
-def _cost_of_file(game: str, size_bytes: int) -> float:
-    return cost_of(game, size_of_net(game, size_bytes))
+    return cost_of(job.game, job.outcome.arch)
 
 
 def _samples_per_s(job: Job, task: TrainingTask) -> float:

@@ -18,7 +18,7 @@ from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
 from managers.state.tasks import is_contest
 from ringrift_core.errors import RulesError
-from ringrift_core.nn.net_size import cost_of, size_of_net
+from ringrift_core.nn.net_size import cost_of
 
 FIRST_SIZE = "nano"
 STALLED_SAMPLES = 1 << 23  # without a gain before a contest; two cores need about two hours for this many
@@ -43,7 +43,7 @@ class NetSizes(NamedTuple):
 
 def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
     """The size in which a net is trained further, or two that compete. A net never shrinks."""
-    (present, *larger), asked = _sizes_from(game, net), settings.training.size
+    (present, *larger), asked = _sizes_from(net), settings.training.size
     if asked != "auto":
         return NetSizes(asked if asked in larger else None)
     learner = state.learner(game)
@@ -66,7 +66,7 @@ def rival_beside(state: ClusterState, game: str, settings: Settings) -> Rival | 
     smaller, larger = latest.task.size, latest.task.rival_size
     assert larger is not None, "a contest has two sizes"
     is_competing = any(is_contest(job.task) for job in state.jobs.of_game(game, "training"))
-    return None if is_competing or smaller != size_of_net(game, net.size_bytes) else Rival(latest.node, larger)
+    return None if is_competing or smaller != net.arch else Rival(latest.node, larger)
 
 
 def _has_doubled(learner: Learner, net: NetRecord) -> bool:
@@ -79,12 +79,12 @@ def _has_doubled(learner: Learner, net: NetRecord) -> bool:
 def _has_stalled(learner: Learner, net: NetRecord) -> bool:
     """Whether the last STALLED_SAMPLES that led to a net made neither a champion by a gauntlet nor a larger net."""
     champions = {reign.sha256 for reign in learner.reigns if reign.kind == "gate"}
-    size, since = size_of_net(learner.game, net.size_bytes), net.samples_total - STALLED_SAMPLES
+    size, since = net.arch, net.samples_total - STALLED_SAMPLES
     while net.samples_total > since:
         parent = learner.nets.get(net.parent or "")
         if parent is None or parent.samples_total >= net.samples_total:
             return False  # its history is unknown, as for a net that a person has added
-        if net.sha256 in champions or size_of_net(learner.game, parent.size_bytes) != size:
+        if net.sha256 in champions or parent.arch != size:
             return False
         net = parent
     return True
@@ -106,19 +106,19 @@ def _latest_contest(state: ClusterState, game: str) -> Job | None:
 
 def larger_size(game: str, net: NetRecord, wanted: str) -> str:
     """The size that a person wants for a net; RulesError when it is not a larger one."""
-    present, *larger = _sizes_from(game, net)
+    present, *larger = _sizes_from(net)
     if wanted not in larger:
         into = f"can grow to {', '.join(larger)}" if larger else "has the largest size"
         raise RulesError(f"cannot grow to that size; the net of {game} is {present}: it {into}")
     return wanted
 
 
-def _sizes_from(game: str, net: NetRecord) -> tuple[str, ...]:
+def _sizes_from(net: NetRecord) -> tuple[str, ...]:
     """The size of a net, and all larger ones."""
-    return NET_SIZES[NET_SIZES.index(size_of_net(game, net.size_bytes)) :]
+    return NET_SIZES[NET_SIZES.index(net.arch) :]
 
 
 def run_cost(game: str, net: NetRecord, size: str | None, rival_size: str | None = None) -> float:
     """How many times as long a step takes with the size or sizes of a run as with the net as it is."""
-    present = size_of_net(game, net.size_bytes)
+    present = net.arch
     return sum(cost_of(game, each) for each in (size or present, rival_size) if each) / cost_of(game, present)

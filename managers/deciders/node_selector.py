@@ -15,7 +15,6 @@ from types import MappingProxyType
 
 from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.trust import SETTING, Trust, maker_of
-from managers.deciders.witnesses import canary_nodes
 from managers.state.bounds import total_of
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
@@ -134,8 +133,8 @@ class NodeSelector:
         if isinstance(job.task, GauntletTask):
             maker = maker_of(self._state, job.game, job.task.candidate)
             return maker, "it trained the net, so another machine will test it"
-        nodes = canary_nodes(self._state, self._state.learner(job.game)) if job.kind == "canary" else {}
-        if nodes and is_guest(last := nodes[max(nodes)]):
+        played = self._state.learner(job.game).job_games if job.kind == "canary" else ()
+        if played and (last := played[-1].node) is not None and is_guest(last):
             return last, "it played the champion's last test games, so another machine will play the next ones"
         return None, ""
 

@@ -72,7 +72,7 @@ class RollbackManager:
         return RollBack(game=learner.game, expected=learner.champion, to=target, trigger=trigger.value, reason=reason)
 
     def _decide(self, state: ClusterState, game: str, now: float) -> Decision:
-        learner = without_games_of(state, state.learner(game), self._withdrawn())
+        learner = without_games_of(state.learner(game), self._withdrawn())
         decision = self.should_rollback(learner, now)
         if decision is None or decision.action is Action.KEEP:
             return Decision()
@@ -93,7 +93,7 @@ class RollbackManager:
         trust = Trust.of(self._settings)
         if not any(is_guest(node) and not trust.refusal(node, "canary") for node in (*state.members, *learner.data)):
             return ""
-        for guest, others in second_opinions(state, learner):
+        for guest, others in second_opinions(learner, is_guest):
             if self._policy.should_rollback(observations_of(others), utc(now)).action is Action.KEEP:
                 source = f"the games of {guest}" if guest else "games from a machine that is no longer known"
                 return (

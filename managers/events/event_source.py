@@ -21,6 +21,7 @@ from managers.state.tasks import (
     TrainingOutcome,
     TrainingTask,
 )
+from managers.state.wording import job_reason
 
 SOURCE = "cluster"  # replicated facts do not come from a single node
 NO_REASON = "no reason given"
@@ -189,7 +190,7 @@ def _rated(game: str, before: ClusterState, found: GauntletOutcome | CanaryOutco
 def _failed(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
     yield (
         DataEventType.WORK_FAILED,
-        {**_work(job), "reason": job.reason or NO_REASON, "attempts_left": _attempts_left(job)},
+        {**_work(job), "reason": job_reason(job) or NO_REASON, "attempts_left": _attempts_left(job)},
     )
 
 
@@ -201,7 +202,7 @@ def _failed_for_good(job: Job, before: ClusterState, after: ClusterState) -> Typ
 def _given_up(job: Job) -> TypedPayloads:
     if isinstance(job.task, TrainingTask):
         payload: Payload = {"config_key": job.game, "job_id": job.id, "node_id": job.node}
-        yield DataEventType.TRAINING_FAILED, {**payload, "reason": job.reason or NO_REASON}
+        yield DataEventType.TRAINING_FAILED, {**payload, "reason": job_reason(job) or NO_REASON}
 
 
 def _attempts_left(job: Job) -> int:
@@ -214,11 +215,11 @@ def _released(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPay
 
 
 def _cancelled(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    yield DataEventType.WORK_CANCELLED, {**_work(job), "reason": job.reason or NO_REASON}
+    yield DataEventType.WORK_CANCELLED, {**_work(job), "reason": job_reason(job) or NO_REASON}
 
 
 def _lost(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    payload: Payload = {"reason": job.reason or NO_REASON, "attempts_left": _attempts_left(job)}
+    payload: Payload = {"reason": job_reason(job) or NO_REASON, "attempts_left": _attempts_left(job)}
     yield DataEventType.WORK_LOST, {**_work(job), **payload}
     if job.ended_at is not None:
         yield from _given_up(job)

@@ -18,7 +18,6 @@ from managers.events.events import (
     WorkLost,
 )
 from managers.events.outcomes import Weight, short
-from managers.state.reason_text import reason_text
 
 OUTCOMES = frozenset(
     {
@@ -117,7 +116,7 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
         Type.WORK_STARTED: lambda it: f"{it.work_id} started on {it.node_id}.",
         Type.WORK_COMPLETED: lambda it: f"{it.work_id} finished.",
         Type.WORK_FAILED: lambda it: f"{it.work_id} failed: {it.reason}. {_again(it)}",
-        Type.WORK_LOST: lambda it: f"{it.work_id} was interrupted: {reason_text(it.reason)}. {_again(it)}",
+        Type.WORK_LOST: lambda it: f"{it.work_id} was interrupted: {it.reason}. {_again(it)}",
         Type.WORK_CANCELLED: lambda it: f"{it.work_id} was cancelled: {it.reason}.",
         Type.SELFPLAY_COMPLETE: lambda it: f"{it.config_key}: {it.games_completed:,} new games.",
         Type.TRAINING_THRESHOLD_REACHED: lambda it: f"{it.config_key} has enough games for the next training run.",

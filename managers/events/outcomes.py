@@ -11,11 +11,10 @@ from managers.state.cluster_state import ClusterState, Result, StateTransition, 
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner
 from managers.state.line import Line
-from managers.state.reason_text import reason_text
 from managers.state.record import StateRecord, Time
 from managers.state.settings import ChangeSource, Revision
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
-from ringrift_core.nn.net_size import size_of_net
+from managers.state.wording import job_reason
 
 DIGEST_CHARS = 10  # of a net's digest, in texts for people
 
@@ -92,13 +91,13 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
-        return "trouble", f"{job.id} {what.removeprefix('job_')}{where}: {reason_text(job.reason)}{again}"
+        return "trouble", f"{job.id} {what.removeprefix('job_')}{where}: {job_reason(job)}{again}"
     match job.task, job.outcome:
         case _, GauntletOutcome() as outcome:
             assert isinstance(job.task, GauntletTask)
             return "outcome", f"gauntlet of {name(job.task.candidate)}: {verdict_text(outcome)}"
         case TrainingTask(size=str(smaller), rival_size=str(larger)), TrainingOutcome() as outcome:
-            return "outcome", _contest_text(smaller, larger, size_of_net(job.game, outcome.size_bytes))
+            return "outcome", _contest_text(smaller, larger, outcome.arch)
         case _, TrainingOutcome() as outcome:
             losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
             return "step", f"trained {short(outcome.candidate)}: {outcome.steps} steps, {losses or 'no validation'}"
@@ -111,7 +110,7 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
             contest = f"; a {task.rival_size} net competes, so this takes longer" if task.rival_size else ""
             return "outcome", f"training started: {task.steps:,} steps from {parent}{contest}"
         case _:
-            reason = f": {reason_text(job.reason)}" if job.reason else ""
+            reason = f": {job_reason(job)}" if job_reason(job) else ""
             return "step", f"{job.id} {what.removeprefix('job_')}{reason}"
 
 
@@ -122,8 +121,10 @@ def _contest_text(smaller: str, larger: str, winner: str) -> str:
 
 
 def verdict_text(outcome: GauntletOutcome) -> str:
-    """The verdict of a gauntlet with its reason, which may already begin with it."""
-    return outcome.reason if outcome.reason.startswith(outcome.verdict) else f"{outcome.verdict}: {outcome.reason}"
+    """The verdict of a gauntlet with its reason."""
+    if outcome.verdict == "passed":
+        return f"passed against {', '.join(matchup.opponent for matchup in outcome.rows)}"
+    return f"{outcome.verdict}: {outcome.reason}"
 
 
 def _may_have_run(state: ClusterState, job: Job) -> bool:

@@ -34,7 +34,7 @@ from managers.runtime.hindrance import Hindrance, hindrance_of
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Complete, Enqueue, Fail, Qualify, Release, Start
-from managers.state.jobs import Job, JobStatus
+from managers.state.jobs import Job, JobCause, JobStatus, ReportedCause
 from managers.state.line import one_line
 from managers.state.ports import (
     NO_INPUTS,
@@ -44,6 +44,7 @@ from managers.state.ports import (
     JobInputs,
     Launcher,
     LaunchError,
+    LaunchMemoryError,
     Order,
     Report,
     Usage,
@@ -331,7 +332,8 @@ class JobManager:
                     return
                 running.child = child = await self._start(running)
             except (LaunchError, StorageError) as error:
-                await self._handle_machine_failure(proposer, job, str(error))
+                cause: ReportedCause | None = JobCause.OUT_OF_MEMORY if isinstance(error, LaunchMemoryError) else None
+                await self._handle_machine_failure(proposer, job, str(error), cause)
                 return
             except (RingriftError, ValidationError) as error:  # the job itself is invalid
                 await self._propose_failure(proposer, job, str(error), retry=False)
@@ -454,26 +456,31 @@ class JobManager:
             return
         reason = ending.error or f"the job ended ({ending.cause.value}) without a result"
         hindered = ending.cause is EndCause.KILLED or running.progress.get("event") == "device_failed"
-        await (self._handle_machine_failure if hindered else self._propose_failure)(proposer, job, reason)
+        cause: ReportedCause | None = JobCause.OUT_OF_MEMORY if ending.out_of_memory else None
+        await (self._handle_machine_failure if hindered else self._propose_failure)(proposer, job, reason, cause)
 
-    async def _handle_machine_failure(self, proposer: Proposer, job: Job, reason: str) -> None:
+    async def _handle_machine_failure(
+        self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None
+    ) -> None:
         """Handle a failure that the machine caused, not the job.
 
         A canary is given back after a pause, because a failure would count against the champion. Other jobs fail.
         """
         if not isinstance(job.task, CanaryTask):
-            await self._propose_failure(proposer, job, reason)
+            await self._propose_failure(proposer, job, reason, cause)
             return
         logger.warning("job %s could not run here and was returned to the queue: %s", job.id, reason)
         await asyncio.sleep(max(PAUSE_LEAST_S, self._settings.jobs.backoff_seconds))
-        await proposer.propose(Release(job=job.id, fence=job.fence, reason=reason))
+        await proposer.propose(Release(job=job.id, fence=job.fence, reason=reason, cause=cause))
 
-    async def _propose_failure(self, proposer: Proposer, job: Job, reason: str, *, retry: bool = True) -> None:
+    async def _propose_failure(
+        self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None = None, *, retry: bool = True
+    ) -> None:
         logger.warning("job %s failed: %s", job.id, reason)
         doubled_s = self._settings.jobs.backoff_seconds * 2 ** min(job.attempts, BACKOFF_DOUBLINGS_MAX)
         wait_s = min(doubled_s, BACKOFF_MAX_S)
         await proposer.propose(
-            Fail(job=job.id, fence=job.fence, reason=reason, retry_after_s=wait_s if retry else None)
+            Fail(job=job.id, fence=job.fence, reason=reason, cause=cause, retry_after_s=wait_s if retry else None)
         )
 
     async def _give_back(self, running: ActiveJob, proposer: Proposer) -> None:

@@ -41,7 +41,7 @@ def _outcome(job: Job, done: dict[str, object]) -> JobOutcome:
         case SelfplayTask():
             return SelfplayOutcome.model_validate({"games": done["written_games"], "rows": done["written_samples"]})
         case TrainingTask():
-            names = ("size_bytes", "version", "samples_total", "rows", "evaluations", "steps")
+            names = ("size_bytes", "arch", "version", "samples_total", "rows", "evaluations", "steps")
             form = {name: done[name] for name in names}
             return TrainingOutcome.model_validate({**form, "candidate": done["sha256"], "losses": done["validation"]})
         case GauntletTask():

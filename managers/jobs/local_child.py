@@ -12,6 +12,7 @@ from managers.jobs.process_ending import ErrorTail, ending_of
 from managers.jobs.process_group import Exit, Load, ProcessGroup
 from managers.jobs.reports import REPORT_BYTES_MAX, ActivityTracker, LineCutter, ReportLines, ReportQueue, report_of
 from managers.state.ports import EndCause, Ending, Order, Report, Usage
+from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 
 CHUNK_BYTES = 64 << 10  # read from a pipe at once
 PACE_S = 0.01  # pause after a full chunk: limits a job to 6 MB/s, so that it cannot keep the event loop busy
@@ -45,6 +46,7 @@ class LocalChild:
         self._activity = ActivityTracker(monotonic())
         self._end_cause: tuple[EndCause, str] | None = None  # why the node ended it, if it did
         self._load = Load(0, 0.0)
+        self._reported_out_of_memory = False
 
     @property
     def name(self) -> str:
@@ -108,7 +110,8 @@ class LocalChild:
             await asyncio.gather(*pumps, return_exceptions=True)
         await clear()
         cpu_s = max(done.cpu_s, self._load.cpu_s)
-        self._finish(ending_of(done.status, cpu_s, self._end_cause, self._tail, starved=done.starved))
+        starved = done.starved or self._reported_out_of_memory
+        self._finish(ending_of(done.status, cpu_s, self._end_cause, self._tail, starved=starved))
 
     def abandon(self) -> None:
         """Publish an Ending when `attend` was cancelled or never ran, so that `wait` returns."""
@@ -140,6 +143,7 @@ class LocalChild:
 
     async def _deliver(self, report: Report) -> None:
         self._activity.record(report, self._monotonic())
+        self._reported_out_of_memory |= report["event"] == OUT_OF_MEMORY_EVENT
         if self._queue.full:
             self._activity.set_waiting(waiting=True, now=self._monotonic())
             await self._queue.put(report)

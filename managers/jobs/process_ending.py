@@ -5,7 +5,6 @@ from collections import deque
 
 from managers.jobs.reports import LineCutter
 from managers.state.ports import EndCause, Ending
-from ringrift_core.jobs.out_of_memory import out_of_memory
 
 ERROR = b"error: "  # prefix of the line with which a job says why it could not continue
 LINE_BYTES_MAX = 2000
@@ -43,7 +42,7 @@ def ending_of(
     """The ending of a process; `status` is its exit code, or minus the signal that ended it.
 
     `end_cause` is why the node stopped the process, with a message, if it did. A job that was asked to stop
-    but exits with an error still counts as failed. `starved`: the kernel killed the process for lack of memory.
+    but exits with an error still counts as failed. `starved`: the kernel or the job reported a lack of memory.
     """
     code, number = (status, None) if status >= 0 else (None, -status)
     if end_cause is not None and end_cause[0] is not EndCause.STOPPED:
@@ -54,7 +53,8 @@ def ending_of(
         cause, error = EndCause.DONE, ""
     else:
         cause, error = _cause_of_exit(code, number, tail.text(), starved=starved)
-    return Ending(cause, code, number, error, cpu_s)
+    out_of_memory = cause is EndCause.MEMORY or (starved and cause in {EndCause.KILLED, EndCause.FAILED})
+    return Ending(cause, code, number, error, cpu_s, out_of_memory)
 
 
 def _cause_of_exit(code: int | None, number: int | None, error: str, *, starved: bool) -> tuple[EndCause, str]:
@@ -64,7 +64,7 @@ def _cause_of_exit(code: int | None, number: int | None, error: str, *, starved:
     if name in CRASHES:
         return EndCause.FAILED, f"the process crashed ({name}){f': {error}' if error else ''}"
     if starved:
-        return EndCause.KILLED, out_of_memory("the system killed the process; run fewer jobs here or free some memory")
+        return EndCause.KILLED, "out of memory: the system killed the process; run fewer jobs here or free some memory"
     return EndCause.KILLED, f"the process was killed with {name}"
 
 
@@ -78,9 +78,9 @@ def signal_name(number: int) -> str:
 
 def too_large(kind: str, used_bytes: int, max_bytes: int) -> str:
     """The reason given for a job that was ended because it used too much memory."""
-    return out_of_memory(
-        f"the job used {used_bytes / GIB:.2f} GB of memory, more than the {max_bytes / GIB:.2f} GB that "
-        f"jobs.memory_gb_max.{kind} allows: raise it, or choose fewer slots or a smaller batch"
+    return (
+        f"out of memory: the job used {used_bytes / GIB:.2f} GB of memory, more than the {max_bytes / GIB:.2f} GB "
+        f"that jobs.memory_gb_max.{kind} allows: raise it, or choose fewer slots or a smaller batch"
     )
 
 

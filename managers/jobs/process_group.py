@@ -17,8 +17,7 @@ from pathlib import Path
 
 import psutil
 
-from managers.state.ports import LaunchError
-from ringrift_core.jobs.out_of_memory import out_of_memory
+from managers.state.ports import LaunchError, LaunchMemoryError
 
 MARK = "RINGRIFT_JOB_MARK"  # environment variable of a job's processes
 PIPE_BUFFER_BYTES = 0  # the pipes are read by the event loop
@@ -69,7 +68,9 @@ class ProcessGroup:
             )
         except OSError as error:
             why = f"{arguments[0]}: cannot be started ({error.strerror}); run fewer jobs here"
-            raise LaunchError(out_of_memory(why) if error.errno == errno.ENOMEM else why) from error
+            if error.errno == errno.ENOMEM:
+                raise LaunchMemoryError(f"out of memory: {why}") from error
+            raise LaunchError(why) from error
         assert self._popen.stdout is not None and self._popen.stderr is not None  # noqa: PT018
         self.pid = self._popen.pid
         self.stdout, self.stderr = self._popen.stdout, self._popen.stderr

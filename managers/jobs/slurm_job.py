@@ -21,7 +21,7 @@ from time import monotonic, sleep
 from config.environment import process_environment
 from managers.jobs.slurm_files import SlurmFiles
 from ringrift_core.errors import RingriftError
-from ringrift_core.jobs.out_of_memory import out_of_memory
+from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 from ringrift_core.jobs.parent import end_with_parent
 
 NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); install it, or set execution_backend=local"
@@ -157,9 +157,9 @@ def follow(job: SlurmJob, stops: list[int]) -> int:
             if now - ended_at > (END_ASK_S if is_cancelled else LAG_S if state in RAN_TO_END else KILL_LAG_S):
                 with suppress(SlurmError):
                     job.cancel()  # one that Slurm has requeued and holds
-                return 0 if is_cancelled else failed(why_ended(state))
+                return 0 if is_cancelled else report_end(state)
     if code == KILLED and not is_cancelled and end_of(job) == OUT_OF_MEMORY:
-        return failed(why_ended(OUT_OF_MEMORY))
+        return report_end(OUT_OF_MEMORY)
     return code
 
 
@@ -174,10 +174,17 @@ def end_of(job: SlurmJob) -> str:
     return ""
 
 
+def report_end(state: str) -> int:
+    """Report that Slurm ended the job in this state without a result; returns the exit code."""
+    if state == OUT_OF_MEMORY:  # on a new line, because the job may have been killed in the middle of one
+        print(f"\n{json.dumps({'event': OUT_OF_MEMORY_EVENT})}", flush=True)  # noqa: T201
+    return failed(why_ended(state))
+
+
 def why_ended(state: str) -> str:
     """The reason for a job that has ended without a result."""
     if state == OUT_OF_MEMORY:
-        return out_of_memory("Slurm stopped the job; request more memory in slurm.options (--mem)")
+        return "out of memory: Slurm stopped the job; request more memory in slurm.options (--mem)"
     if state in RAN_TO_END:
         return (
             f"Slurm ended the job ({state or 'it no longer knows the job'}), but no result was found; check that "

@@ -168,7 +168,7 @@ class ManualPromotion:
             return here
         learner, net = found
         ticket = ticket_of(state, learner, net)
-        if net.status is NetStatus.UNJUDGED and not net.reason:
+        if net.status is NetStatus.UNJUDGED and net.aborted is None:
             return None  # the leader before this one was lost when it had only added the net
         if ticket.result is not None:
             return self._once_installed(ticket, ticket.result, learner)

@@ -14,6 +14,7 @@ from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.ratings import rating_of
 from managers.state.record import Digest, Elo, Game, StateRecord, Stem, Text
 from managers.state.tasks import GateForm, GauntletOutcome, GauntletRow, GauntletTask, OpponentResult, Share
+from managers.state.wording import net_reason
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
 DIGEST_CHARS = 10  # that tell one anchor from another
@@ -74,7 +75,9 @@ def result_of(state: ClusterState, learner: Learner, net: NetRecord) -> Promotio
     reign = next((it for it in reversed(learner.reigns) if it.sha256 == net.sha256), None)
     if net.status is not NetStatus.PROMOTED or reign is None:
         has_changed = net.status is NetStatus.PASSED and net.against != learner.champion
-        why = "the champion changed during the gauntlet; request the promotion again" if has_changed else net.reason
+        why = (
+            "the champion changed during the gauntlet; request the promotion again" if has_changed else net_reason(net)
+        )
         changes: dict[str, object] = {"promoted": False, "replaces": net.against, "failure_reason": why}
     else:
         how = "manual" if reign.kind == "manual" else "gate"

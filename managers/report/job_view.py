@@ -17,7 +17,6 @@ from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.line import Line
-from managers.state.reason_text import reason_text
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
     GauntletOutcome,
@@ -26,6 +25,7 @@ from managers.state.tasks import (
     SelfplayTask,
     TrainingTask,
 )
+from managers.state.wording import job_reason
 
 HISTORY_MAX = 100  # events of a job, the latest
 NAMES_MAX = 5  # nodes that a reason names
@@ -44,6 +44,7 @@ class JobDetail(JobStatusRow):
     outcome: dict[str, object] | None
     history: tuple[EventRow, ...]  # events of it that are still kept, the oldest first
     why: Line
+    cause: str | None = None  # `reason` for programs: out_of_memory, lease_expired, node_restarted or node_left
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +96,7 @@ def job_detail(job: Job, work: JobActivity | None, around: Surroundings, entries
         outcome=None if job.outcome is None else job.outcome.model_dump(mode="json"),
         history=tuple(of_it[-HISTORY_MAX:]),
         why=why_of(job, around),
+        cause=job.cause,
     )
 
 
@@ -113,7 +115,7 @@ def why_of(job: Job, around: Surroundings) -> str:
                 return f"{verdict_text(found)}{_helped(job, around.state)}"
             return "finished successfully"
         case _:
-            return f"{job.status}: {reason_text(job.reason) or 'no reason given'}"
+            return f"{job.status}: {job_reason(job) or 'no reason given'}"
 
 
 def place_of(job: Job, entries: Iterable[Entry]) -> str | None:
@@ -147,7 +149,7 @@ def _why_queued(job: Job, around: Surroundings) -> str:
     if later := retry_text(job, now):
         return later
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: around.doubted)
-    back = f"; returned to the queue: {reason_text(job.reason)}" if job.reason else ""
+    back = f"; returned to the queue: {job_reason(job)}" if job_reason(job) else ""
     return f"{waits_for_node(dispatcher.obstacles(job, state, now, around.unfit, around.machines))}{back}"
 
 

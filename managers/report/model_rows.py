@@ -12,6 +12,7 @@ from managers.state.learners import Learner
 from managers.state.ratings import promotion_elo
 from managers.state.record import StateRecord
 from managers.state.tasks import CanaryOutcome, GauntletOutcome
+from managers.state.wording import net_reason
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 
@@ -123,7 +124,7 @@ def _row(learner: Learner, sha256: str, numbers: VersionNumbers) -> ModelRow:
         arch=None if known is None else known.arch,
         parent=net.parent if net is not None else known.parent if known is not None else None,
         path=None if known is None else f"versions/{sha256}.pth",
-        reason=learner.blocked.get(sha256, "" if net is None else net.reason),
+        reason=learner.blocked.get(sha256, "" if net is None else net_reason(net)),
         reigns=reigns_of(learner, sha256),
     )
 

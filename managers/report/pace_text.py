@@ -5,7 +5,6 @@ from managers.deciders.learning_pace import SIMS_LEAST, LearningPace
 from managers.deciders.net_growth import rival_beside
 from managers.deciders.training_machines import machines_max
 from managers.state.cluster_state import ClusterState
-from ringrift_core.nn.net_size import size_of_net
 
 
 def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
@@ -14,7 +13,7 @@ def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
     net = learner.nets.get(learner.player or "")
     if net is None:
         return ""
-    settings, size = pace.settings, size_of_net(game, net.size_bytes)
+    settings, size = pace.settings, net.arch
     sims, run = pace.sims(state, game), pace.run_size(state, game)
     searches = f"A {size} net is playing with {sims} simulations per decision"
     if settings.selfplay.sims == "auto" and sims > SIMS_LEAST:

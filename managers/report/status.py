@@ -64,7 +64,6 @@ from managers.state.learners import Learner, Reign
 from managers.state.members import LEADER, RoleLease
 from managers.state.ports import Report, Usage
 from managers.state.ratings import promotion_elo
-from managers.state.reason_text import reason_text
 from managers.state.tally import promotions_of
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
@@ -76,6 +75,7 @@ from managers.state.tasks import (
     SelfplayTask,
     TrainingOutcome,
 )
+from managers.state.wording import job_reason, net_reason
 
 WELL = Health(status="ok")
 LOOPS = {  # documented loop: the service that does its work; EloSyncLoop needs none
@@ -352,7 +352,7 @@ def _candidates(learner: Learner) -> tuple[CandidateStatus, ...]:
             status=net.status.value,
             at=net.at,
             elo=None if (rating := ratings[net.sha256]) is None else rating.elo,
-            reason=net.reason,
+            reason=net_reason(net),
         )
         for net in latest
     )
@@ -379,7 +379,7 @@ def job_row(job: Job, work: JobActivity | None, outlook: Outlook) -> JobStatusRo
         started_at=job.started_at,
         attempts=job.attempts,
         progress="" if work is None else work.job_progress.progress,
-        reason=reason_text(job.reason),
+        reason=job_reason(job),
         cpu_s=None if usage is None else usage.cpu_s,
         rss_bytes=None if usage is None else usage.rss_bytes,
         silent_s=None if work is None else work.job_progress.silent_s,

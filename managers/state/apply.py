@@ -23,7 +23,7 @@ from managers.state.cluster_state import (
     TransitionKind,
     state_format,
 )
-from managers.state.jobs import Job, JobStatus
+from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.learners import Learner
 from managers.state.record import with_newest
 from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
@@ -172,8 +172,8 @@ def _complete(change: WorkingState, body: asked.Complete) -> None:
         case GauntletTask() as task, GauntletOutcome() as outcome:
             change.learner(learn.record_verdict(learner, task, outcome, change.now))
         case CanaryTask() as task, CanaryOutcome() as outcome:
-            learner = learn.add_canary_blocks(learner, task.model, outcome, change.now)
-            change.learner(learn.add_canary_games(learner, task, failed=False, at=change.now))
+            learner = learn.add_canary_blocks(learner, task.model, outcome, job.node, change.now)
+            change.learner(learn.add_canary_games(learner, task, job.node, failed=False, at=change.now))
         case _:
             pass  # selfplay: its games are counted by `count_data`; a part: they count in its gauntlet
 
@@ -204,35 +204,39 @@ def _fail(change: WorkingState, body: asked.Fail) -> None:
     retry_at = None if body.retry_after_s is None else change.now + body.retry_after_s
     job = queue.assigned_job(change.state.jobs, body.job, body.fence)
     if isinstance(job.task, CanaryTask):
-        change.learner(learn.add_canary_games(change.state.learner(job.game), job.task, failed=True, at=change.now))
-    change.update(jobs=queue.fail(change.state.jobs, body.job, body.fence, body.reason, change.now, retry_at=retry_at))
-    _ended(change, body.job, TransitionKind.JOB_RETRIED, body.reason, job.node)
+        learner = change.state.learner(job.game)
+        change.learner(learn.add_canary_games(learner, job.task, job.node, failed=True, at=change.now))
+    jobs = queue.fail(
+        change.state.jobs, body.job, body.fence, body.reason, change.now, cause=body.cause, retry_at=retry_at
+    )
+    change.update(jobs=jobs)
+    _ended(change, body.job, TransitionKind.JOB_RETRIED, job.node)
 
 
 def _release(change: WorkingState, body: asked.Release) -> None:
     node = queue.assigned_job(change.state.jobs, body.job, body.fence).node
-    change.update(jobs=queue.release(change.state.jobs, body.job, body.fence, body.reason))
+    change.update(jobs=queue.release(change.state.jobs, body.job, body.fence, body.reason, body.cause))
     _note_job(change, TransitionKind.JOB_RELEASED, body.job, node)
 
 
 def _cancel(change: WorkingState, body: asked.Cancel) -> None:
     change.update(jobs=queue.cancel(change.state.jobs, body.job, body.reason, change.now))
-    _ended(change, body.job, TransitionKind.JOB_CANCELLED, body.reason)
+    _ended(change, body.job, TransitionKind.JOB_CANCELLED)
 
 
 def _expire(change: WorkingState, body: asked.Expire) -> None:
     people.known_member(change.state.members, body.node, body.session)
-    _lose(change, body.node, body.session + 1, "the node did not renew its lease")
+    _lose(change, body.node, body.session + 1, JobCause.LEASE_EXPIRED)
 
 
-def _lose(change: WorkingState, node: str, session: int, reason: str) -> None:
-    jobs, gone = queue.end_leases(change.state.jobs, node, session, reason, change.now)
+def _lose(change: WorkingState, node: str, session: int, cause: JobCause) -> None:
+    jobs, gone = queue.end_leases(change.state.jobs, node, session, cause, change.now)
     change.update(jobs=jobs)
     for job in gone:
-        _ended(change, job, TransitionKind.JOB_LOST, reason, node)
+        _ended(change, job, TransitionKind.JOB_LOST, node)
 
 
-def _ended(change: WorkingState, name: str, what: TransitionKind, reason: str, node: str | None = None) -> None:
+def _ended(change: WorkingState, name: str, what: TransitionKind, node: str | None = None) -> None:
     """Note that a job, taken from `node`, went back to the queue (`what`) or ended without success.
 
     When a gauntlet ends like this, its candidate stays without a verdict.
@@ -242,7 +246,7 @@ def _ended(change: WorkingState, name: str, what: TransitionKind, reason: str, n
     _note_job(change, TransitionKind.JOB_FAILED if job.status is JobStatus.FAILED else what, name, node)
     if job.status is not JobStatus.QUEUED and isinstance(job.task, GauntletTask):
         learner = change.state.learner(job.game)
-        change.learner(learn.give_up(learner, job.task.candidate, f"{job.id} {job.status}: {reason}"))
+        change.learner(learn.give_up(learner, job.task.candidate, job))
 
 
 def _note_job(change: WorkingState, what: TransitionKind, name: str, node: str | None = None) -> None:
@@ -362,7 +366,7 @@ def _join(change: WorkingState, body: asked.Join) -> None:
     member = people.Member(**body.model_dump(exclude={"kind"}), joined_at=change.now)
     change.update(members=people.join(change.state.members, member))
     change.note(TransitionKind.MEMBER_JOINED, node=body.node)
-    _lose(change, body.node, body.session, "the node began anew")
+    _lose(change, body.node, body.session, JobCause.NODE_RESTARTED)
 
 
 def _drain(change: WorkingState, body: asked.Drain) -> None:
@@ -376,7 +380,7 @@ def _leave(change: WorkingState, body: asked.Leave) -> None:
         raise CommandRefused(RefusalCode.VOTER_CANNOT_LEAVE, node=body.node)
     change.update(members=people.leave(change.state.members, body.node))
     change.note(TransitionKind.MEMBER_LEFT, node=body.node)
-    _lose(change, body.node, session + 1, "the node has left")
+    _lose(change, body.node, session + 1, JobCause.NODE_LEFT)
 
 
 def _take_role(change: WorkingState, body: asked.TakeRole) -> None:

@@ -8,6 +8,8 @@ from typing import Annotated, Literal
 
 from pydantic import Field, TypeAdapter
 
+from config.sections import NetSize
+from managers.state.jobs import ReportedCause
 from managers.state.learners import DataCount
 from managers.state.record import (
     Address,
@@ -22,7 +24,7 @@ from managers.state.record import (
     Text,
     Time,
 )
-from managers.state.schema import SCHEMA_NEWEST
+from managers.state.schema import SCHEMA_NEWEST, since
 from managers.state.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
 from managers.state.tasks import GateForm, JobOutcome, Task
 
@@ -74,6 +76,7 @@ class Fail(StateRecord):
     fence: Count
     reason: Text
     retry_after_s: Annotated[float, Field(ge=0, le=1e6)] | None = 5.0
+    cause: ReportedCause | None = since(2, None)
 
 
 class Release(StateRecord):
@@ -83,6 +86,7 @@ class Release(StateRecord):
     job: Name
     fence: Count
     reason: Text
+    cause: ReportedCause | None = since(2, None)
 
 
 class Cancel(StateRecord):
@@ -216,6 +220,7 @@ class AddNet(StateRecord):
     parent: Digest | None
     evaluations: Count = 0
     samples_total: Count = 0
+    arch: NetSize = since(2, "nano")  # as its checkpoint names it
 
 
 class Promote(StateRecord):

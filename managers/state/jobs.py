@@ -6,16 +6,19 @@ loss of its node is counted as a loss, a release costs nothing.
 """
 
 from enum import StrEnum
+from typing import Literal
 
 from pydantic import Field
 
 from managers.state.record import Count, Name, StateRecord, Text, Time, with_newest
 from managers.state.refusal import CommandRefused, RefusalCode
+from managers.state.schema import since
 from managers.state.tasks import GauntletOutcome, GauntletTask, JobOutcome, PartTask, SelfplayTask, Task
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
 QUEUED_MAX = 10_000  # jobs that have not ended
 LOSSES_MAX = 20  # a job that has lost more nodes than this is given up, because it may be what kills them
+NO_REASON = {"reason": "", "cause": None, "exhausted_node": None}
 
 
 class JobStatus(StrEnum):
@@ -30,6 +33,16 @@ class JobStatus(StrEnum):
     LOST = "lost"  # given up because too many nodes were lost while they had it; a part at the first
 
 
+class JobCause(StrEnum):
+    """The causes of an attempt's end that the state or a decider knows; wording.py has the text for people."""
+
+    OUT_OF_MEMORY = "out_of_memory"
+    LEASE_EXPIRED = "lease_expired"
+    NODE_RESTARTED = "node_restarted"
+    NODE_LEFT = "node_left"
+
+
+ReportedCause = Literal[JobCause.OUT_OF_MEMORY]  # a node may report these; only the state finds that a node is lost
 ASSIGNED = frozenset({JobStatus.LEASED, JobStatus.RUNNING})
 
 
@@ -52,7 +65,9 @@ class Job(StateRecord):
     started_at: Time | None = None
     ended_at: Time | None = None
     outcome: JobOutcome | None = None
-    reason: Text = ""  # why it went back to the queue or ended
+    reason: Text = ""  # the message of the command that requeued or ended it; show it with `wording.job_reason`
+    cause: JobCause | None = since(2, None)
+    exhausted_node: Name | None = since(2, None)  # while it is queued: where its latest attempt ran out of memory
 
     @property
     def kind(self) -> str:
@@ -139,7 +154,7 @@ def assign(jobs: Jobs, job: str, *, node: str, session: int, fence: int, now: fl
         raise CommandRefused(RefusalCode.JOB_NOT_QUEUED, job=job, status=known.status)
     if known.not_before > now:
         raise CommandRefused(RefusalCode.JOB_IN_BACKOFF, job=job, seconds=round(known.not_before - now))
-    return _with(jobs, known, status=JobStatus.LEASED, node=node, session=session, fence=fence, reason="")
+    return _with(jobs, known, status=JobStatus.LEASED, node=node, session=session, fence=fence, **NO_REASON)
 
 
 def start(jobs: Jobs, job: str, fence: int, now: float) -> Jobs:
@@ -155,21 +170,23 @@ def complete(jobs: Jobs, job: str, fence: int, outcome: JobOutcome, now: float) 
     known = assigned_job(jobs, job, fence)
     if outcome.kind != known.kind:
         raise CommandRefused(RefusalCode.WRONG_OUTCOME_KIND, job=job, kind=known.kind, given=outcome.kind)
-    return _end(jobs, known, JobStatus.SUCCEEDED, now, outcome=outcome, reason="")
+    return _end(jobs, known, JobStatus.SUCCEEDED, now, outcome=outcome)
 
 
-def fail(jobs: Jobs, job: str, fence: int, reason: str, now: float, *, retry_at: float | None) -> Jobs:
+def fail(
+    jobs: Jobs, job: str, fence: int, reason: str, now: float, *, cause: JobCause | None, retry_at: float | None
+) -> Jobs:
     """Count a failed attempt; the job is retried from `retry_at` on, or ends if that is None or no attempt is left."""
     known = assigned_job(jobs, job, fence)
     attempts = known.attempts + 1
     if retry_at is None or attempts >= known.attempts_max:
-        return _end(jobs, known, JobStatus.FAILED, now, attempts=attempts, reason=reason)
-    return _requeue(jobs, known, attempts=attempts, not_before=retry_at, reason=reason)
+        return _end(jobs, known, JobStatus.FAILED, now, attempts=attempts, reason=reason, cause=cause)
+    return _requeue(jobs, known, cause, attempts=attempts, not_before=retry_at, reason=reason)
 
 
-def release(jobs: Jobs, job: str, fence: int, reason: str) -> Jobs:
+def release(jobs: Jobs, job: str, fence: int, reason: str, cause: JobCause | None) -> Jobs:
     """Return a job to the queue without counting a failed attempt."""
-    return _requeue(jobs, assigned_job(jobs, job, fence), reason=reason)
+    return _requeue(jobs, assigned_job(jobs, job, fence), cause, reason=reason)
 
 
 def cancel(jobs: Jobs, job: str, reason: str, now: float) -> Jobs:
@@ -177,15 +194,15 @@ def cancel(jobs: Jobs, job: str, reason: str, now: float) -> Jobs:
     return _end(jobs, _active(jobs, job), JobStatus.CANCELLED, now, reason=reason)
 
 
-def end_leases(jobs: Jobs, node: str, session: int, reason: str, now: float) -> tuple[Jobs, tuple[str, ...]]:
+def end_leases(jobs: Jobs, node: str, session: int, cause: JobCause, now: float) -> tuple[Jobs, tuple[str, ...]]:
     """Take from a node all jobs leased to its sessions before `session`; also return their names."""
     gone = [job for job in jobs.on(node) if job.session < session]
     for job in gone:
         losses = job.losses + 1
         if losses > LOSSES_MAX or isinstance(job.task, PartTask):  # the gauntlet's own node plays a missing part
-            jobs = _end(jobs, job, JobStatus.LOST, now, losses=losses, reason=reason)
+            jobs = _end(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
         else:
-            jobs = _requeue(jobs, job, losses=losses, reason=reason)
+            jobs = _requeue(jobs, job, cause, losses=losses)
     return jobs, tuple(job.id for job in gone)
 
 
@@ -208,7 +225,8 @@ def _active(jobs: Jobs, job: str) -> Job:
     return known
 
 
-def _requeue(jobs: Jobs, job: Job, **changes: object) -> Jobs:
+def _requeue(jobs: Jobs, job: Job, cause: JobCause | None, **changes: object) -> Jobs:
+    changes |= {"cause": cause, "exhausted_node": job.node if cause is JobCause.OUT_OF_MEMORY else None}
     return _with(jobs, job, status=JobStatus.QUEUED, node=None, session=0, started_at=None, **changes)
 
 
@@ -218,7 +236,7 @@ def _with(jobs: Jobs, job: Job, **changes: object) -> Jobs:
 
 
 def _end(jobs: Jobs, job: Job, status: JobStatus, now: float, **changes: object) -> Jobs:
-    ended = job.model_copy(update={"status": status, "ended_at": now, **changes})
+    ended = job.model_copy(update={"status": status, "ended_at": now, **NO_REASON, **changes})
     active = jobs.active.copy()
     del active[job.id]
     finished = with_newest(jobs.finished, job.id, ended, FINISHED_MAX)

@@ -11,7 +11,9 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from config.sections import NetSize
 from managers.state.bounds import total_of
+from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.record import (
     Count,
     Digest,
@@ -22,9 +24,9 @@ from managers.state.record import (
     Stem,
     Text,
     Time,
-    shortened,
 )
 from managers.state.refusal import CommandRefused, RefusalCode
+from managers.state.schema import since
 from managers.state.tasks import (
     AgentRating,
     CanaryBlocks,
@@ -58,6 +60,16 @@ class NetStatus(StrEnum):
     ROLLED_BACK = "rolled back"
 
 
+class AbortedGauntlet(StateRecord):
+    """A gauntlet job that ended without a verdict."""
+
+    SINCE = 2
+
+    job: Name
+    status: JobStatus
+    cause: JobCause | None
+
+
 class NetRecord(StateRecord):
     """A net that the cluster trained or that a person supplied."""
 
@@ -72,7 +84,9 @@ class NetRecord(StateRecord):
     status: NetStatus = NetStatus.CANDIDATE
     gauntlet: Stem | None = None  # the stored result
     against: Digest | None = None  # the champion it met there
-    reason: Text = ""
+    reason: Text = ""  # the message of its gauntlet or rollback; show it with `wording.net_reason`
+    aborted: AbortedGauntlet | None = since(2, None)  # its latest gauntlet, until the next one or a rollback
+    arch: NetSize = since(2, "nano")  # as its checkpoint names it
 
 
 class Reign(StateRecord):
@@ -104,6 +118,7 @@ class SeenBlocks(CanaryBlocks):
     """Canary blocks and when they were reported."""
 
     at: Time
+    node: Name | None = since(2, None)  # that played them; None: schema 1 did not keep it
 
 
 class JobGames(StateRecord):
@@ -112,6 +127,7 @@ class JobGames(StateRecord):
     at: Time
     games: Annotated[int, Field(ge=1)]
     failed: Count
+    node: Name | None = since(2, None)  # that played them; None: schema 1 did not keep it
 
 
 class Baseline(StateRecord):
@@ -243,6 +259,7 @@ def add_candidate(learner: Learner, made: TrainingOutcome, *, parent: str | None
     net = NetRecord(
         sha256=made.candidate,
         size_bytes=made.size_bytes,
+        arch=made.arch,
         version=made.version,
         parent=parent,
         at=at,
@@ -269,7 +286,7 @@ def gauntlet_of(learner: Learner, candidate: str, form: GateForm, seed: int) -> 
         seed=seed,
         form=form,
     )
-    waiting = net.model_copy(update={"status": NetStatus.CANDIDATE, "reason": ""})
+    waiting = net.model_copy(update={"status": NetStatus.CANDIDATE, "reason": "", "aborted": None})
     return with_net(learner, waiting).model_copy(update={"judged": learner.judged + 1}), task
 
 
@@ -304,17 +321,25 @@ def record_verdict(learner: Learner, task: GauntletTask, outcome: GauntletOutcom
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
         status = net.status
     judged = net.model_copy(
-        update={"status": status, "gauntlet": outcome.result, "against": task.champion, "reason": outcome.reason}
+        update={
+            "status": status,
+            "gauntlet": outcome.result,
+            "against": task.champion,
+            "reason": outcome.reason,
+            "aborted": None,
+        }
     )
     return replace_ratings(with_net(learner, judged), outcome.ratings, at)
 
 
-def give_up(learner: Learner, candidate: str, reason: str) -> Learner:
+def give_up(learner: Learner, candidate: str, gauntlet: Job) -> Learner:
     """Mark a candidate as unjudged because its gauntlet ended without a verdict."""
     net = learner.nets.get(candidate)
     if net is None or net.status is not NetStatus.CANDIDATE:
         return learner
-    return with_net(learner, net.model_copy(update={"status": NetStatus.UNJUDGED, "reason": shortened(reason)}))
+    aborted = AbortedGauntlet(job=gauntlet.id, status=gauntlet.status, cause=gauntlet.cause)
+    changes = {"status": NetStatus.UNJUDGED, "reason": gauntlet.reason, "aborted": aborted}
+    return with_net(learner, net.model_copy(update=changes))
 
 
 def promote(learner: Learner, reign: Reign, *, expected: str | None, baselines: tuple[Baseline, ...]) -> Learner:
@@ -349,7 +374,7 @@ def roll_back(learner: Learner, rollback: Rollback) -> Learner:
     if all(reign.sha256 != rollback.to_sha256 for reign in learner.reigns):
         raise CommandRefused(RefusalCode.NEVER_CHAMPION, net=_short(rollback.to_sha256))
     bad = known_net(learner, rollback.from_sha256).model_copy(
-        update={"status": NetStatus.ROLLED_BACK, "reason": rollback.reason}
+        update={"status": NetStatus.ROLLED_BACK, "reason": rollback.reason, "aborted": None}
     )
     good = known_net(learner, rollback.to_sha256).model_copy(update={"status": NetStatus.PROMOTED})
     learner = with_net(with_net(learner, bad), good)
@@ -370,7 +395,7 @@ def roll_back(learner: Learner, rollback: Rollback) -> Learner:
     )
 
 
-def add_canary_blocks(learner: Learner, model: str, outcome: CanaryOutcome, at: float) -> Learner:
+def add_canary_blocks(learner: Learner, model: str, outcome: CanaryOutcome, node: str | None, at: float) -> Learner:
     """Add canary games of the champion; of a former champion only the ratings are taken."""
     players = ConfigKey.parse(learner.game).players
     if any(won > players for blocks in outcome.blocks for won in blocks.wins):
@@ -378,11 +403,11 @@ def add_canary_blocks(learner: Learner, model: str, outcome: CanaryOutcome, at: 
     learner = replace_ratings(learner, outcome.ratings, at)
     if model != learner.champion:
         return learner
-    seen = tuple(SeenBlocks(at=at, **blocks.model_dump()) for blocks in outcome.blocks)
+    seen = tuple(SeenBlocks(at=at, node=node, **blocks.model_dump()) for blocks in outcome.blocks)
     return learner.model_copy(update={"seen": (*learner.seen, *seen)[-BLOCKS_MAX:]})
 
 
-def add_canary_games(learner: Learner, task: CanaryTask, *, failed: bool, at: float) -> Learner:
+def add_canary_games(learner: Learner, task: CanaryTask, node: str | None, *, failed: bool, at: float) -> Learner:
     """Count the games of a canary job, all as failed if it failed.
 
     A champion that no node can load loses no game, so only failed games reveal it.
@@ -390,7 +415,7 @@ def add_canary_games(learner: Learner, task: CanaryTask, *, failed: bool, at: fl
     if task.model != learner.champion:
         return learner
     games = task.games * len(task.opponents)
-    job = JobGames(at=at, games=games, failed=games if failed else 0)
+    job = JobGames(at=at, node=node, games=games, failed=games if failed else 0)
     return learner.model_copy(update={"job_games": (*learner.job_games, job)[-BLOCKS_MAX:]})
 
 

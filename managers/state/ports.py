@@ -79,6 +79,10 @@ class LaunchError(RingriftError):
     """The machine cannot start another process; the job itself may be sound."""
 
 
+class LaunchMemoryError(LaunchError):
+    """The machine has too little memory to start another process."""
+
+
 class JobInputs(Protocol):
     """Fetches the files that a job needs from other nodes."""
 
@@ -145,6 +149,7 @@ class Ending:
     signal: int | None
     error: str  # one or a few lines for a person; empty for DONE and STOPPED
     cpu_s: float  # of all its processes that were waited for
+    out_of_memory: bool = False  # whoever noticed it: the job, its node, the kernel or Slurm
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from typing import Annotated, Literal, TypeGuard
 from pydantic import Field
 
 from config.hyperparameters import Hyperparameters
+from config.sections import NetSize
 from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, StateRecord, Stem, Text
 from managers.state.schema import since
 
@@ -172,6 +173,7 @@ class TrainingOutcome(StateRecord):
     rows: Count  # of its window
     evaluations: Count  # positions that nets evaluated in the selfplay it was trained on
     losses: dict[Name, float] = Field(default_factory=dict)  # on validation games, which are never trained on
+    arch: NetSize = since(2, "nano")  # as its checkpoint names it
 
 
 class OpponentResult(StateRecord):

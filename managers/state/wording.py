@@ -4,6 +4,8 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from managers.state.cluster_state import Result
+from managers.state.jobs import Job, JobCause
+from managers.state.learners import NetRecord
 from managers.state.record import shortened
 from managers.state.refusal import RefusalCode
 
@@ -77,6 +79,25 @@ REFUSALS: Mapping[RefusalCode, str] = {
     RefusalCode.SETTINGS_TOO_LARGE: "the settings would exceed {keys} values or {bytes} bytes",
     RefusalCode.NOT_HALTED: "nothing is halted",
 }
+JOB_CAUSES: Mapping[JobCause | None, str] = {
+    None: "",
+    JobCause.OUT_OF_MEMORY: "out of memory",
+    JobCause.LEASE_EXPIRED: "the node did not renew its lease",
+    JobCause.NODE_RESTARTED: "the node was restarted",
+    JobCause.NODE_LEFT: "the node has left",
+}
+
+
+def job_reason(job: Job) -> str:
+    """Why a job was requeued or ended without success; may be empty."""
+    return job.reason or JOB_CAUSES[job.cause]
+
+
+def net_reason(net: NetRecord) -> str:
+    """Why a net has its status; may be empty."""
+    if net.aborted is None:
+        return net.reason
+    return shortened(f"{net.aborted.job} {net.aborted.status}: {net.reason or JOB_CAUSES[net.aborted.cause]}")
 
 
 def explain_result(result: Result) -> Result:

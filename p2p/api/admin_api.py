@@ -59,4 +59,5 @@ def admin_handlers(node: NodeFacade) -> Handlers:
 
 def answer_of(result: Result) -> web.Response:
     """The response with the result of a command."""
-    return json_answer(OrderAnswer(changed=result.accepted, seq=result.seq, reason=result.reason))
+    code = "" if result.refusal is None else result.refusal.code
+    return json_answer(OrderAnswer(changed=result.accepted, seq=result.seq, reason=result.reason, reason_code=code))

@@ -28,6 +28,7 @@ class OrderAnswer(StateRecord):
     changed: bool
     seq: int
     reason: str
+    reason_code: str = Field(default="", exclude_if=lambda code: not code)  # of a refusal, such as already_halted
 
 
 class EventsAnswer(StateRecord):

@@ -15,8 +15,7 @@ import numba
 
 from config.environment import let_waiting_threads_sleep
 from ringrift_core.errors import RingriftError
-from ringrift_core.jobs.job_control import JobControl
-from ringrift_core.jobs.out_of_memory import out_of_memory
+from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, JobControl
 from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import AnySpec, CanarySpec, EvidenceSpec, GauntletSpec, PartSpec, SelfplaySpec, read_spec
@@ -25,8 +24,9 @@ from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is
 from ringrift_core.priority import lower_priority
 
 WITHOUT_NET = frozenset({"heuristic", "random"})  # models that are not nets
-NO_MEMORY = out_of_memory("choose fewer slots or a smaller batch")
+NO_MEMORY = "out of memory: choose fewer slots or a smaller batch"
 GPU_ERRORS = ("CUDA error", "CUDA out of memory", "CUDA driver error", "cuDNN error", "CUBLAS_STATUS_", "NCCL error")
+MEMORY_ERRORS = ("out of memory", "can't allocate memory", "not enough memory", "OUT_OF_MEMORY")
 NO_TORCH = "PyTorch is not installed; install it, or play with random and heuristic, which need no net"
 
 
@@ -48,16 +48,10 @@ def main() -> int:
         run(spec, stop)
     except RingriftError as error:
         return refused(str(error))
-    except MemoryError:
-        return refused(NO_MEMORY)
-    except RuntimeError as error:
-        if is_gpu(error):  # nothing more can be computed in this process
-            stop.emit({"event": "device_failed"})
-            why = str(error).splitlines()[0]
-            return refused(out_of_memory(f"on the GPU: {why}") if is_memory(error) else f"the GPU failed: {why}")
-        if not is_memory(error):
+    except (MemoryError, RuntimeError) as error:
+        if not is_memory(error) and not is_gpu(error):
             raise
-        return refused(NO_MEMORY)
+        return refused(report_machine_failure(error, stop))
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] != "torch":
             raise
@@ -143,14 +137,25 @@ def refused(reason: str) -> int:
     return 2
 
 
-def is_gpu(error: RuntimeError) -> bool:
+def report_machine_failure(error: Exception, control: JobControl) -> str:
+    """Report a lack of memory or a GPU failure to the node; returns the message for people."""
+    if is_memory(error):
+        control.emit({"event": OUT_OF_MEMORY_EVENT})
+    if not is_gpu(error):
+        return NO_MEMORY
+    control.emit({"event": "device_failed"})  # nothing more can be computed in this process
+    detail = str(error).splitlines()[0]
+    return f"out of memory: on the GPU: {detail}" if is_memory(error) else f"the GPU failed: {detail}"
+
+
+def is_gpu(error: Exception) -> bool:
     """True when a CUDA device failed, or had too little memory for the smallest batch."""
     return any(words in str(error) for words in GPU_ERRORS)
 
 
-def is_memory(error: RuntimeError) -> bool:
-    """True when torch ran out of memory; on a CPU it then raises a plain RuntimeError."""
-    return any(words in str(error) for words in ("out of memory", "can't allocate memory"))
+def is_memory(error: Exception) -> bool:
+    """True when memory ran out; on a CPU, torch then raises a plain RuntimeError."""
+    return isinstance(error, MemoryError) or any(words in str(error) for words in MEMORY_ERRORS)
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from types import FrameType
 
 ALIVE_EVERY_S = 10.0  # time without another report after which a heartbeat is due
 READER_EVERY_S = 1.0  # between two checks that the reports still have a reader
+OUT_OF_MEMORY_EVENT = "out_of_memory"  # reported before a job exits for that cause
 
 Emit = Callable[[dict[str, object]], None]
 

@@ -137,7 +137,7 @@ class Run:
         out = self._spec.out
         if self.trainer.step_number >= self._steps and (out / CANDIDATE).exists():
             made = load_checkpoint(out / CANDIDATE, self._key)
-            self._done(made.head, made.sha256)
+            self._done(made.head, made.net.arch.name, made.sha256)
             return
         journal = Journal(out, self.trainer.step_number) if self._rank.writes else None
         try:
@@ -206,9 +206,9 @@ class Run:
             journal.write(self._steps, "validation", validation)
         path = self._spec.out / CANDIDATE
         head = self._head(validation)
-        self._done(head, save_checkpoint(path, self.trainer.average, head))
+        self._done(head, self.trainer.average.arch.name, save_checkpoint(path, self.trainer.average, head))
 
-    def _done(self, head: CheckpointHead, sha256: str) -> None:
+    def _done(self, head: CheckpointHead, arch: str, sha256: str) -> None:
         """Register the finished candidate if the spec names a registry, then report it."""
         if not self._rank.writes:
             return
@@ -220,6 +220,7 @@ class Run:
             candidate=str(path),
             sha256=sha256,
             size_bytes=path.stat().st_size,
+            arch=arch,
             version=head.version,
             rows=head.data.get("rows"),
             evaluations=head.data.get("evaluations"),

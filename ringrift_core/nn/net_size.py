@@ -1,7 +1,6 @@
 """The size and cost of each net size, computed without torch or a net.
 
-The cluster's state knows only how many bytes a net's file has. `layers_of` repeats the shapes of net.py;
-tests/unit/nn/test_net_size.py compares them.
+`layers_of` repeats the shapes of net.py; tests/unit/nn/test_net_size.py compares them.
 """
 
 from dataclasses import dataclass
@@ -31,11 +30,6 @@ class Layer:
     def weights(self) -> int:
         """Number of weights, with those of the bias."""
         return (self.inputs + 1) * self.outputs
-
-
-def size_of_net(game: str, size_bytes: int) -> str:
-    """The size of the net for a game whose checkpoint has about this many bytes."""
-    return min(ARCHS, key=lambda size: abs(size_bytes - WEIGHT_BYTES * weights_of(game, size)))
 
 
 @cache

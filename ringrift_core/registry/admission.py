@@ -27,6 +27,7 @@ class AdmittedNet(BaseModel):
 
     sha256: Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
     size_bytes: Annotated[int, Field(ge=1)]
+    arch: str
     version: Annotated[int, Field(ge=0)]  # the version number in the checkpoint
     parent: Annotated[str, Field(pattern="^[0-9a-f]{64}$")] | None
     evaluations: Annotated[int, Field(ge=0)]
@@ -82,6 +83,7 @@ def admitted_net(version: ModelVersion) -> AdmittedNet:
     return AdmittedNet(
         sha256=version.sha256,
         size_bytes=version.size_bytes,
+        arch=version.arch,
         version=min(max(0, version.label), COUNT_MAX - 1),
         parent=parent if known else None,
         evaluations=_count(version.data, "evaluations"),

@@ -42,7 +42,9 @@ async def node_with_net(tmp_path: Path, cores: int) -> AsyncIterator[tuple[Pipel
     net = saved_net(nets, 1)
     version = ModelRegistry(folder.models).register(net.path, NOW)
     write_shard(folder.shards(GAME), played_games(GAME, 16, 1), shard_head(GAME, created_at=NOW))
-    added = AddNet(game=GAME, sha256=net.sha256, size_bytes=version.size_bytes, version=1, parent=None)
+    added = AddNet(
+        game=GAME, sha256=net.sha256, size_bytes=version.size_bytes, arch=version.arch, version=1, parent=None
+    )
     crown = Promote(game=GAME, candidate=net.sha256, expected=None, how="manual", reason="first")
     async with node(tiny(folder.root, {"node.disable_local_tasks": True}), World()) as idle:
         for body in (added, crown):

@@ -21,7 +21,6 @@ from managers.jobs.local_launcher import LauncherSettings, LocalLauncher
 from managers.jobs.memory_kills import MemoryKills
 from managers.state.ports import Child, EndCause, Ending, Launcher, LaunchError, Order, Report
 from ringrift_core.errors import InvariantError, RulesError, StorageError
-from ringrift_core.jobs.out_of_memory import is_out_of_memory
 from tests.killer import killed
 from tests.tidy import ROOT
 from tests.waiting import wait_until
@@ -147,7 +146,19 @@ def test_a_job_that_the_kernel_ended_for_lack_of_memory_is_told_from_one_that_a_
 
     ending = run(work())
     assert ending.cause is EndCause.KILLED
-    assert is_out_of_memory(ending.error)
+    assert ending.out_of_memory
+
+
+@pytest.mark.parametrize(
+    ("program", "out_of_memory"),
+    [
+        ("say('out_of_memory'); say('device_failed'); sys.exit(2)", True),
+        ("sys.exit('error: out of memory: only words')", False),
+        ("os.kill(os.getpid(), 9)", False),
+    ],
+)
+def test_a_job_reports_a_lack_of_memory_by_an_event(tmp_path: Path, program, out_of_memory):
+    assert lived(tmp_path, program)[1].out_of_memory is out_of_memory
 
 
 def test_a_job_that_is_stopped_may_say_its_last_words(tmp_path: Path):

@@ -180,6 +180,7 @@ def test_a_child_over_its_memory_is_ended_by_name_of_the_setting_and_rests(tmp_p
         async with node(settings, world) as pipeline:
             (job,) = await until(lambda: jobs(pipeline, JobStatus.FAILED))
             assert "more than the 0.00 GB that jobs.memory_gb_max.selfplay allows: raise it" in job.reason
+            assert job.cause == "out_of_memory"
             assert job.attempts == 2
             await until(lambda: "jobs.memory_gb_max.selfplay" in waits(pipeline, "selfplay"))
             assert "next attempt in" in waits(pipeline, "selfplay")

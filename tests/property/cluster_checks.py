@@ -8,6 +8,7 @@ from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.learners import Learner, NetStatus
 from managers.state.machine import StateMachine
+from managers.state.schema1 import canary_players
 
 ENDED = {JobStatus.SUCCEEDED, JobStatus.FAILED, JobStatus.CANCELLED, JobStatus.LOST}
 
@@ -38,7 +39,7 @@ def check_step(before: ClusterState, command: asked.Command | None, after: Clust
 
 def is_news(state: ClusterState, command: asked.Command | None) -> bool:
     """Whether a command of a known version has not been answered yet, nor a later one of its client."""
-    if command is None or command.version != asked.VERSION:
+    if command is None or not (1 <= command.version <= state.schema_version or command.body.kind == "finalize"):
         return False
     known = state.answered.get(command.client)
     return known is None or command.sequence > known.sequence
@@ -153,7 +154,10 @@ def check_round_trip(state: ClusterState) -> None:
     machine = StateMachine()
     dump = machine.dump(state)
     loaded = machine.load(dump)
-    assert loaded == state
+    if state.schema_version == 1:  # it does not keep the players of all canary games
+        assert canary_players.downgrade_state(loaded) == canary_players.downgrade_state(state)
+    else:
+        assert loaded == state
     assert machine.dump(loaded) == dump
 
 

@@ -41,6 +41,7 @@ class PlainCluster:
         self.seq = 0
         self.now = 0.0
         self.cluster_id = ""
+        self.schema = 1
         self.active: dict[str, Plain] = {}
         self.finished: dict[str, Plain] = {}
         self.learners: dict[str, Plain] = {game: blank(game) for game in GAMES}
@@ -51,7 +52,7 @@ class PlainCluster:
         self.answers: dict[str, tuple[int, tuple[bool, int, str | None]]] = {}
 
     def ask(self, command: asked.Command | None) -> tuple[bool, int, str | None]:
-        if command is None or command.version != 1:
+        if command is None or not (1 <= command.version <= self.schema or command.body.kind == "finalize"):
             return False, self.seq, None
         last, answer = self.answers.get(command.client, (0, (False, 0, None)))
         if command.sequence == last:
@@ -108,6 +109,7 @@ class PlainCluster:
         job = self.active[body.job]
         need(job["status"] == "queued" and job["not_before"] <= self.now)
         job.update(status="leased", node=body.node, session=body.session, fence=self.seq)
+        job.pop("cause", None)
 
     def held(self, name: str, fence: int) -> Plain:
         need(name in self.active)
@@ -131,14 +133,15 @@ class PlainCluster:
         if job["task"]["kind"] == "gauntlet" and status != "succeeded":
             candidate = task["candidate"]
             if candidate in learner["nets"] and learner["nets"][candidate]["status"] == "candidate":
-                self.net(learner, candidate, status="unjudged")
+                aborted = {"job": job["id"], "status": status, "cause": job.get("cause")}
+                self.net(learner, candidate, status="unjudged", aborted=aborted)
 
     def back(self, job: Plain) -> None:
         job.update(status="queued", node=None, session=0, started_at=None)
 
     def fail(self, body: asked.Fail) -> None:
         job = self.held(body.job, body.fence)
-        self.count_canary(self.learners[job["task"]["game"]], job["task"], failed=True)
+        self.count_canary(self.learners[job["task"]["game"]], job, failed=True)
         job["attempts"] += 1
         if body.retry_after_s is None or job["attempts"] == job["attempts_max"]:
             self.end(job, "failed")
@@ -151,6 +154,7 @@ class PlainCluster:
 
     def cancel(self, body: asked.Cancel) -> None:
         need(body.job in self.active)
+        self.active[body.job].pop("cause", None)
         self.end(self.active[body.job], "cancelled")
 
     def complete(self, body: asked.Complete) -> str | None:
@@ -168,9 +172,9 @@ class PlainCluster:
             if status not in {"promoted", "rolled back"}:
                 status = "passed" if outcome.verdict == "passed" else "not passed"
             self.net(learner, task["candidate"], status=status, gauntlet=outcome.result, against=task["champion"])
-        self.count_canary(learner, task, failed=False)
+        self.count_canary(learner, job, failed=False)
         if isinstance(outcome, CanaryOutcome) and task["model"] == champion(learner):
-            learner["seen"] += [{**plain(it), "at": self.now} for it in outcome.blocks]
+            learner["seen"] += [{**plain(it), "at": self.now, "node": job["node"]} for it in outcome.blocks]
             learner["seen"] = learner["seen"][-LEAST["blocks"] :]
         if isinstance(outcome, GauntletOutcome | CanaryOutcome) and outcome.ratings:
             learner.update(ratings=[plain(it) for it in outcome.ratings], rated_at=self.now)
@@ -193,10 +197,11 @@ class PlainCluster:
         need(session in {None, self.members[node]["session"]})
         return self.members[node]
 
-    def lose(self, node: str, *, before: float) -> None:
+    def lose(self, node: str, cause: str, *, before: float) -> None:
         for job in list(self.active.values()):
             if job["node"] == node and job["session"] < before:
                 job["losses"] += 1
+                job["cause"] = cause
                 if job["losses"] > LEAST["losses"]:
                     self.end(job, "lost")
                 else:
@@ -206,6 +211,16 @@ class PlainCluster:
         need(self.cluster_id == "")
         self.cluster_id = body.cluster_id
 
+    def finalize(self, body: asked.Finalize) -> None:
+        """Schema 1 knows the player of canary games only from a job that ended at their time."""
+        need(body.schema_version > self.schema)
+        self.schema = body.schema_version
+        for game, learner in self.learners.items():
+            canaries = [job for name, job in self.finished.items() if name.startswith(f"canary-{game}") and job["node"]]
+            for games in (*learner["seen"], *learner["job_games"]):
+                del games["node"]
+                games.update(next(({"node": job["node"]} for job in canaries if job["ended_at"] == games["at"]), {}))
+
     def join(self, body: asked.Join) -> None:
         known = self.members.get(body.node)
         need(known is not None or len(self.members) < LEAST["members"])
@@ -214,11 +229,11 @@ class PlainCluster:
         draining = known is not None and known["draining"]
         self.members[body.node] = {**plain(body), "joined_at": self.now, "draining": draining}
         del self.members[body.node]["kind"]
-        self.lose(body.node, before=body.session)
+        self.lose(body.node, "node_restarted", before=body.session)
 
     def expire(self, body: asked.Expire) -> None:
         self.member(body.node, body.session)
-        self.lose(body.node, before=float("inf"))
+        self.lose(body.node, "lease_expired", before=float("inf"))
 
     def drain(self, body: asked.Drain) -> None:
         self.member(body.node)["draining"] = body.draining
@@ -227,7 +242,7 @@ class PlainCluster:
         self.member(body.node)
         need(body.node not in self.voters)
         del self.members[body.node]
-        self.lose(body.node, before=float("inf"))
+        self.lose(body.node, "node_left", before=float("inf"))
 
     def take_role(self, body: asked.TakeRole) -> None:
         self.member(body.node, body.session)
@@ -274,6 +289,8 @@ class PlainCluster:
         self.net(learner, net["sha256"], status="unjudged")
 
     def net(self, learner: Plain, sha256: str, **changes: Any) -> None:
+        if "gauntlet" in changes or changes.get("status") in {"candidate", "rolled back"}:
+            learner["nets"][sha256].pop("aborted", None)
         """A net changes; of too many the oldest go that are not it, current, in a reign, or waiting for a gauntlet."""
         nets = learner["nets"]
         nets[sha256].update(changes)
@@ -306,10 +323,11 @@ class PlainCluster:
         need(new != old)
         known[body.node] = new
 
-    def count_canary(self, learner: Plain, task: Plain, *, failed: bool) -> None:
+    def count_canary(self, learner: Plain, job: Plain, *, failed: bool) -> None:
+        task = job["task"]
         if task["kind"] == "canary" and task["model"] == champion(learner):
             played = task["games"] * len(task["opponents"])
-            row = {"at": self.now, "games": played, "failed": played if failed else 0}
+            row = {"at": self.now, "games": played, "failed": played if failed else 0, "node": job["node"]}
             learner["job_games"] = [*learner["job_games"], row][-LEAST["blocks"] :]
 
     def qualify(self, body: asked.Qualify) -> None:

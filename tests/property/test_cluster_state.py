@@ -19,11 +19,13 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_sta
 from managers.state import apply as reducer
 from managers.state import commands as asked
 from managers.state import jobs, learners, members
+from managers.state.codec import encode_command
 from managers.state.jobs import ASSIGNED, Job
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.record import with_newest
+from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import CanaryOutcome, GateForm, GauntletOutcome, SelfplayOutcome, TrainingOutcome
 from tests import commanded
 from tests.property import SCALE
@@ -116,7 +118,8 @@ class Commands(RuleBasedStateMachine):
 
     def give(self, client: str, sequence: int, body: asked.Body, epoch: int | None = None) -> str | None:
         command = asked.Command(client=client, sequence=sequence, at=self.at, epoch=epoch, body=body)
-        return self.send(asked.encode(command), command)
+        content = encode_command(command, self.state)
+        return self.send(content, asked.decode(content))
 
     def roll(self, seed: int) -> Dice:
         self.dice = Dice(seed, len(self.log))
@@ -136,7 +139,14 @@ class Commands(RuleBasedStateMachine):
             for net in NETS[: dice.one((0, 1, 2, 3))]:
                 self.learn_from(game, net, "passed", STEMS[0])
                 self.ask(commanded.promotion(net, expected=self.state.learner(game).champion, game=game))
-        self.storm(seed, 30)
+        self.storm(seed, 15)
+        if dice.one((True, False)):
+            self.finalize()
+        self.storm(seed, 15)
+
+    @rule()
+    def finalize(self) -> None:
+        self.ask(asked.Finalize(schema_version=SCHEMA_NEWEST))
 
     def session(self, node: str) -> int:
         return self.state.members[node].session if node in self.state.members else 1
@@ -415,7 +425,7 @@ class Commands(RuleBasedStateMachine):
         last = asked.decode(self.log[-1])
         self.give(last.client, last.sequence - 1, asked.HaltAll(by="me", reason="late"))
 
-    @rule(content=st.binary(max_size=8), version=st.sampled_from([0, 2, None]))
+    @rule(content=st.binary(max_size=8), version=st.sampled_from([0, SCHEMA_NEWEST + 1, None]))
     def noise(self, content: bytes, version: int | None) -> None:
         """Bytes that are no command, or one of a version that is not known."""
         if version is None:

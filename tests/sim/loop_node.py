@@ -317,6 +317,7 @@ class FakeNode:
                 return TrainingOutcome(
                     candidate=world.trained(task, job.node),
                     size_bytes=world.size_bytes(world.trained(task, job.node), job.game),
+                    arch=world.net_size(world.trained(task, job.node)),
                     version=1 if parent is None else parent.version + 1,
                     steps=task.steps,
                     samples_total=task.steps * task.batch + (0 if parent is None else parent.samples_total),

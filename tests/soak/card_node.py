@@ -23,6 +23,7 @@ from managers.runtime.gpu_probe import GpuProbe
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, Promote
 from managers.state.jobs import JobStatus
+from managers.state.wording import job_reason
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from tests.cards.card_speed import CARDS
@@ -51,7 +52,9 @@ async def playing_node(folder: Path, game: str, asked: Mapping[str, Plain]) -> A
     nets.mkdir()
     net = saved_net(nets, 1, key=ConfigKey.parse(game), size="small")
     version = ModelRegistry(kept.models).register(net.path, NOW)
-    added = AddNet(game=game, sha256=net.sha256, size_bytes=version.size_bytes, version=1, parent=None)
+    added = AddNet(
+        game=game, sha256=net.sha256, size_bytes=version.size_bytes, arch=version.arch, version=1, parent=None
+    )
     crown = Promote(game=game, candidate=net.sha256, expected=None, how="manual", reason="first")
     here = {"games": (game,), "node.node_id": "a", "node.data_dir": str(kept.root), "node.disk_floor_gb": 0}
     idle = load(environment={}, overrides={**here, "node.disable_local_tasks": True}).settings
@@ -75,8 +78,10 @@ async def watch(folder: Path, game: str, minutes: float, asked: Mapping[str, Pla
             await asyncio.sleep(60)
             share = busy_share(before, card.use(), time.monotonic() - then)
             finished = pipeline.consensus.state.jobs.finished.values()
-            bad = [f"{job.id}: {job.reason}" for job in finished if job.status in BAD]
-            bad += [f"{it.id}: {it.reason}" for it in pipeline.consensus.state.jobs.active.values() if it.reason]
+            bad = [f"{job.id}: {job_reason(job)}" for job in finished if job.status in BAD]
+            bad += [
+                f"{it.id}: {job_reason(it)}" for it in pipeline.consensus.state.jobs.active.values() if job_reason(it)
+            ]
             line = {
                 "minute": minute,
                 "jobs": len(pipeline.node.jobs.running),

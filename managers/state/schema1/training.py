@@ -5,6 +5,7 @@ from collections.abc import Callable
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Enqueue
 from managers.state.jobs import Job
+from managers.state.schema1.records import map_jobs
 from managers.state.tasks import TrainingTask
 
 SEPARATOR = " or "
@@ -50,12 +51,7 @@ def _convert_command(body: Body, convert: Convert) -> Body:
 
 
 def _convert_state(state: ClusterState, convert: Convert) -> ClusterState:
-    def convert_jobs(jobs: dict[str, Job]) -> dict[str, Job]:
-        return jobs | {
-            name: job.model_copy(update={"task": task})
-            for name, job in jobs.items()
-            if job.task.kind == "training" and (task := convert(job.task)) is not job.task
-        }
+    def convert_job(job: Job) -> Job:
+        return job.model_copy(update={"task": convert(job.task)}) if job.task.kind == "training" else job
 
-    tables = {"active": convert_jobs(state.jobs.active), "finished": convert_jobs(state.jobs.finished)}
-    return state.model_copy(update={"jobs": state.jobs.model_copy(update=tables)})
+    return map_jobs(state, convert_job)

@@ -159,15 +159,16 @@ def test_a_parent_that_ends_while_the_kernel_is_asked_is_noticed(monkeypatch):
 )
 def test_what_a_person_can_mend_is_one_line_and_exit_code_2(tmp_path: Path, monkeypatch, capsys, error, says):
     assert main_with(error, tmp_path, monkeypatch) == 2
-    said = capsys.readouterr().err
+    reports, said = capsys.readouterr()
     assert says in said
+    assert ('{"event": "out_of_memory"}' in reports.splitlines()) == says.startswith("out of memory")
     assert len(said.splitlines()) == 1
 
 
 def test_a_gpu_that_fails_is_reported_so_that_nobody_else_gets_it(tmp_path: Path, monkeypatch, capsys):
     for text in ("CUDA out of memory. Tried to allocate 2 GiB", "cuDNN error: CUDNN_STATUS_EXECUTION_FAILED"):
         assert main_with(RuntimeError(text), tmp_path, monkeypatch) == 2
-        assert json.loads(capsys.readouterr().out) == {"event": "device_failed"}
+        assert json.loads(capsys.readouterr().out.splitlines()[-1]) == {"event": "device_failed"}
 
 
 @pytest.mark.parametrize("error", [RuntimeError("a bug"), ModuleNotFoundError("No module named 'x'", name="x")])

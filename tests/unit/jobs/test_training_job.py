@@ -107,6 +107,7 @@ def test_a_run_writes_a_candidate_with_its_lineage(tmp_path, data):
         "candidate": str(asked.out / "candidate.pth"),
         "sha256": made.sha256,
         "size_bytes": (asked.out / "candidate.pth").stat().st_size,
+        "arch": "nano",
         "version": 1,
         "rows": window.rows,
         "evaluations": 4321,

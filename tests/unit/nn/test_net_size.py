@@ -1,11 +1,11 @@
-"""The size of a net is known by the bytes of its file, and the cost of an evaluation by the shapes of its layers."""
+"""The weights and cost of each net size, and the size that state schema 1 infers from a file."""
 
 from pathlib import Path
 
 import pytest
 import torch
 
-from ringrift_core.errors import RulesError
+from managers.state.schema1.net_archs import guess_arch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.nn import features
@@ -13,7 +13,7 @@ from ringrift_core.nn.arch import ARCHS
 from ringrift_core.nn.checkpoint import save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointHead
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_size import GLOBALS, PLANES, cost_of, size_of_net, weights_of
+from ringrift_core.nn.net_size import GLOBALS, PLANES, cost_of, weights_of
 from ringrift_core.players.names import expert_net
 
 GAMES = [f"{board}_{players}p" for board in BOARD_TYPES for players in PLAYER_COUNTS]
@@ -43,21 +43,19 @@ def saved_bytes(path: Path, game: str, size: str) -> int:
 )
 def test_a_saved_net_has_its_size(tmp_path, game, size):
     """With many metadata."""
-    assert size_of_net(game, saved_bytes(tmp_path / "net.pth", game, size)) == size
+    assert guess_arch(game, saved_bytes(tmp_path / "net.pth", game, size)) == size
 
 
 def test_nets_that_users_have_are_nano():
     """Those that come with RingRift, and those that clusters of released versions have trained."""
     for game in ("square8_2p", "square19_2p", "hex8_2p", "hexagonal_2p"):
-        assert size_of_net(game, expert_net(game).stat().st_size) == "nano"
-    assert {size_of_net("square8_2p", size_bytes) for size_bytes in (375_101, 375_973, 376_110)} == {"nano"}
+        assert guess_arch(game, expert_net(game).stat().st_size) == "nano"
+    assert {guess_arch("square8_2p", size_bytes) for size_bytes in (375_101, 375_973, 376_110)} == {"nano"}
 
 
 def test_any_number_of_bytes_is_the_nearest_size():
-    found = [size_of_net("hex8_2p", size_bytes) for size_bytes in (0, 1_000_000, 2_000_000, 1 << 30)]
+    found = [guess_arch("hex8_2p", size_bytes) for size_bytes in (0, 1_000_000, 2_000_000, 1 << 30)]
     assert found == ["nano", "nano", "micro", "huge"]
-    with pytest.raises(RulesError, match="unknown game 'go'"):
-        size_of_net("go", 1)
 
 
 def test_the_cost_grows_with_the_size_and_the_board():

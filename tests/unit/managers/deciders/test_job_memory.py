@@ -12,13 +12,11 @@ from managers.deciders.job_memory import (
     LARGE_GAMES_BYTES,
     LARGE_TRAINING_BYTES,
     NET_BYTES,
-    exhausted_nodes,
     needed_bytes,
 )
 from managers.jobs.process_ending import ErrorTail, ending_of, too_large
 from managers.state.ports import EndCause
 from ringrift_core.jobs.__main__ import NO_MEMORY
-from ringrift_core.jobs.out_of_memory import is_out_of_memory
 from tests.commanded import A, Commanded, selfplay, training
 from tests.unit.managers.jobs.test_job_manager import Node, run, until
 from tests.unit.managers.test_pipeline import pipeline_of
@@ -31,8 +29,9 @@ def test_jobs_on_large_boards_need_more():
     assert needed_bytes(training("hexagonal_2p")) == LARGE_TRAINING_BYTES > NET_BYTES
 
 
-def test_the_node_of_a_failure_for_memory_is_known_from_whoever_told_of_it(tmp_path: Path):
-    cluster = Commanded("a")
+@pytest.mark.parametrize("schema", [1, 2])
+def test_the_state_knows_where_a_job_ran_out_of_memory(tmp_path: Path, schema):
+    cluster = Commanded("a", schema=schema)
     cluster.join("a", 4)
     name, other = cluster.queued(selfplay()), cluster.queued(selfplay())
     for job in (name, other):
@@ -41,13 +40,14 @@ def test_the_node_of_a_failure_for_memory_is_known_from_whoever_told_of_it(tmp_p
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.started(group, 2)
-        reasons = {name: NO_MEMORY, other: ending_of(-signal.SIGKILL, 0.0, None, ErrorTail()).error}
         for child in node.launcher.children:
-            child.end(EndCause.FAILED, reasons[child.name])
+            child.end(EndCause.MEMORY if child.name == name else EndCause.FAILED, "any words")
         await until(lambda: not node.manager.running)
 
     run(main)
-    assert exhausted_nodes(cluster.state) == {name: "a"}
+    for state in (cluster.state, cluster.machine.load(cluster.machine.dump(cluster.state))):
+        causes = [(job.cause, job.exhausted_node) for job in state.jobs.active.values()]
+        assert causes == [("out_of_memory", "a"), (None, None)]
     assert f"{pipeline_of(cluster, tmp_path).node.proposer('jobs/x/1')._client}" == "a/1/jobs/x/1", (
         "as that node was called"
     )
@@ -71,5 +71,9 @@ def test_the_node_of_a_failure_for_memory_is_known_from_whoever_told_of_it(tmp_p
         ("Slurm has ended it: TIMEOUT", False),
     ],
 )
-def test_only_what_ran_out_of_memory_counts_as_that(reason, is_for_memory):
-    assert is_out_of_memory(reason) is is_for_memory
+def test_only_schema_1_infers_a_lack_of_memory_from_the_message(reason, is_for_memory):
+    for schema in (1, 2):
+        cluster = Commanded(schema=schema)
+        name = cluster.queued(selfplay())
+        cluster.failed(name, reason)
+        assert (cluster.job(name).cause == "out_of_memory") is (is_for_memory and schema == 1)

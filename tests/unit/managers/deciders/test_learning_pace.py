@@ -32,7 +32,7 @@ class Learning(Commanded):
         fence = self.running(job)
         self.later(took_s)
         made = TrainingOutcome(
-            candidate=f"{self.state.seq:064x}", size_bytes=WEIGHT_BYTES * weights_of(game, size), version=1,
+            candidate=f"{self.state.seq:064x}", size_bytes=WEIGHT_BYTES * weights_of(game, size), arch=size, version=1,
             steps=steps, samples_total=1, rows=1, evaluations=0,
         )  # fmt: skip
         self.do(Complete(job=job, fence=fence, outcome=made))

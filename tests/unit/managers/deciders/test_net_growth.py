@@ -7,7 +7,6 @@ from managers.state.commands import Complete, Fail
 from managers.state.learners import Learner, NetRecord, Reign
 from managers.state.tasks import TrainingOutcome
 from ringrift_core.errors import RulesError
-from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from tests.commanded import GAME, OTHER_GAME, A, Commanded, training
 from tests.game_settings import settings_of
 
@@ -15,7 +14,7 @@ from tests.game_settings import settings_of
 def net(size: str, waits: float = 0.0, number: int = 1) -> NetRecord:
     """The child of net `number - 1`, with `waits` times the samples that a contest waits for."""
     return NetRecord(
-        sha256=f"{number:064x}", size_bytes=WEIGHT_BYTES * weights_of(GAME, size), version=1,
+        sha256=f"{number:064x}", size_bytes=1, arch=size, version=1,
         parent=f"{number - 1:064x}", at=1.0, samples_total=int(waits * STALLED_SAMPLES), evaluations=0, job="t",
     )  # fmt: skip
 

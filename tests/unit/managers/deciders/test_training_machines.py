@@ -74,7 +74,9 @@ def test_loaded_default_settings_set_no_limit():
 @pytest.mark.parametrize(("prefix", "machines"), [("own.10", 8), ("guest.10", 2)])
 def test_rented_helpers_are_limited_by_their_traffic(prefix, machines):
     cluster = Commanded("a")
-    cluster.done(cluster.queued(training()), training_outcome(A).model_copy(update={"size_bytes": 196_000_000}))
+    cluster.done(
+        cluster.queued(training()), training_outcome(A).model_copy(update={"size_bytes": 196_000_000, "arch": "huge"})
+    )
     for number in range(100):
         cluster.join(f"{prefix}{number:06x}", gpus=1, session=SESSION_LEAST)
     job = cluster.job(cluster.queued(training(parent=A)))

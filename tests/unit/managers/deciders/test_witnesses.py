@@ -15,9 +15,9 @@ RENTED, OTHER_RENTED, INVITED = "guest.12345678", "guest.87654321", "guest.00123
 LOST, EVEN, WON = (0,) * 60, (1,) * 60, (2,) * 600  # games won in each block
 
 
-def reigning(*guests: str) -> Commanded:
+def reigning(*guests: str, schema: int = 2) -> Commanded:
     """A cluster with the node `a` and some guests, in which B has replaced A."""
-    cluster = Commanded("a")
+    cluster = Commanded("a", schema=schema)
     for node in ("a", *guests):
         cluster.join(node)
     cluster.crowned(A)
@@ -81,11 +81,22 @@ def test_a_guest_cannot_cause_a_rollback_by_failing_its_jobs(retry_after_s: floa
     assert rolls_back(cluster)
 
 
-def test_games_whose_job_is_forgotten_confirm_nothing():
+def test_games_that_end_at_the_same_time_keep_their_own_players():
     cluster = reigning(RENTED)
+    plays(cluster, "a", EVEN)
+    cluster.later(-300)
+    plays(cluster, RENTED, 10 * LOST)
+    assert len({games.at for games in cluster.learner().seen}) == 1
+    assert not rolls_back(cluster)
+
+
+@pytest.mark.parametrize(("schema", "player"), [(1, "no longer known"), (2, RENTED)])
+def test_games_whose_job_is_forgotten_confirm_nothing(schema, player):
+    cluster = reigning(RENTED, schema=schema)
     plays(cluster, RENTED, LOST)
     cluster.state = cluster.state.model_copy(update={"jobs": type(cluster.state.jobs)()})
-    assert "no longer known" in decided(cluster).waits[0].why
+    cluster.state = cluster.machine.load(cluster.machine.dump(cluster.state))
+    assert player in decided(cluster).waits[0].why
     plays(cluster, RENTED, LOST)
     assert not rolls_back(cluster)
 

@@ -22,7 +22,8 @@ from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, until
 
 SMALL = "5" * 64
 TRAINED = {
-    "event": "done", "sha256": SMALL, "size_bytes": 1, "version": 1, "samples_total": 2560, "rows": 1000,
+    "event": "done", "sha256": SMALL, "size_bytes": 1, "arch": "nano",
+    "version": 1, "samples_total": 2560, "rows": 1000,
     "evaluations": 0, "steps": 10, "validation": {},
 }  # fmt: skip
 

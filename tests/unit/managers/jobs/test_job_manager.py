@@ -77,7 +77,7 @@ class FakeChild:
 
     def end(self, cause: EndCause = EndCause.DONE, error: str = "") -> None:
         self._reports.put_nowait(None)
-        self._ended.set_result(Ending(cause, 0, None, error, 0.0))
+        self._ended.set_result(Ending(cause, 0, None, error, 0.0, out_of_memory=cause is EndCause.MEMORY))
 
     async def reports(self) -> AsyncIterator[Report]:
         while (report := await self._reports.get()) is not None:

@@ -33,7 +33,8 @@ TASKS: dict[str, Task] = {
 DONE: dict[str, dict[str, Any]] = {
     "selfplay": {"written_games": 10, "written_samples": 300, "shards": 1},
     "training": {
-        "sha256": A, "size_bytes": 5, "version": 2, "samples_total": 100, "rows": 50, "evaluations": 7, "steps": 3,
+        "sha256": A, "size_bytes": 5, "arch": "micro",
+        "version": 2, "samples_total": 100, "rows": 50, "evaluations": 7, "steps": 3,
         "validation": {"policy": 1.5}, "path": "x",
     },
     "gauntlet": {"result": "0" * 16, "verdict": "passed", "reason": "well", "rows": [ROW], "ratings": [RATING]},
@@ -55,7 +56,7 @@ def test_selfplay_counts_what_was_written():
 
 def test_a_training_names_its_candidate():
     assert outcome("training") == TrainingOutcome(
-        candidate=A, size_bytes=5, version=2, steps=3, samples_total=100, rows=50, evaluations=7,
+        candidate=A, size_bytes=5, arch="micro", version=2, steps=3, samples_total=100, rows=50, evaluations=7,
         losses={"policy": 1.5},
     )  # fmt: skip
 
@@ -88,6 +89,7 @@ def test_a_guess_is_no_rating_and_there_are_not_too_many():
         ("selfplay", {"written_samples": "many"}),
         ("training", {"sha256": "a" * 63}),
         ("training", {"size_bytes": 0}),
+        ("training", {"arch": "giant"}),
         ("training", {"validation": {"policy": float("nan")}}),
         ("training", {"validation": {"policy": float("inf")}}),
         ("training", {"samples_total": None}),

@@ -11,7 +11,6 @@ from managers.jobs import own_training
 from managers.jobs.rival_training import RivalTraining
 from managers.state.commands import Cancel
 from managers.state.ports import EndCause
-from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from tests.commanded import GAME, A, Commanded, training, training_outcome
 from tests.game_settings import settings_of
 from tests.unit.managers.deciders.test_dispatcher import decide
@@ -27,7 +26,7 @@ def after_contest(winner="nano") -> Commanded:
     cluster.join()
     cluster.join("b")
     cluster.counted(10_000)
-    made = training_outcome(A).model_copy(update={"size_bytes": WEIGHT_BYTES * weights_of(GAME, winner)})
+    made = training_outcome(A).model_copy(update={"arch": winner})
     cluster.done(cluster.queued(CONTEST), made)
     return cluster
 

@@ -7,7 +7,6 @@ import pytest
 
 from managers.jobs import slurm_job
 from managers.jobs.slurm_files import SlurmFiles
-from ringrift_core.jobs.out_of_memory import is_out_of_memory
 from ringrift_core.registry import ModelRegistry
 from tests.unit.registry.nets import saved_net
 
@@ -43,7 +42,7 @@ class Job:
 )
 def test_a_job_that_slurm_ended_for_lack_of_memory_says_so(monkeypatch, capsys, state, exit_code, code, is_for_memory):
     assert slurm_job.follow(Job(monkeypatch, state, exit_code), []) == code
-    assert is_out_of_memory(capsys.readouterr().err.removeprefix("error: ")) is is_for_memory
+    assert ('{"event": "out_of_memory"}' in capsys.readouterr().out.splitlines()) is is_for_memory
 
 
 @pytest.mark.parametrize("state", ["COMPLETED", ""])

@@ -45,7 +45,7 @@ class Intake:
 
     async def admit(self, model_path: str, _key: ConfigKey) -> AdmittedNet:
         return AdmittedNet(
-            sha256=model_path, size_bytes=1, version=1, parent=None, evaluations=0, samples_total=0,
+            sha256=model_path, size_bytes=1, arch="nano", version=1, parent=None, evaluations=0, samples_total=0,
             rules_digest=self.rules,
         )  # fmt: skip
 

@@ -18,7 +18,6 @@ from managers.report.milestones import Outlook
 from managers.report.status import JobActivity, Sight, status_of
 from managers.state.commands import Assign, Complete, Join, Release, Start
 from managers.state.tasks import GateForm, TrainingTask
-from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from tests.commanded import GAME, NODE, Commanded, alone, digest, selfplay, training, training_outcome
 from tests.unit.managers.cluster.test_membership import led_by
 from tests.unit.managers.test_pipeline import pipeline_of
@@ -109,7 +108,7 @@ def test_the_output_says_that_two_sizes_compete_and_which_one_won(winner, wanted
     job = loop.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
     fence = loop.running(job)
     (began,) = outcomes_of(loop.state, loop.results[-1])
-    made = training_outcome(digest(1)).model_copy(update={"size_bytes": WEIGHT_BYTES * weights_of(GAME, winner)})
+    made = training_outcome(digest(1)).model_copy(update={"arch": winner})
     ended = loop.do(Complete(job=job, fence=fence, outcome=made))
     assert began.text.endswith("; a micro net competes, so this takes longer")
     assert ("outcome", wanted) in [(it.weight, it.text) for it in outcomes_of(loop.state, ended)]

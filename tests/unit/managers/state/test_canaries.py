@@ -60,9 +60,9 @@ def test_the_games_of_a_canary_count_as_played_or_by_each_failed_attempt_as_fail
         cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="it does not load", retry_after_s=0))
     cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome()))
     assert cluster.learner().job_games == (
-        JobGames(at=START + 10, games=8, failed=8),
-        JobGames(at=START + 20, games=8, failed=8),
-        JobGames(at=START + 20, games=8, failed=0),
+        JobGames(at=START + 10, games=8, failed=8, node="n1"),
+        JobGames(at=START + 20, games=8, failed=8, node="n1"),
+        JobGames(at=START + 20, games=8, failed=0, node="n1"),
     )
 
 

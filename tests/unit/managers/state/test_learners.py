@@ -8,6 +8,7 @@ from managers.state.cluster_state import TransitionKind
 from managers.state.learners import Baseline, DataCount, NetStatus
 from managers.state.record import TEXT_MAX
 from managers.state.tasks import GateForm, GauntletTask
+from managers.state.wording import net_reason
 from ringrift_core.evaluation.odds import share_of_elo
 from tests.commanded import (
     GAME,
@@ -272,7 +273,7 @@ def test_a_gauntlet_without_verdict_leaves_its_candidate_unjudged(cluster: Comma
     else:
         cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="too long", retry_after_s=None))
     net = cluster.learner().nets[A]
-    assert (net.status, net.reason) == (NetStatus.UNJUDGED, f"{job} {how}: too long")
+    assert (net.status, net_reason(net)) == (NetStatus.UNJUDGED, f"{job} {how}: too long")
 
 
 def test_the_reason_of_a_gauntlet_without_verdict_stays_a_text_that_fits(cluster: Commanded):

@@ -73,6 +73,7 @@ def full() -> ClusterState:
     cluster.do(asked.HoldRollbacks(game=GAME, reason="two in a day"))
     _queue_everything(cluster, a)
     cluster.crowned(c, GAME_OF_THREE)
+    cluster.failed(cluster.candidate(d, GAME_OF_THREE))
     cluster.do(asked.AddNet(game=GAME_OF_THREE, sha256=a, size_bytes=1, version=0, parent=b, samples_total=5))
     cluster.do(asked.Drain(node="n1"))
     cluster.do(asked.HaltAll(by="me", reason="smöke"))
@@ -114,9 +115,11 @@ def _train_everything(cluster: Commanded, net: str) -> None:
     task = TrainingTask(
         game=GAME, parent=digest(77), size="nano", seed=9, steps=10, rows_made=11, games_made=12, batch=64,
         learning_rate=1e-3, weight_decay=1e-5, ema=0.99, root_share=0.1, ownership_weight=0.2, score_weight=0.25,
-        passes=3.5, max_age_hours=1.5, save_every=10, precision="fp32", gate=form,
+        passes=3.5, max_age_hours=1.5, save_every=10, precision="fp32", gate=form, rival_size="micro",
     )  # fmt: skip
-    made = TrainingOutcome(**{**training_outcome(net).model_dump(), "losses": {"policy": 1.25, "value": 1 / 3}})
+    made = TrainingOutcome(
+        **{**training_outcome(net).model_dump(), "arch": "micro", "losses": {"policy": 1.25, "value": 1 / 3}}
+    )
     job = cluster.queued(task)
     result = cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=made))
     assert result.job is not None
@@ -133,7 +136,7 @@ def _queue_everything(cluster: Commanded, net: str) -> None:
     done = cluster.queued(task)
     cluster.do(asked.Complete(job=done, fence=cluster.leased(done), outcome=selfplay_outcome()))
     unlucky = cluster.queued(selfplay())
-    cluster.do(asked.Fail(job=unlucky, fence=cluster.leased(unlucky), reason="it broke"))
+    cluster.do(asked.Fail(job=unlucky, fence=cluster.leased(unlucky), reason="it broke", cause="out_of_memory"))
     cluster.do(asked.Enqueue(task=training(gate=GateForm()), priority=1, cores=2, attempts_max=7))
     running = cluster.queued(selfplay())
     cluster.leased(running)
