@@ -316,7 +316,7 @@ class SchedulerSettings(Section):
 
     def floor(self, games: int) -> float:
         """The least share of one of `games` configurations."""
-        return min(self.minimum_share, 1 / games)
+        return min(self.minimum_share, 1 / max(1, games))
 
 
 Gigabytes = Annotated[float, Field(gt=0, le=10_000)]

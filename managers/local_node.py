@@ -28,6 +28,7 @@ from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.finding import Finding
 from managers.runtime.limited_wait import wait_while_possible
+from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.node_pause import NodePause
@@ -76,7 +77,7 @@ class LocalNode:
 
     def __init__(
         self,
-        settings: Settings,
+        settings: LiveSettings,
         folder: NodeFolder,
         run: NodeRun,
         consensus: LedConsensus[ClusterState, Result],
@@ -85,8 +86,8 @@ class LocalNode:
         breaker: CircuitBreaker,
     ) -> None:
         """`breaker` is that of this node's calls to the others."""
-        self.name, self.session = settings.node.node_id, run.own.session
-        self.settings, self.folder, self.consensus, self.launcher = settings, folder, consensus, launcher
+        self.name, self.session = settings.local.node.node_id, run.own.session
+        self.live_settings, self.folder, self.consensus, self.launcher = settings, folder, consensus, launcher
         self.own_record, self.clock, self.router = run.own, run.clock, run.router
         self._breaker = breaker
         self._proposers: dict[str, Proposer] = {}
@@ -102,6 +103,18 @@ class LocalNode:
         self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_report, gpus)
         self.membership = Membership(identity, settings, self.jobs, self.leadership, gossip)
         self.installer = ModelInstaller(settings, folder)
+
+    # ---- settings ----
+
+    @property
+    def settings(self) -> Settings:
+        """The effective settings now; cluster-wide values change while the node runs, so do not keep them."""
+        return self.live_settings.current
+
+    @property
+    def games(self) -> tuple[str, ...]:
+        """The games of the cluster, as far as this node knows."""
+        return list_cluster_games(self.state, self.settings)
 
     # ---- the replicated state ----
 

@@ -16,21 +16,18 @@ from functools import partial
 from types import TracebackType
 from typing import Protocol, Self
 
+from config.schema import Settings
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.own_record import join_of
 from managers.cluster.size import SMALL_MAX
 from managers.deciders.curriculum import curriculum_weights
+from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, Wait
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.gauntlet_parts import Ahead, ahead_of
-from managers.deciders.gauntlet_splitter import GauntletSplitter
 from managers.deciders.lost_nets import lost_findings, without_lost
 from managers.deciders.promotion_controller import PromotionController
-from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.voter_policy import VoterPolicy, better_leader, waits_for
 from managers.jobs.data_counter import DataCounter
@@ -124,7 +121,7 @@ class Pipeline:
     """The learning loop of one node; `async with` runs it, leaving it stops all jobs and gives them back."""
 
     def __init__(self, node: LocalNode, files: SharedFiles, duty: frozenset[str] = EVERYTHING) -> None:
-        settings, consensus, clock = node.settings, node.consensus, node.clock
+        settings, consensus, clock = node.live_settings, node.consensus, node.clock
         self.node, self.files, self.duty = node, files, duty
         self.consensus, self.router, self.journal = consensus, node.router, node.router.journal  # documented names
         self._wakes: set[asyncio.Event] = set()
@@ -137,16 +134,14 @@ class Pipeline:
         self._damaged: tuple[Finding, ...] = ()  # canonical files, at the last check
 
         # this node's machine
-        self._resources = ResourceWatch(settings, node.folder.root, own_probe())
+        self._resources = ResourceWatch(settings.local, node.folder.root, own_probe())
         self.own_selfplay = OwnSelfplay(node.jobs, node.machine, time.monotonic)
         self._own_training = OwnTraining(node.jobs, files.inputs, node, node.machine)
 
         # deciders
         doubts = node.membership.reliance.doubts
         self.evidence = Evidence(node.folder, node.launcher, node, doubts, withdrawn=files.withdrawn_since)
-        self.scheduler, self.training = SelfplayScheduler(settings), TrainingCoordinator(settings)
         self.promotions = PromotionController(settings, self.evidence.result, self.evidence.objection)
-        self.rollbacks = RollbackManager(settings, files.withdrawn_since)
 
         # nets that people promote or roll back
         self.intake = NetIntake(node.folder, clock, inputs=files.inputs)
@@ -185,6 +180,21 @@ class Pipeline:
         await self.node.jobs.close(self.node.state, lambda: self.consensus.write_problem)
 
     @property
+    def scheduler(self) -> SelfplayScheduler:
+        """The selfplay scheduler for the current settings."""
+        return self.deciders.scheduler
+
+    @property
+    def training(self) -> TrainingCoordinator:
+        """The training coordinator for the current settings."""
+        return self.deciders.training
+
+    @property
+    def rollbacks(self) -> RollbackManager:
+        """The decider of automatic rollbacks for the current settings."""
+        return self.deciders.rollbacks
+
+    @property
     def net_reports(self) -> NetReports:
         """What all nodes report of the champions' nets."""
         installed = self.node.membership.champions(self.node.state, self.files.champions)
@@ -199,11 +209,12 @@ class Pipeline:
 
     @property
     def findings(self) -> Iterator[Finding]:
-        """What is wrong with canonical files, members and nets."""
+        """What is wrong with canonical files, members, settings and nets."""
         found = self.node.status.findings
         yield from (it for it in found if it.what not in FINE)
         yield from self.node.membership.reliance.findings
         yield from self.files.findings
+        yield from self.node.live_settings.findings
         yield from lost_findings(self.node.state, self.lost)
 
     def _note_write_problem(self, why: str) -> None:
@@ -216,21 +227,21 @@ class Pipeline:
     # ---- services ----
 
     def _services(self) -> list[Service]:
-        settings, splitter = self.node.settings, GauntletSplitter(self.node.settings, self.scheduler)
-        reliance, populator = self.node.membership.reliance, QueuePopulator(settings, self.scheduler)
+        node = self.node
         controllers: Mapping[str, Decide] = {
-            "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self.node.unfit, self.node.machines),
-            "TRAINING_COORDINATOR": self.training.decide,
-            "FEEDBACK_LOOP": FeedbackLoopController(settings, self.evidence.is_refuted).decide,
-            "SHADOW_TOURNAMENT": ShadowTournament(settings, self.files.withdrawn_since).decide,
-            "DISPATCHER": partial(self._dispatch, Dispatcher(settings, self.scheduler, lambda: reliance.doubted)),
-            "GAUNTLET_SPLITTER": lambda state, now: splitter.decide(
+            "QUEUE_POPULATOR": lambda state, now: self.deciders.populator.decide(state, now, node.unfit, node.machines),
+            "TRAINING_COORDINATOR": self._decide_with(lambda deciders: deciders.training.decide),
+            "FEEDBACK_LOOP": self._decide_with(lambda deciders: deciders.feedback.decide),
+            "SHADOW_TOURNAMENT": self._decide_with(lambda deciders: deciders.shadow.decide),
+            "DISPATCHER": self._dispatch,
+            "GAUNTLET_SPLITTER": lambda state, now: self.deciders.splitter.decide(
                 state, now, self._chunks_ahead(state), self.node.unfit
             ),
         }
         decide_promotions = partial(self.promotions.decide, only_requested=self.duty == REQUESTS)
         promote = partial(self._run_controller, "AUTO_PROMOTION", decide_promotions, in_thread=True)
-        roll_back = partial(self._run_controller, "ROLLBACK", self.rollbacks.decide, in_thread=True)
+        decide_rollbacks = self._decide_with(lambda deciders: deciders.rollbacks.decide)
+        roll_back = partial(self._run_controller, "ROLLBACK", decide_rollbacks, in_thread=True)
         choose_voters = partial(self._run_controller, "VOTER_POLICY", partial(self._choose_voters, VoterPolicy()))
         services = [
             self._service("JOB_MANAGER", self._run_jobs, critical=True),
@@ -247,25 +258,18 @@ class Pipeline:
             self._service("OWN_SELFPLAY", self._run_own_selfplay, wake=False),
             Service(name="PROMOTION_DESK", run=self.promotion.run),
             self.evidence.service,
-            RivalTraining(self._own_training, self.training, self.node.clock).service,
+            RivalTraining(self._own_training, self.node.clock).service,
             *self._distillation(),
-            *self._first_nets(),
+            FirstNets(node.live_settings, self.intake, self.promotion, node, node.leadership).service,
         ]
         return [service for service in services if service.name not in EVERYTHING - self.duty]
 
     def _distillation(self) -> tuple[Service, ...]:
-        """What trains small nets, unless the settings want none; a guest may hold no role for it."""
-        size = self.node.settings.training.distilled_size
-        if size is None or is_guest(self.node.name):
+        """What trains small nets; a guest may hold no role for it."""
+        if is_guest(self.node.name):
             return ()
         role = self.node.role(DISTILLATION_LEADER)
-        return (Distillation(size, self._own_training, self.training, role, self.node.clock).service,)
-
-    def _first_nets(self) -> tuple[Service, ...]:
-        """What lets configurations begin with the net of a related one, if they need not begin with random weights."""
-        if self.node.settings.selfplay.bootstrap == "none" or len(self.node.settings.games) == 1:
-            return ()
-        return (FirstNets(self.node.settings, self.intake, self.promotion, self.node, self.node.leadership).service,)
+        return (Distillation(self._own_training, role, self.node.clock).service,)
 
     def _service(
         self, name: str, look: Look, *, critical: bool = False, wake: bool = True, interval_s: float = PASS_S
@@ -300,6 +304,21 @@ class Pipeline:
 
     # ---- controllers: they decide while this node leads ----
 
+    @property
+    def deciders(self) -> DeciderSet:
+        """The deciders for the current settings."""
+        return self.node.live_settings.derive(self._build_deciders)
+
+    def _build_deciders(self, settings: Settings) -> DeciderSet:
+        reliance = self.node.membership.reliance
+        return DeciderSet(settings, self.evidence.is_refuted, self.files.withdrawn_since, lambda: reliance.doubted)
+
+    def _decide_with(self, select: Callable[[DeciderSet], Decide]) -> Decide:
+        def decide(state: ClusterState, now: float) -> Decision:
+            return select(self.deciders)(state, now)
+
+        return decide
+
     async def _run_controller(self, name: str, decide: Decide, *, in_thread: bool = False) -> None:
         if not self.node.leads:
             self.node.status.waits.pop(name, None)
@@ -324,10 +343,10 @@ class Pipeline:
                 if not answer.accepted:
                     logger.info("%s: %s was refused: %s", name, body.kind, answer.reason)
 
-    def _dispatch(self, dispatcher: Dispatcher, state: ClusterState, now: float) -> Decision:
-        unfit = self.node.unfit
+    def _dispatch(self, state: ClusterState, now: float) -> Decision:
+        dispatcher, unfit = self.deciders.dispatcher, self.node.unfit
         why = unfit.get(self.node.name)
-        waits = tuple(Wait(game, "jobs", why) for game in self.node.settings.games if why)
+        waits = tuple(Wait(game, "jobs", why) for game in self.node.settings.active_games if why)
         return dispatcher.decide(self._dispatched_here(state), now, unfit, self.node.machines) + Decision(waits=waits)
 
     def _dispatched_here(self, state: ClusterState) -> ClusterState:
@@ -389,7 +408,7 @@ class Pipeline:
             node.events.publish_low_resources(machine.resources, str(node.folder.root))
 
     def _measure(self) -> Resources:
-        return self._resources.measure(gpu_use_of(self.node.jobs, self.node.settings))
+        return self._resources.measure(gpu_use_of(self.node.jobs, self.node.live_settings.for_own_jobs))
 
     async def _run_own_selfplay(self) -> None:
         await self.own_selfplay.update(self.node.state, self.consensus.write_problem, self._work)

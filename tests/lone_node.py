@@ -10,6 +10,7 @@ from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode, NodeRun
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.runtime.circuit_breaker import CircuitBreaker
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body
@@ -21,7 +22,7 @@ class NoSharedFiles:
     """The SharedFiles of a node that has all files, and knows of no other node's."""
 
     def __init__(self, node: LocalNode) -> None:
-        self.inputs, self.counter = NO_INPUTS, DataCounter(node.settings, node.folder, ShardTable(node.folder))
+        self.inputs, self.counter = NO_INPUTS, DataCounter(node.name, node.folder, ShardTable(node.folder))
         self.accused, self.champions, self.all_awaited, self.lost = {}, {}, {}, frozenset[str]()
         self.findings = ()
 
@@ -61,7 +62,7 @@ def lone_pipeline(
     duty: frozenset[str] = EVERYTHING,
 ) -> Pipeline:
     """A pipeline that `async with` runs."""
-    node = LocalNode(settings, folder, run, consensus, launcher, NoGossip(), CircuitBreaker())
+    node = LocalNode(LiveSettings(settings, consensus), folder, run, consensus, launcher, NoGossip(), CircuitBreaker())
     return Pipeline(node, NoSharedFiles(node), duty)
 
 

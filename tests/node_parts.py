@@ -10,6 +10,7 @@ from managers.jobs.local_launcher import LocalLauncher
 from managers.local_node import NodeRun
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import REQUESTS
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.state.machine import StateMachine
@@ -30,4 +31,10 @@ async def resting_node(settings: Settings) -> AsyncIterator[Node]:
         EventRouter(settings.node.node_id, "1", wall) as router,
         LocalLauncher(folder.jobs, folder.logs) as launcher,
     ):
-        yield Node(link, NodeRun(OwnRecord(session=1), wall, router), launcher, REQUESTS)
+        yield Node(
+            link,
+            LiveSettings(link.basics.settings, link.consensus),
+            NodeRun(OwnRecord(session=1), wall, router),
+            launcher,
+            REQUESTS,
+        )

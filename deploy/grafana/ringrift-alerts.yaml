@@ -7,6 +7,7 @@ groups:
         expr: |
           time() - max by (job) (ringrift_production_model_since_seconds) > 21600
             and on (job) max by (job) (ringrift_uptime_seconds) > 21600
+            unless on (job) min by (job) (ringrift_game_paused) == 1
         labels:
           severity: warning
         annotations:

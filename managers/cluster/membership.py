@@ -8,7 +8,6 @@ replicated state says who the members are.
 import math
 from collections.abc import Mapping
 
-from config.schema import Settings
 from managers.cluster.leader_summary import LeaderSummary, summary_of
 from managers.cluster.observation import champions_digest
 from managers.cluster.reliance import Reliance
@@ -20,6 +19,7 @@ from managers.deciders.gauntlet_parts import Ahead
 from managers.deciders.job_reaper import expired_leases
 from managers.jobs.job_manager import JobManager, NodeIdentity
 from managers.jobs.job_progress import JobProgress, progress_of
+from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.leadership import Leadership
@@ -34,20 +34,24 @@ class Membership:
     """Who is silent, who gets no jobs and why, and what the others' machines can take; `at` is monotonic seconds."""
 
     def __init__(
-        self, own: NodeIdentity, settings: Settings, jobs: JobManager, leadership: Leadership, gossip: GossipReports
+        self, own: NodeIdentity, settings: LiveSettings, jobs: JobManager, leadership: Leadership, gossip: GossipReports
     ) -> None:
         self._own = own
         self._jobs = jobs
         self._leadership = leadership
-        self._lease_s, self._hang_s = settings.jobs.lease_seconds, settings.jobs.hang_seconds
+        self._settings = settings
         self.gossip = gossip
         self.sightings = Sightings()  # the latest heartbeat of every other node, received while this one leads
         self.troubles: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
-        self.reliance = Reliance(self._lease_s)
-        self._stalled = StalledJobs(self._lease_s, self._hang_s)
+        self.reliance = Reliance(settings)
+        self._stalled = StalledJobs(settings)
         self._silence = Silence()
         self._summary = LeaderSummary()  # the latest of another leader
         self._made, self._made_at = LeaderSummary(), -math.inf  # the latest that this node made as the leader
+
+    @property
+    def _lease_s(self) -> float:
+        return self._settings.current.jobs.lease_seconds
 
     # ---- what it hears ----
 
@@ -195,10 +199,10 @@ class Membership:
 
     def own_progress(self) -> dict[str, JobProgress]:
         """The progress of this node's jobs."""
-        usage = self._jobs.usage()
+        usage, hang_s = self._jobs.usage(), self._settings.for_own_jobs.jobs.hang_seconds
         silent_s = {name: it.silent_s for name, it in usage.items()}
         return {
-            name: progress_of(it.job.kind, it.progress, silent_s.get(name), self._hang_s, it.gauge)
+            name: progress_of(it.job.kind, it.progress, silent_s.get(name), hang_s, it.gauge)
             for name, it in self._jobs.running.items()
         }
 

@@ -12,6 +12,7 @@ from managers.deciders.decision import Decision
 from managers.deciders.doubts import Doubts
 from managers.deciders.trust import maker_of
 from managers.runtime.finding import Finding
+from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Drain
 
@@ -19,9 +20,9 @@ from managers.state.commands import Drain
 class Reliance:
     """What a node knows of them while it leads; times are monotonic seconds."""
 
-    def __init__(self, lease_s: float, clock: Callable[[], float] = monotonic) -> None:
+    def __init__(self, settings: LiveSettings, clock: Callable[[], float] = monotonic) -> None:
         self.doubts = Doubts()
-        self._unstarted = UnstartedJobs(lease_s)
+        self._unstarted = UnstartedJobs(settings)
         self._clock = clock
         self._lost: Mapping[str, str] = {}
         self._stopped = set[str]()  # accused members, each stopped once, because a person may let it continue

@@ -13,6 +13,7 @@ from managers.cluster.sightings import JOBS_MAX
 from managers.cluster.unstarted import SILENT_S, Lapses, add_lapse
 from managers.deciders.decision import Decision
 from managers.jobs.job_progress import JobProgress
+from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Release
 from managers.state.jobs import Job, JobStatus
@@ -39,13 +40,20 @@ class _Attempt:
 class StalledJobs:
     """Watches running jobs while this node leads; `at` is monotonic seconds."""
 
-    def __init__(self, lease_s: float, hang_s: float) -> None:
-        self._unnamed_s = max(SILENT_S, 2 * lease_s)
-        self._stall_s = max(STALL_MIN_S, HANG_PERIODS * hang_s, self._unnamed_s)
+    def __init__(self, settings: LiveSettings) -> None:
+        self._settings = settings
         self._epoch = 0
         self._attempts: dict[tuple[str, int], _Attempt] = {}  # by job and fence
         self._stalls = Counter[str]()  # by job
         self._lapses: dict[str, Lapses] = {}
+
+    @property
+    def _unnamed_s(self) -> float:
+        return max(SILENT_S, 2 * self._settings.current.jobs.lease_seconds)
+
+    @property
+    def _stall_s(self) -> float:
+        return max(STALL_MIN_S, HANG_PERIODS * self._settings.current.jobs.hang_seconds, self._unnamed_s)
 
     def decide(
         self, state: ClusterState, progress: Mapping[str, JobProgress], reporting: Collection[str], at: float

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from managers.deciders.decision import Decision
+from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Release
 from managers.state.jobs import Job, JobStatus
@@ -36,8 +37,8 @@ def add_lapse(known: Lapses | None, at: float) -> Lapses:
 class UnstartedJobs:
     """Watches leased jobs while this node leads; `at` is monotonic seconds."""
 
-    def __init__(self, lease_s: float) -> None:
-        self._silent_s = max(SILENT_S, 2 * lease_s)
+    def __init__(self, settings: LiveSettings) -> None:
+        self._settings = settings
         self._since: dict[tuple[str, int], float] = {}  # by job and fence
         self._lapses: dict[str, Lapses] = {}
 
@@ -52,9 +53,10 @@ class UnstartedJobs:
                 del self._lapses[job.node]  # it has started one
         leased = {(job.id, job.fence): job for job in active if job.status is JobStatus.LEASED}
         self._since = {key: self._since.get(key, at) for key in leased}
+        silent_s = max(SILENT_S, 2 * self._settings.current.jobs.lease_seconds)
         late = [
             job for key, job in leased.items()
-            if at - self._since[key] > (FETCH_S if job.id in named else self._silent_s)
+            if at - self._since[key] > (FETCH_S if job.id in named else silent_s)
         ]  # fmt: skip
         for node in {job.node for job in late if job.node is not None}:
             self._lapses[node] = add_lapse(self._lapses.get(node), at)

@@ -110,7 +110,7 @@ class Dispatcher:
         self, state: ClusterState, now: float, unfit: Mapping[str, str], machines: Mapping[str, NodeCapacity]
     ) -> "RoomTable":
         selector = NodeSelector(state, unfit, Trust.of(self._settings, self._doubted()))
-        assigned = self._scheduler.assignment(state, now, unfit) if len(self._settings.games) > 1 else {}
+        assigned = self._scheduler.assignment(state, now, unfit) if len(self._settings.active_games) > 1 else {}
         return RoomTable(state, selector, self._rooms(state, selector, machines), self._settings, assigned)
 
     def _rooms(
@@ -261,7 +261,7 @@ class RoomTable:
         foreign, busy, rivals = self._assigned_elsewhere(job), set[str](), set[str]()
         if job.kind == "training":
             busy = {node for node in with_gpu if not self._rooms[node].has_gpu_without_training}
-            beside = (rival_beside(self._state, game, self._settings) for game in self._settings.games)
+            beside = (rival_beside(self._state, game, self._settings) for game in self._settings.active_games)
             rivals = {rival.node for rival in beside if rival is not None}
         if not (foreign or busy or rivals):
             return ranked

@@ -32,7 +32,7 @@ class FeedbackLoopController:
     def decide(self, state: ClusterState, now: float) -> Decision:
         """Gauntlets to cancel because they are outdated, and to queue again."""
         decision = Decision()
-        for game in self._settings.games:
+        for game in self._settings.active_games:
             learner = state.learner(game)
             decision += Decision(tuple(self._overtaken(state, learner)))
             decision += self._unjudged(state, learner, now)

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 from config.schema import Settings
 from managers.deciders.decision import Decision
+from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Leave
 from managers.state.members import is_invitation
@@ -51,9 +52,9 @@ class SilenceCount:
     cluster that was switched off for a month forgets no members.
     """
 
-    def __init__(self, settings: Settings, at: float, silent_s: Mapping[str, float]) -> None:
+    def __init__(self, settings: LiveSettings, at: float, silent_s: Mapping[str, float]) -> None:
         """`silent_s` is what an earlier run of this node had counted; `at` is monotonic seconds."""
-        self._settle_s = 2 * settings.jobs.lease_seconds  # until a new leader knows who is silent
+        self._settings = settings
         self._at = self._epoch_at = at
         self._epoch = -1
         self.silent_s = dict(silent_s)
@@ -64,4 +65,5 @@ class SilenceCount:
         if epoch != self._epoch:
             self._epoch, self._epoch_at = epoch, at
         counted = {node: max(for_s, self.silent_s.get(node, 0.0) + passed_s) for node, for_s in silent_s.items()}
-        self.silent_s = counted if at - self._epoch_at >= self._settle_s else {**self.silent_s, **counted}
+        settle_s = 2 * self._settings.current.jobs.lease_seconds  # until a new leader knows who is silent
+        self.silent_s = counted if at - self._epoch_at >= settle_s else {**self.silent_s, **counted}

@@ -50,7 +50,7 @@ def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings
     is_due = _has_stalled(learner, net) or (_has_doubled(learner, net) and machines_max(state, settings) > 1)
     if not larger or not is_due:
         return NetSizes()
-    taking_turns = ceil(len(settings.games) / concurrent_runs(state, settings))
+    taking_turns = ceil(max(1, len(settings.active_games)) / concurrent_runs(state, settings))
     return NetSizes(present, larger[0]) if net.at > _rest_until(state, game, taking_turns) else NetSizes()
 
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait
 from managers.deciders.feedback_loop_controller import newest_candidate
+from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote
 from managers.state.learners import Learner, NetRecord, NetStatus
@@ -48,21 +49,29 @@ def no_objection(_learner: Learner, _net: NetRecord) -> Objection | None:
 class PromotionController:
     """Decides which nets to promote."""
 
-    def __init__(self, settings: Settings, read_result: ReadResult, objection: FindObjection = no_objection) -> None:
-        self.settings = settings
+    def __init__(
+        self, settings: LiveSettings, read_result: ReadResult, objection: FindObjection = no_objection
+    ) -> None:
+        self._settings = settings
         self._read = read_result
         self._objection = objection
         self.requested = set[str]()  # nets that had passed before a person submitted them
         self.refused = dict[str, str]()  # gauntlets that were passed but lead to no promotion, and why
         self._wanted = dict[str, float]()  # gauntlets that are not here yet, and since when
-        rates = settings.promotion
-        self._policy = PromotionPolicy(
-            Thresholds(rates.random_win_rate, rates.heuristic_win_rate, rates.vs_previous_win_rate)
-        )
+
+    @property
+    def settings(self) -> Settings:
+        """The effective settings now."""
+        return self._settings.current
+
+    @property
+    def _policy(self) -> PromotionPolicy:
+        rates = self.settings.promotion
+        return PromotionPolicy(Thresholds(rates.random_win_rate, rates.heuristic_win_rate, rates.vs_previous_win_rate))
 
     def decide(self, state: ClusterState, now: float, *, only_requested: bool = False) -> Decision:
         """Promotions of nets that have passed; reads their gauntlets from disk, so not for the event loop's thread."""
-        games = () if only_requested else self.settings.games
+        games = () if only_requested else self.settings.active_games
         found = (self._decide(state, it, now, is_automatic=it.game in games) for it in state.learners.values())
         return sum(found, Decision())
 

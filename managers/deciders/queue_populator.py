@@ -1,8 +1,8 @@
 """QueuePopulator: keeps every free core busy with selfplay, each job with the net that should play now.
 
 Selfplay jobs run until they are cancelled: when their time is up and another configuration is behind its share, when
-the first net is ready, or when another job needs the core. Their node gives them each new net while they run. Nodes of
-older versions do not, so a job also ends when its first net has been outdated for a long time.
+the first net is ready, when their settings change, or when another job needs the core. Their node gives them each new
+net while they run. Nodes of older versions do not, so a job also ends when its first net has long been outdated.
 
 In a large cluster a job has many cores (selfplay_teams.py). Such a team is sized for a machine's current free capacity;
 if that capacity is gone before the team starts, it is cancelled. Rented machines have teams too, and play only the
@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import ceil
 
 from config.schema import Settings
-from managers.deciders.decision import Decision
+from managers.deciders.decision import Decision, Wait
 from managers.deciders.dispatcher import NOBODY, UNHEARD
 from managers.deciders.game_assignment import Assignment
 from managers.deciders.job_memory import needed_bytes
@@ -57,6 +57,9 @@ class QueuePopulator:
         """
         if state.halt is not None:
             return Decision()
+        if not self._settings.active_games:
+            paused = tuple(Wait(game, "selfplay", "the game is in paused_games") for game in self._settings.games)
+            return Decision(tuple(map(self._cancel_inactive, _selfplay(state))), paused)
         waits = tuple(self._scheduler.pauses(state, now))
         resting = {wait.game for wait in waits}
         turns = self._scheduler.turns(state, now)
@@ -104,7 +107,7 @@ class QueuePopulator:
             free = member.cores - sum(job.cores for job in jobs)
             if free <= 0 or node in unfit or not member.is_real or member.draining:
                 continue
-            tasks = tasks or [self._scheduler.selfplay_task(state, game) for game in self._settings.games]
+            tasks = tasks or [self._scheduler.selfplay_task(state, game) for game in self._settings.active_games]
             gpus = gpus_of(member, machine) > 0
             needed = max(needed_bytes(task, gpus=gpus) for task in tasks)
             free = int(min(free, memory_left(member, jobs, machine, gpus=gpus) / needed))
@@ -116,19 +119,20 @@ class QueuePopulator:
     def _ended(
         self, state: ClusterState, turns: ShareBalance, resting: Collection[str], assigned: Assignment, now: float
     ) -> Iterator[Cancel]:
-        games, scheduler = self._settings.games, self._scheduler
-        sims = {game: scheduler.sims(state, game) for game in games}
-        models = {game: scheduler.model_of(state, game) for game in games}
+        games, scheduler = self._settings.active_games, self._scheduler
+        tasks = {game: scheduler.selfplay_task(state, game) for game in games}
         bootstrapped = {game for game in games if scheduler.bootstrapped(state, game, now)}
         reassigned = _find_reassigned(state, assigned, resting) if len(games) > 1 else ()
         for job in _selfplay(state):
             assert isinstance(job.task, SelfplayTask)
             if job.game not in games:
-                yield Cancel(job=job.id, reason=f"{job.game} is no longer trained")
-            elif job.task.model != models[job.game] and self._outdated(job, job.task.model, now):
+                yield self._cancel_inactive(job)
+            elif job.task.model != tasks[job.game].model and self._outdated(job, job.task.model, now):
                 yield Cancel(job=job.id, reason="selfplay has switched to another net")
-            elif self._searches_otherwise(job, job.task, sims[job.game], now):
-                yield Cancel(job=job.id, reason=f"selfplay uses {sims[job.game]} simulations now")
+            elif self._searches_otherwise(job, job.task, tasks[job.game].sims, now):
+                yield Cancel(job=job.id, reason=f"selfplay uses {tasks[job.game].sims} simulations now")
+            elif state.settings is not None and self._configured(job.task) != self._configured(tasks[job.game]):
+                yield Cancel(job=job.id, reason="the selfplay settings have changed")
             elif job.game in bootstrapped:
                 yield Cancel(job=job.id, reason=BOOTSTRAPPED)
             elif job.id in reassigned:
@@ -139,6 +143,17 @@ class QueuePopulator:
                 )
             elif _finds_no_room(job, now):
                 yield Cancel(job=job.id, reason=f"no node has room for {job.cores} selfplay processes")
+
+    def _cancel_inactive(self, job: Job) -> Cancel:
+        status = "paused" if job.game in self._settings.games else "no longer trained"
+        return Cancel(job=job.id, reason=f"{job.game} is {status}")
+
+    def _configured(self, task: SelfplayTask) -> tuple[object, ...]:
+        """The parts of a task that the settings fix; its nets and automatic depth change as the cluster learns."""
+        is_paced = self._settings.selfplay.sims == "auto" and task.model not in NET_FREE_EVALUATORS
+        opponents = [(opponent.model in NET_FREE_EVALUATORS, opponent.share) for opponent in task.opponents]
+        sims = None if is_paced else task.sims
+        return sims, task.cheap_sims, task.full_share, task.opening_max, task.drawn_decisions, opponents
 
     def _outdated(self, job: Job, model: str, now: float) -> bool:
         """Whether a job that was queued with another net than the current one should end.

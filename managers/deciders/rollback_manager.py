@@ -56,7 +56,7 @@ class RollbackManager:
 
     def decide(self, state: ClusterState, now: float) -> Decision:
         """Rollbacks that the games call for; some milliseconds of computing per configuration."""
-        return sum((self._decide(state, game, now) for game in self._settings.games), Decision())
+        return sum((self._decide(state, game, now) for game in self._settings.active_games), Decision())
 
     def should_rollback(self, learner: Learner, now: float) -> RollbackDecision | None:
         """The policy's decision about the current champion; None without a champion."""

@@ -88,7 +88,7 @@ class SelfplayScheduler:
 
         Scans all nets and thousands of jobs, so call it once and then use `ShareBalance.with_more`.
         """
-        if len(games := self._settings.games) == 1:
+        if len(games := self._settings.active_games) == 1:
             return ShareBalance({games[0]: 1.0}, {games[0]: 0.0})
         return ShareBalance(self.shares(state, now), self.received(state, now))
 
@@ -96,7 +96,7 @@ class SelfplayScheduler:
         """The configurations that each rented machine plays; other machines play whichever has its turn."""
         able = (node for node, member in state.members.items() if member.cores and not member.draining)
         nodes = [node for node in able if node not in unfit and is_rented(node)]
-        if len(nodes) < (1 if len(self._settings.games) > 1 else ASSIGNED_MIN):
+        if len(nodes) < (1 if len(self._settings.active_games) > 1 else ASSIGNED_MIN):
             return {}
         resting = {wait.game for wait in self.pauses(state, now)}
         shares = {game: share for game, share in self.shares(state, now).items() if game not in resting}
@@ -105,7 +105,7 @@ class SelfplayScheduler:
     def pauses(self, state: ClusterState, now: float) -> Iterator[Wait]:
         """Configurations that get no job now, and why."""
         failures_max = self._settings.safety.max_consecutive_failures
-        for game in self._settings.games:
+        for game in self._settings.active_games:
             if (pause := pause_after_failures(state, game, "selfplay", now, failures_max)) is not None:
                 yield pause
             elif self.bootstrapped(state, game, now):
@@ -114,7 +114,7 @@ class SelfplayScheduler:
 
     def shares(self, state: ClusterState, now: float) -> Mapping[str, float]:
         """The share of selfplay that each configuration should have; they sum to 1."""
-        games = self._settings.games
+        games = self._settings.active_games
         scores = {game: sum(self.parts(state, game, now).values()) for game in games}
         floor = self._settings.scheduler.floor(len(games))
         total = sum(scores.values())
@@ -140,13 +140,13 @@ class SelfplayScheduler:
     @property
     def memory_s(self) -> float:
         """How long past selfplay counts: if it counted for less, some configurations would play twice before others."""
-        floor = self._settings.scheduler.floor(len(self._settings.games))
+        floor = self._settings.scheduler.floor(len(self._settings.active_games))
         job_s = 60 * self._settings.selfplay.minutes_per_job
         return max(MEMORY_S, MEMORY_ROUNDS * job_s / floor) if floor else MEMORY_S
 
     def received(self, state: ClusterState, now: float) -> Mapping[str, float]:
         """Core-seconds of selfplay per configuration within `memory_s`, with those that active jobs will take."""
-        found = dict.fromkeys(self._settings.games, 0.0)
+        found = dict.fromkeys(self._settings.active_games, 0.0)
         memory_s = self.memory_s
         lately = takewhile(lambda job: now - (job.ended_at or 0.0) <= memory_s, reversed(state.jobs.finished.values()))
         for job in (*state.jobs.active.values(), *lately):

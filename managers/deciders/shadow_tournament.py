@@ -28,7 +28,7 @@ class ShadowTournament:
 
     def decide(self, state: ClusterState, now: float) -> Decision:
         """Shadow tournaments that are due, and cancellations of those of former champions."""
-        return sum((self._decide(state, game, now) for game in self._settings.games), Decision())
+        return sum((self._decide(state, game, now) for game in self._settings.active_games), Decision())
 
     def _decide(self, state: ClusterState, game: str, now: float) -> Decision:
         learner = state.learner(game)

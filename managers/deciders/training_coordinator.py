@@ -39,7 +39,7 @@ class TrainingCoordinator:
     def decide(self, state: ClusterState, now: float) -> Decision:
         """Training jobs to queue; the configuration that was trained longest ago comes first."""
         decision = Decision()
-        for game in sorted(self._settings.games, key=lambda game: state.learner(game).trained_at or 0.0):
+        for game in sorted(self._settings.active_games, key=lambda game: state.learner(game).trained_at or 0.0):
             decision += self._decide(state, game, now, len(decision.bodies))
         return decision
 
@@ -67,7 +67,7 @@ class TrainingCoordinator:
         """
         selfplay, learner = self._settings.selfplay, state.learner(game)
         played = selfplay.bootstrap == "heuristic" and learner.total.games >= selfplay.bootstrap_games
-        if not played or learner.current is not None or self._settings.games != (game,):
+        if not played or learner.current is not None or self._settings.active_games != (game,):
             return 1
         running = state.jobs.by_node()
         idle = [
@@ -170,6 +170,8 @@ class TrainingCoordinator:
 
     def obstacle(self, state: ClusterState, game: str, now: float, others: int = 0) -> Wait | None:
         """Why no training can be queued now; None when one can. `others` are runs that are about to be queued."""
+        if game in self._settings.paused_games:
+            return Wait(game, "training", f"{game} is paused")
         why = self._under_way(state, game, others)
         if why is None and (pause := self._pause(state, game, now)) is not None:
             return pause

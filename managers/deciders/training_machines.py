@@ -32,7 +32,7 @@ def concurrent_runs(state: ClusterState, settings: Settings) -> int:
     """How many configurations may train at the same time."""
     if (limit := settings.training.concurrency_limit) is not None:
         return limit
-    games = len(settings.games)
+    games = len(settings.active_games)
     return 1 if games == 1 else max(1, min(games, sum(training_gpus(state, settings)) // GPUS_PER_RUN))
 
 
@@ -41,7 +41,7 @@ def machines_max(state: ClusterState, settings: Settings, devices: int = 1) -> i
     gpus = training_gpus(state, settings)
     if settings.training.machines != "auto":
         return max(1, min(settings.training.machines, len(gpus)))
-    runs = min(concurrent_runs(state, settings), len(settings.games))
+    runs = _runs_at_once(state, settings)
     each = min(devices, max(gpus, default=1))
     return max(1, min(MACHINES_MAX, len(gpus), sum(gpus) // (GPUS_PER_SHARE * each * runs)))
 
@@ -51,7 +51,7 @@ def machines_for(state: ClusterState, settings: Settings, job: Job, alone_s: flo
     most = machines_max(state, settings, devices_of(job.task))
     if settings.training.machines != "auto":
         return most
-    learner, runs = state.learner(job.game), min(concurrent_runs(state, settings), len(settings.games))
+    learner, runs = state.learner(job.game), _runs_at_once(state, settings)
     net = learner.nets.get(learner.player or "")
     wanted = max(1, min(most, ceil(alone_s / SHARE_S)))
     run_s = max(net_interval_s(state, job.game), min(alone_s, RUN_S))
@@ -64,6 +64,11 @@ def helpers_for(state: ClusterState, settings: Settings, job: Job) -> list[str]:
     free = [it for it in _able(state, settings) if it.node not in busy]
     free.sort(key=lambda it: (-min(devices, it.gpus), is_guest(it.node), seed_of(f"{job.game}/{it.node}", 0)))
     return [it.node for it in free]
+
+
+def _runs_at_once(state: ClusterState, settings: Settings) -> int:
+    """At least one: a run can outlast the pause of all games."""
+    return max(1, min(concurrent_runs(state, settings), len(settings.active_games)))
 
 
 def _able(state: ClusterState, settings: Settings) -> list[Member]:

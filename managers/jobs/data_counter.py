@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, Wait
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
@@ -45,14 +44,14 @@ class DataCounter:
 
     def __init__(
         self,
-        settings: Settings,
+        node: str,
         folder: NodeFolder,
         shards: ShardTable,
         may_count: Callable[[str], bool] = lambda _: False,
     ) -> None:
         """`may_count` tells whether a guest counts its own games."""
         self._may_count = may_count
-        self._settings = settings
+        self._node = node
         self._folder = folder
         self.shards = shards
         self._next_at = 0.0  # when this node may report again, in monotonic seconds
@@ -70,17 +69,16 @@ class DataCounter:
         """The counts that have grown beyond the state's, and waits for games that cannot be counted yet; if due."""
         if not self.is_due:
             return Decision()
-        is_audited = self._may_count(self._settings.node.node_id)
-        games = map(str, CONFIG_KEYS) if is_audited else self._settings.games  # a guest plays the leader's games
-        learners = [state.learner(game) for game in games]
+        is_audited = self._may_count(self._node)
+        learners = [state.learner(str(key)) for key in CONFIG_KEYS]  # the leader chooses what this node plays
         is_alone = is_audited or len(state.members) <= 1  # its games wait for no copy
         own = sum((self._decide(it, is_alone=is_alone) for it in learners), Decision())
         least_s = 0.0 if is_audited else GUEST_S
-        if not is_guest(self._settings.node.node_id):
+        if not is_guest(self._node):
             own += Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))
             least_s = 0.0
         if own.bodies:
-            pause_s = len(own.bodies) * count_pause_s(state, self._settings.node.node_id)
+            pause_s = len(own.bodies) * count_pause_s(state, self._node)
             self._next_at = time.monotonic() + max(least_s, pause_s)
         return own
 
@@ -91,7 +89,7 @@ class DataCounter:
                 yield CountData(game=learner.game, node=guest, count=count)
 
     def _decide(self, learner: Learner, *, is_alone: bool) -> Decision:
-        folder, node = self._folder.shards(learner.game), self._settings.node.node_id
+        folder, node = self._folder.shards(learner.game), self._node
         if not folder.exists():
             return Decision()
         try:
@@ -130,7 +128,7 @@ class DataCounter:
                     if now - path.stat().st_mtime >= INCOMING_AGE_S:
                         path.unlink(missing_ok=True)
                         count += 1
-        for game in self._settings.games:
+        for game in map(str, CONFIG_KEYS):
             for folder in (self._folder.shards(game), self._folder.results(game), self._folder.gauntlets(game)):
                 with suppress(StorageError, OSError):  # the next pass finds what is left
                     for path in leftovers(folder, now) if folder.exists() else ():

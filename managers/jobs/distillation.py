@@ -13,6 +13,7 @@ from managers.jobs.job_manager import OWN
 from managers.jobs.job_outcome import outcome_of
 from managers.jobs.own_training import OwnTraining
 from managers.runtime.every import every
+from managers.runtime.live_settings import list_cluster_games
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ClusterRole
 from managers.state.jobs import Job
@@ -35,13 +36,9 @@ logger = logging.getLogger(__name__)
 class Distillation:
     """Keeps a small net for each configuration whose champion is larger."""
 
-    def __init__(
-        self, size: str, training: OwnTraining, coordinator: TrainingCoordinator, role: ClusterRole, clock: Clock
-    ) -> None:
-        """`size` is that of the small nets."""
-        self._size = size
+    def __init__(self, training: OwnTraining, role: ClusterRole, clock: Clock) -> None:
         self._training, self._jobs, self._source = training, training.jobs, training.source
-        self._coordinator = coordinator
+        self._settings = training.jobs.host.live_settings
         self._role = role
         self._clock = clock
         self._folder = training.jobs.host.folder
@@ -61,7 +58,7 @@ class Distillation:
 
     async def train_due(self, beat: Beat) -> None:
         """Train the small nets that are due, one after the other, if this node may."""
-        for game in self._jobs.host.settings.games:
+        for game in list_cluster_games(self._source.state, self._settings.current):
             if not self._training.is_allowed or (job := await asyncio.to_thread(self._due, game)) is None:
                 continue
             if refusal := await self._role.take():
@@ -77,15 +74,18 @@ class Distillation:
 
     def _due(self, game: str) -> Job | None:
         """The training of a small net, if one is due."""
+        settings = self._settings.current
+        if (size := settings.training.distilled_size) is None or game in settings.paused_games:
+            return None
         state, now, path = self._source.state, self._clock(), self._folder.distilled(game)
         learner, champion = state.learner(game), self._registry.production(ConfigKey.parse(game))
-        if champion is None or not learner.reigns or not _is_larger(champion.arch, self._size):
+        if champion is None or not learner.reigns or not _is_larger(champion.arch, size):
             return None
         made_at = path.stat().st_mtime if path.exists() else 0.0
         if now - made_at < DAY_S or learner.reigns[-1].at < made_at or now - self._failed_at.get(game, 0.0) < FAILED_S:
             return None
         try:
-            task = self._coordinator.distillation_task(state, game, self._size)
+            task = self._settings.derive(TrainingCoordinator).distillation_task(state, game, size)
         except RulesError:  # there are too few rows
             return None
         return Job(id=f"{NAME}-{game}", task=task, priority=0, cores=1, attempts_max=1, queued_at=now)

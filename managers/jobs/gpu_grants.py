@@ -17,9 +17,9 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from config.schema import Settings
 from managers.deciders.gpu_slots import slots_per_device
 from managers.runtime.gpu_probe import Gpu
+from managers.runtime.live_settings import LiveSettings
 from managers.state.line import one_line
 from managers.state.ports import Report
 from ringrift_core.capacity import usable_cores
@@ -61,10 +61,10 @@ class GpuGrants:
         self._paused_until: dict[int, float] = {}  # device -> monotonic seconds
 
     @classmethod
-    def of(cls, settings: Settings, devices: Callable[[], tuple[Gpu, ...]]) -> "GpuGrants":
+    def of(cls, settings: LiveSettings, devices: Callable[[], tuple[Gpu, ...]]) -> "GpuGrants":
         """The grants of a node with these settings on this machine."""
-        cores = settings.node.cores or usable_cores()
-        return cls(lambda count: slots_per_device(cores, count, settings), devices=devices)
+        cores = settings.local.node.cores or usable_cores()
+        return cls(lambda count: slots_per_device(cores, count, settings.for_own_jobs), devices=devices)
 
     def take(self, job: str, kind: str, count: int = 1) -> tuple[Gpu, ...]:
         """Grant a job up to `count` devices; none: it computes on its cores."""

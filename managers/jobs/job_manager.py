@@ -31,6 +31,7 @@ from managers.jobs.next_nets import GivenNet, NextNets, given_net, lead_to
 from managers.jobs.play_process import recorded_bytes_max
 from managers.jobs.team import PROCESS, SEPARATOR, Team, team_of
 from managers.runtime.hindrance import Hindrance, hindrance_of
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Complete, Enqueue, Fail, Qualify, Release, Start
@@ -118,8 +119,13 @@ class JobHost:
 
     node: str
     session: int
-    settings: Settings
+    live_settings: LiveSettings
     folder: NodeFolder
+
+    @property
+    def settings(self) -> Settings:
+        """The settings for this node's jobs now."""
+        return self.live_settings.for_own_jobs
 
     async def order(self, job: Job, cores: int, gpus: str = "", changes: Mapping[str, object] = UNCHANGED) -> Order:
         """Make the folders of a job and return the launcher's order for it; StorageError when they cannot be made."""
@@ -171,7 +177,7 @@ class JobManager:
     def __init__(
         self,
         identity: NodeIdentity,
-        settings: Settings,
+        settings: LiveSettings,
         folder: NodeFolder,
         launcher: Launcher,
         proposer_of: Callable[[str], Proposer],
@@ -180,7 +186,6 @@ class JobManager:
     ) -> None:
         """`proposer_of` returns the proposer of this session with a client name."""
         self._identity = identity
-        self._settings = settings
         self._folder = folder
         self.launcher = launcher
         self._proposer_of = proposer_of
@@ -208,7 +213,7 @@ class JobManager:
     @property
     def stop_s(self) -> float:
         """How long a job may take to end."""
-        stop_s = self._settings.jobs.stop_seconds
+        stop_s = self.host.settings.jobs.stop_seconds
         return min(stop_s, PAUSED_STOP_S) if hindrance_of(self.pause) is Hindrance.PAUSED else stop_s
 
     @property
@@ -303,7 +308,7 @@ class JobManager:
         self, tasks: set[asyncio.Task[None]], trouble: Callable[[], str]
     ) -> set[asyncio.Task[None]]:
         """Wait for jobs to end; returns the tasks of those whose process survives, or whose end cannot be written."""
-        waited_s, most_s = 0.0, self._settings.jobs.stop_seconds + PROPOSE_S
+        waited_s, most_s = 0.0, self.host.settings.jobs.stop_seconds + PROPOSE_S
         while tasks and waited_s < (min(END_S, most_s) if trouble() else most_s):
             _, tasks = await asyncio.wait(tasks, timeout=1.0)
             waited_s += 1.0
@@ -470,14 +475,14 @@ class JobManager:
             await self._propose_failure(proposer, job, reason, cause)
             return
         logger.warning("job %s could not run here and was returned to the queue: %s", job.id, reason)
-        await asyncio.sleep(max(PAUSE_LEAST_S, self._settings.jobs.backoff_seconds))
+        await asyncio.sleep(max(PAUSE_LEAST_S, self.host.settings.jobs.backoff_seconds))
         await proposer.propose(Release(job=job.id, fence=job.fence, reason=reason, cause=cause))
 
     async def _propose_failure(
         self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None = None, *, retry: bool = True
     ) -> None:
         logger.warning("job %s failed: %s", job.id, reason)
-        doubled_s = self._settings.jobs.backoff_seconds * 2 ** min(job.attempts, BACKOFF_DOUBLINGS_MAX)
+        doubled_s = self.host.settings.jobs.backoff_seconds * 2 ** min(job.attempts, BACKOFF_DOUBLINGS_MAX)
         wait_s = min(doubled_s, BACKOFF_MAX_S)
         await proposer.propose(
             Fail(job=job.id, fence=job.fence, reason=reason, cause=cause, retry_after_s=wait_s if retry else None)

@@ -80,11 +80,16 @@ class LocalLauncher:
         command: Sequence[str] = JOB_COMMAND,
         environment: Mapping[str, str] | None = None,
         monotonic: Callable[[], float] = time.monotonic,
+        get_hang_s: Callable[[], float] | None = None,
     ) -> None:
-        """`jobs_folder` holds one folder per job; `command` starts a job, with the path of its spec appended."""
+        """`jobs_folder` holds one folder per job; `command` starts a job, with the path of its spec appended.
+
+        `get_hang_s` replaces `settings.hang_s` with a limit that may change while jobs run.
+        """
         self._jobs_folder = jobs_folder
         self._log_folder = log_folder
         self._settings = settings or LauncherSettings()
+        self._get_hang_s = get_hang_s or (lambda: self._settings.hang_s)
         self._command = tuple(command)
         self._environment = environment if environment is not None else process_environment()
         self._monotonic = monotonic
@@ -255,7 +260,7 @@ class LocalLauncher:
     def _judge(self, child: LocalChild) -> None:
         if child.ending:
             return
-        usage, max_bytes, hang_s = child.usage(), child.order.memory_bytes_max, self._settings.hang_s
+        usage, max_bytes, hang_s = child.usage(), child.order.memory_bytes_max, self._get_hang_s()
         if max_bytes is not None and usage.rss_bytes > max_bytes:
             why = too_large(child.order.kind, usage.rss_bytes, max_bytes)
             self._tasks.create_task(child.end(EndCause.MEMORY, why, 0.0))

@@ -107,7 +107,10 @@ class OwnSelfplay:
         if member is None or member.draining:
             return None
         busy = sum(it.cores for it in self._jobs.running.values() if not it.ended)
-        return latest_selfplay(state, member.node) if busy + len(self._playing) < member.cores else None
+        task = latest_selfplay(state, member.node) if busy + len(self._playing) < member.cores else None
+        if task is None or state.settings is None:  # without cluster settings, only the leader knows the games
+            return task
+        return task if task.game in self._host.settings.active_games else None
 
     def _with_next_net(self, task: SelfplayTask, state: ClusterState) -> SelfplayTask:
         """The task with the net that its job has changed to since; with its own where the file of that is not here."""

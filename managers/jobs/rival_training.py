@@ -27,8 +27,8 @@ logger = logging.getLogger(__name__)
 class RivalTraining:
     """Gives each kept net at most one run for each run of the loop, so it never uses a row more often."""
 
-    def __init__(self, training: OwnTraining, coordinator: TrainingCoordinator, clock: Clock) -> None:
-        self._training, self._coordinator, self._clock = training, coordinator, clock
+    def __init__(self, training: OwnTraining, clock: Clock) -> None:
+        self._training, self._clock = training, clock
         self._host = training.jobs.host
         self._rows: dict[str, int] = {}  # by configuration: `rows_made` of the latest run
         self._failed_at: dict[str, float] = {}
@@ -55,14 +55,14 @@ class RivalTraining:
             return None
         if not await asyncio.to_thread(self._host.folder.rival(game).exists) or not self._is_keeper(game):
             return None
-        task = self._coordinator.rival_task(state, game)
+        task = self._host.live_settings.derive(TrainingCoordinator).rival_task(state, game)
         if task is None or self._rows.get(game) == task.rows_made:
             return None
         self._rows[game] = task.rows_made
         return Job(id=f"{OWN}rival-{game}", task=task, priority=0, cores=1, attempts_max=1, queued_at=now)
 
     def _is_keeper(self, game: str) -> bool:
-        rival = rival_beside(self._training.source.state, game, self._host.settings)
+        rival = rival_beside(self._training.source.state, game, self._host.live_settings.current)
         return rival is not None and rival.node == self._host.node
 
     async def _train(self, job: Job) -> None:

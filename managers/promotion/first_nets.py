@@ -7,12 +7,12 @@ configuration begins as any other does.
 import logging
 from contextlib import suppress
 
-from config.schema import Settings
 from managers.deciders.related_nets import related_champion
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.net_intake import READ_S, NetIntake, version_path
 from managers.promotion.promotion_ticket import Request
 from managers.runtime.every import every
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service
 from managers.state.leadership import Leadership
 from managers.state.ports import BusyError, StateSource
@@ -29,7 +29,7 @@ class FirstNets:
 
     def __init__(
         self,
-        settings: Settings,
+        settings: LiveSettings,
         intake: NetIntake,
         promotion: ManualPromotion,
         source: StateSource,
@@ -53,7 +53,10 @@ class FirstNets:
 
     async def look(self) -> None:
         """Submit a net for each configuration that has had none, if a related one has a champion."""
-        for game in self._settings.games:
+        settings = self._settings.current
+        if settings.selfplay.bootstrap == "none" or len(settings.games) == 1:
+            return
+        for game in settings.active_games:
             state = self._source.state
             if not self._leadership.leads or state.halt is not None:
                 return

@@ -51,7 +51,6 @@ class ManualPromotion:
         clock: Callable[[], float],
     ) -> None:
         """`proposer` writes as the leader, `controller` promotes what has passed, `clock` gives unix seconds."""
-        self._settings = controller.settings
         self._consensus = consensus
         self._proposer = proposer
         self._intake = intake
@@ -220,7 +219,8 @@ class ManualPromotion:
 
     def _order_of(self, request: Request, net: AdmittedNet) -> Judge | Promote | str:
         """The command for a request; otherwise why it is refused, or "" if the state has all that it needs."""
-        state, settings, game, short = self._consensus.state, self._settings, str(request.key), net.sha256[:16]
+        state, settings = self._consensus.state, self._controller.settings
+        game, short = str(request.key), net.sha256[:16]
         learner = state.learner(game)
         if not request.force and net.sha256 == learner.champion:
             return f"{short} is already champion"
@@ -260,7 +260,8 @@ class ManualPromotion:
         if not result.promoted or reign is None or reign.sha256 != result.sha256:
             return ticket
         path = self._installer.path_of(learner.game, reign.sha256)
-        if path is None and self._clock() - reign.at < self._settings.promotion.distribution_timeout_seconds:
+        timeout_s = self._controller.settings.promotion.distribution_timeout_seconds
+        if path is None and self._clock() - reign.at < timeout_s:
             return ticket.model_copy(update={"progress": Progress.WORKING, "result": None})
         where = {"canonical_path": path, "remark": NOT_INSTALLED if path is None else ""}
         return ticket.model_copy(update={"result": result.model_copy(update=where)})

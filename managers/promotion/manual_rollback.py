@@ -10,11 +10,11 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import partial
 
-from config.schema import Settings
 from managers.deciders.rollback_manager import RollbackManager
 from managers.promotion.model_installer import ModelInstaller
 from managers.promotion.version_numbers import SHORT, VersionNumbers
 from managers.runtime.limited_wait import wait_while_possible
+from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import RollBack
 from managers.state.learners import Learner
@@ -48,7 +48,7 @@ class ManualRollback:
 
     def __init__(
         self,
-        settings: Settings,
+        settings: LiveSettings,
         consensus: LedConsensus[ClusterState, Result],
         proposer: Proposer,
         installer: ModelInstaller,
@@ -59,8 +59,15 @@ class ManualRollback:
         self._proposer = proposer
         self._installer = installer
         self._clock = clock
-        self._manager = RollbackManager(settings)
-        self._drop_elo_max = settings.rollback.elo_drop_threshold
+        self._settings = settings
+
+    @property
+    def _manager(self) -> RollbackManager:
+        return self._settings.derive(RollbackManager)
+
+    @property
+    def _drop_elo_max(self) -> float:
+        return self._settings.current.rollback.elo_drop_threshold
 
     def should_rollback(self, model_id: str) -> tuple[bool, str]:
         """Whether the games call for a rollback of the champion, and why or why not; blocks for some milliseconds."""

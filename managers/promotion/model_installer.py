@@ -8,11 +8,11 @@ have put it there. Then the champion is installed again, and the unexpected file
 import asyncio
 from collections.abc import Collection, Iterator, Mapping
 
-from config.schema import Settings
 from managers.deciders.net_traffic import installs_champions
 from managers.deciders.rollback_manager import get_rollback_history, utc
 from managers.promotion.version_numbers import VersionNumbers, record_numbering
 from managers.runtime.finding import Finding
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
@@ -30,7 +30,7 @@ PATIENCE_S = 900.0  # before an unexpected canonical file is replaced
 class ModelInstaller:
     """Installs and checks canonical files; every method blocks on the disk, so call it in a thread."""
 
-    def __init__(self, settings: Settings, folder: NodeFolder) -> None:
+    def __init__(self, settings: LiveSettings, folder: NodeFolder) -> None:
         self._settings = settings
         self._folder = folder
         self.registry = ModelRegistry(folder.models)
@@ -53,7 +53,7 @@ class ModelInstaller:
     def install(self, state: ClusterState, now: float) -> tuple[Finding, ...]:
         """Install the champions that are not installed yet, and enter the state's blocked nets into the registry."""
         found: list[Finding] = []
-        is_installing = installs_champions(state, self._settings.node.node_id)
+        is_installing = installs_champions(state, self._settings.current.node.node_id)
         for learner in state.learners.values() if is_installing else ():
             try:
                 found += self._install(learner, now, is_alone=len(nodes_in(state.members)) < 2)
@@ -88,7 +88,7 @@ class ModelInstaller:
             self._note_digest(learner.game, reign.sha256)
             yield Finding("installed", f"{reign.kind}: {reign.reason}", learner.game, reign.sha256)
         self._missing_since.pop(learner.game, None)
-        if self._settings.promotion.sync_staging:
+        if self._settings.current.promotion.sync_staging:
             self._sync_staging(key, reign.sha256)
 
     def _missing(self, game: str, sha256: str, now: float, *, is_alone: bool) -> Finding:
@@ -96,7 +96,8 @@ class ModelInstaller:
         text = "this node does not have the champion's net yet"
         if is_alone:
             return Finding("missing", text, game, sha256)
-        if now - self._missing_since.setdefault(game, now) < self._settings.promotion.distribution_timeout_seconds:
+        timeout_s = self._settings.current.promotion.distribution_timeout_seconds
+        if now - self._missing_since.setdefault(game, now) < timeout_s:
             return Finding("awaited", "the champion's net is being copied from another node", game, sha256)
         return Finding(
             "missing", f"{text}, and no node is sending it: see MODEL_SYNC in logs/coordination.log", game, sha256
@@ -153,7 +154,7 @@ class ModelInstaller:
         if self._staged.get(str(key)) == sha256:
             return
         source = self.registry.files.canonical(key)
-        target = (self._settings.promotion.staging_dir or self._folder.root / "staging") / source.name
+        target = (self._settings.current.promotion.staging_dir or self._folder.root / "staging") / source.name
         if digest_of(target) != sha256:
             write_verified(target, self.registry.content(sha256))
         self._staged[str(key)] = sha256

@@ -60,21 +60,23 @@ def count_delay_s(state: ClusterState) -> float:
 def _loop_limits(state: ClusterState, settings: Settings) -> Iterator[DemandLimit]:
     if state.halt is not None:
         yield DemandLimit(0, "the cluster is halted")
-    if all(state.learner(game).current is None for game in settings.games):
+    if not settings.active_games:
+        yield DemandLimit(0, "all games are paused")
+    if all(state.learner(game).current is None for game in settings.active_games):
         yield DemandLimit(BOOTSTRAP_MAX, "the first net has not been trained yet")
     if Trust.of(settings).trained_by is Origin.OWN:
         own = sum(not is_guest(node) for node in state.members)
         yield DemandLimit(max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)")
-    problems = [_find_problem(state, settings, game) for game in settings.games]
+    problems = [_find_problem(state, settings, game) for game in settings.active_games]
     if problems and all(problems):
         yield DemandLimit(PROBES, problems[0])
 
 
 def _depth_limits(state: ClusterState, settings: Settings, rented: int) -> Iterator[DemandLimit]:
-    if settings.selfplay.sims != "auto" or not settings.games:
+    if settings.selfplay.sims != "auto" or not settings.active_games:
         return
     pace = LearningPace(settings)
-    if all(pace.sims(state, game) >= SIMS_USEFUL for game in settings.games):
+    if all(pace.sims(state, game) >= SIMS_USEFUL for game in settings.active_games):
         reason = f"training has all the games it can use, even at {SIMS_USEFUL} simulations per move"
         yield DemandLimit(max(BOOTSTRAP_MAX, rented), reason)
 

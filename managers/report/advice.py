@@ -15,6 +15,7 @@ from managers.report.advice_records import Advice, AdviceLine, Remedy
 from managers.report.headline import (
     LEARNING,
     RECENT_S,
+    active_games,
     answering_voters,
     has_majority,
     headline_of,
@@ -179,7 +180,7 @@ def _found(status: Status, it: Finding) -> AdviceLine:
 def _stuck(status: Status) -> Costly:
     found = {}
     for it in status.games:
-        if it.stuck >= CANDIDATES_STUCK:
+        if it.stuck >= CANDIDATES_STUCK and not it.paused:
             latest = f". The latest: {it.candidates[0].reason}" if it.candidates and it.candidates[0].reason else ""
             found[it.game] = f"{number(it.stuck)} candidates in a row did not pass{latest}"
     yield from _of_games(status, "stuck", found, "is not improving", "are not improving", MODELS)
@@ -203,7 +204,7 @@ def _without_games(status: Status) -> Costly:
     """Configurations that are trained, but no longer get new games."""
     if not status.running or status.halt is not None or status.at - running_since(status) < RECENT_S:
         return
-    ages_s = {it.game: 3600 * it.freshness_h for it in status.games if it.freshness_h is not None and it.nets}
+    ages_s = {it.game: 3600 * it.freshness_h for it in active_games(status) if it.freshness_h is not None and it.nets}
     found = {game: f"its newest games are {lasting(age_s)} old" for game, age_s in ages_s.items() if age_s > RECENT_S}
     yield from _of_games(status, "no games", found, "has no new games", "have no new games", JOBS)
 

@@ -42,7 +42,7 @@ class FirstGuess:
             return UNKNOWN
         by_net = self.state.learner(game).current is not None
         each_s = _cost_s(game, NET_GAME if by_net else HEURISTIC_GAME)
-        return self._around(count * each_s * len(self.settings.games) / cores, by_net=by_net)
+        return self._around(count * each_s * max(1, len(self.settings.active_games)) / cores, by_net=by_net)
 
     def duration(self, game: str, kind: str, job: Job | None = None) -> Estimate:
         """How long a training run or a gauntlet takes: this job, or the next one."""
@@ -63,7 +63,7 @@ class FirstGuess:
         else:
             training, most = self.settings.training, max((it.cores for it in self.state.members.values()), default=1)
             steps = training.bootstrap_steps or USUAL_STEPS
-            cores = training.threads or (most if len(self.settings.games) == 1 else 1)
+            cores = training.threads or (most if len(self.settings.active_games) == 1 else 1)
         return float(steps * _cost_s(game, STEP) / max(1, cores) ** THREADS_POWER)
 
     def _around(self, seconds: float, *, by_net: bool = True) -> Estimate:

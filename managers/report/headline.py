@@ -18,8 +18,14 @@ Rule = Callable[[Status, Sequence[AdviceLine]], Headline | None]
 
 def headline_of(status: Status, troubles: Sequence[AdviceLine]) -> Headline:
     """The headline of a status; `troubles` are its advice, the most costly first."""
+    status = status.model_copy(update={"games": active_games(status) or status.games})
     found = (rule(status, troubles) for rule in RULES.values())
     return next(it for it in found if it is not None)
+
+
+def active_games(status: Status) -> tuple[GameStatus, ...]:
+    """The games that are expected to improve."""
+    return tuple(game for game in status.games if not game.paused)
 
 
 def rank_of(headline: Headline) -> int:
@@ -70,6 +76,13 @@ def _trouble(kind: str) -> Rule:
         return None if found is None else Headline(id=found.id, level="bad", text=found.text, second=found.why)
 
     return rule
+
+
+def _paused(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
+    if active_games(status):
+        return None
+    text = f"Training is paused for {listed([game.game for game in status.games])}."
+    return Headline(id="paused", level="quiet", text=text, second="To resume, remove a game from paused_games.")
 
 
 def _taken_back(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
@@ -170,6 +183,7 @@ RULES: Mapping[str, Rule] = MappingProxyType(
         "halted": _trouble("halted"),
         "rollback": _taken_back,
         "regression": _trouble("regression"),
+        "paused": _paused,
         "stopped": _stopped,
         "standstill": _standstill,
         "stronger": _stronger,

@@ -249,7 +249,7 @@ class _GameStatusBuilder:
         unsaved = self._unsaved(game, total.games, playing)
         missing = signals.games_wanted - signals.new_games
         missing = max(1, missing - unsaved) if missing > 0 else missing
-        known = game in sight.settings.games
+        known, paused = game in sight.settings.active_games, game in sight.settings.paused_games
         rate = GamesRate(per_h, sight.games_spread.get(game))
         return GameStatus(
             game=game,
@@ -275,15 +275,18 @@ class _GameStatusBuilder:
             regression=signals.regression,
             losses=_losses(state, game),
             training=signals.reason,
-            selfplay_share=self._shares.get(game),
+            selfplay_share=0.0 if paused else self._shares.get(game),
             share_parts=dict(self._scheduler.parts(sight.state, game, sight.now)) if known else {},
             pace=pace_text(sight.state, self._pace, game) if known else "",
             held=learner.held,
             blocked=len(learner.blocked),
             milestones=milestones_of(outlook, game, missing, rate, held=not signals.should_train)
-            if sight.running
+            if sight.running and not paused
             else (),
-            step=step_of(outlook, game, signals.new_games + unsaved, signals.games_wanted, self._progress),
+            paused=paused,
+            step=None
+            if paused
+            else step_of(outlook, game, signals.new_games + unsaved, signals.games_wanted, self._progress),
             tally=dict(learner.tally),
         )
 

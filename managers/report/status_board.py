@@ -5,7 +5,7 @@ It is rebuilt at regular intervals, and for requests at most once a second, howe
 
 import asyncio
 import os
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -79,8 +79,8 @@ class StatusBoard:
         self._on_outcome = on_outcome
         self._monotonic = monotonic
         self._began = monotonic()
-        self._rates = {game: GameRate() for game in self._node.settings.games}
-        self._samplers = {game: Sampler() for game in self._node.settings.games}
+        self._rates = defaultdict[str, GameRate](GameRate)
+        self._samplers = defaultdict[str, Sampler](Sampler)
         self._meter = OutputMeter()
         self._efficiency = EfficiencyMeter()
         self._recent: deque[OutcomeLine] = deque(maxlen=OUTCOMES_MAX)
@@ -183,7 +183,7 @@ class StatusBoard:
             state=self.state,
             settings=self._node.settings,
             now=now,
-            games=self._node.settings.games,
+            games=self._node.games,
             session=self._node.session,
             running=True,
             pid=os.getpid(),
@@ -226,8 +226,8 @@ class StatusBoard:
         """Measure how fast the games of each configuration and of each node increase."""
         state = self.state
         games = {it.game for it in state.jobs.active.values() if it.kind == "selfplay" and it.node is not None}
-        for game, rate in self._rates.items():
-            rate.record(now, state.learner(game).total.games, is_playing=game in games)
+        for game in {*self._node.games, *self._rates}:
+            self._rates[game].record(now, state.learner(game).total.games, is_playing=game in games)
         self._meter.record(now, state)
 
     def _applied(self, _before: ClusterState, after: ClusterState, result: Result) -> None:

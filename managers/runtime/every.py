@@ -20,7 +20,7 @@ _ORIGINS: WeakKeyDictionary[asyncio.AbstractEventLoop, float] = WeakKeyDictionar
 
 
 async def every(
-    interval_s: float,
+    interval_s: float | Callable[[], float],
     action: Callable[[], Awaitable[object]],
     *,
     timeout_s: float,
@@ -35,9 +35,10 @@ async def every(
     Each beat is delayed by a random share of the interval, up to `jitter`, drawn from `rng`. Setting `wake`, which is
     cleared before each run, starts the next run early, but not within `min_interval_s` of the start of the last one.
     `beat` is called after each run. A run that takes longer than `timeout_s` is cancelled and raises TimeoutError.
-    RulesError for invalid intervals or jitter.
+    A callable `interval_s` is read after each run. RulesError for invalid intervals or jitter.
     """
-    _check(interval_s, jitter, min_interval_s, has_rng=rng is not None)
+    get_interval_s = interval_s if callable(interval_s) else lambda: interval_s
+    _check(get_interval_s(), jitter, min_interval_s, has_rng=rng is not None)
     time, origin = asyncio.get_running_loop().time, _origin()
     while True:
         if wake is not None:
@@ -47,9 +48,9 @@ async def every(
             await action()
         if beat is not None:
             beat()
-        due = next_beat(origin, interval_s, time())
+        due = next_beat(origin, get_interval_s(), time())
         if rng is not None:
-            due += jitter * interval_s * float(rng.random())
+            due += jitter * get_interval_s() * float(rng.random())
         await _wait(wake, due)
         if (early := began + min_interval_s - time()) > 0:
             await asyncio.sleep(early)

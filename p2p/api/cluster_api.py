@@ -31,7 +31,7 @@ def cluster_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Hand
 
     async def elo(request: web.Request) -> web.Response:
         state, wanted = source.state, game_of(request)
-        games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*source.settings.games, *state.learners)))
+        games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*source.local.games, *state.learners)))
         found = await kept.get(f"elo {wanted}", lambda: {game: elo_rows(state, game) for game in games})
         return await made(lambda: EloAnswer(games=found))
 

@@ -15,7 +15,7 @@ def curves_handlers(source: NodeFacade) -> Handlers:
     """The handler, by route."""
 
     async def curves(request: web.Request) -> web.Response:
-        game = game_of(request) or source.settings.games[0]
+        game = game_of(request) or source.local.games[0]
         samples = source.board.samples(game)
         return await made(partial(curves_of, source.state, game, samples, gate_form(source.settings)))
 

@@ -120,6 +120,8 @@ class NodeCollector:
         for game, champion in champions:
             since.add_metric([game, f"v{champion.version}", champion.kind], champion.since)
         yield since
+        paused = ((game.game, int(game.paused)) for game in self._status.games)
+        yield gauge("game_paused", "1 if the game is paused.", "config", paused)
 
     def _of_jobs(self) -> Iterator[Metric]:
         jobs = self._state.jobs.active.values()

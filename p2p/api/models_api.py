@@ -63,7 +63,7 @@ def model_handlers(
 
     async def all_models() -> tuple[ModelRow, ...]:
         state = source.state
-        games = tuple(dict.fromkeys((*source.settings.games, *state.learners)))
+        games = tuple(dict.fromkeys((*source.local.games, *state.learners)))
         return await kept.get("models", partial(model_rows, state, source.registry, games))
 
     return {

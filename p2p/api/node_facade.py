@@ -6,6 +6,7 @@ A handler that serves a single part, such as gossip or the relay, gets that part
 import asyncio
 from collections.abc import Mapping
 
+from config.schema import Settings
 from managers.cluster.net_reports import NetReports
 from managers.pipeline import Pipeline
 from managers.report.status import JobActivity, work_of
@@ -25,9 +26,14 @@ class NodeFacade:
         self.local = local = pipeline.node  # what it knows now of machines and jobs; writes orders to the state
         self.board = board  # its status and health
         self.provenance = provenance  # where each setting comes from, by path
-        self.settings, self.folder, self.clock = local.settings, local.folder, local.clock
+        self.folder, self.clock = local.folder, local.clock
         self.journal, self.registry = pipeline.journal, local.installer.registry
         self.intake, self.promotion, self.rollback = pipeline.intake, pipeline.promotion, pipeline.rollback
+
+    @property
+    def settings(self) -> Settings:
+        """The effective settings now."""
+        return self.local.settings
 
     @property
     def state(self) -> ClusterState:

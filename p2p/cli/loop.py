@@ -146,9 +146,6 @@ def run(
         with ExitStack() as stack:
             stack.enter_context(logging_to(logs, debug=settings.monitoring.debug, secrets=secrets))
             screen = screen_of(stack, LOOP, JsonScreen if as_json else None, plain=plain)
-            screen.show_message(
-                f"training {', '.join(settings.games)} in {settings.node.data_dir.absolute()}; press Ctrl-C to stop"
-            )
             gc.freeze()  # a full collection would stop the node for 0.1 s to look at modules, which stay anyway
             return answer_of(run_node(settings, limits, screen, loaded.provenance))
     except InUseError:
@@ -218,12 +215,13 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
 async def stored_status(settings: "Settings") -> "Status":
     """The status from the state in the folder of a loop that does not run."""
     from managers.report.status import Sight, status_of
+    from managers.runtime.live_settings import resolve_settings
     from managers.runtime.steady_clock import SteadyClock
     from p2p.node.data_folder import named_as_before, opened_state
 
     async with opened_state(settings) as consensus:
         state = consensus.state
-        settings = named_as_before(settings, next(iter(state.members), None))
+        settings = resolve_settings(named_as_before(settings, next(iter(state.members), None)), state)
         member = state.members.get(settings.node.node_id)
         sight = Sight(
             state=state,

@@ -117,7 +117,7 @@ def games_table(status: Status) -> Table:
     for game in status.games:
         champion = game.champion
         table.add(
-            game.game,
+            f"{game.game} (paused)" if game.paused else game.game,
             f"none ({game.phase})" if champion is None else _champion_text(champion),
             NOTHING if champion is None else elo_text(champion),
             NOTHING if champion is None else _win_rates(champion),

@@ -16,6 +16,7 @@ from managers.report.model_history import gate_of_state, lineage
 from managers.report.model_rows import ModelRow, model_rows
 from managers.report.status import Sight, status_of
 from managers.report.status_records import Status
+from managers.runtime.live_settings import resolve_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from p2p.api.answers import JobsAnswer, LineageAnswer, ModelsAnswer
@@ -100,6 +101,6 @@ async def _of_single_node(settings: Settings) -> tuple[ClusterState, Status]:
 def _of_member(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, Status]:
     """The state as a node of a larger cluster last had it; its log is only read."""
     with recoverable(folder.root) as found:
-        state, settings = found.state, named_as_before(settings, found.node)
+        state, settings = found.state, resolve_settings(named_as_before(settings, found.node), found.state)
     games = tuple(sorted(state.learners)) or settings.games
     return state, status_of(Sight(state=state, settings=settings, now=max(now_s(), state.now), games=games))

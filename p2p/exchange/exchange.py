@@ -43,7 +43,7 @@ class Exchange(NodeFiles):
         self, node: LocalNode, calls: NodeCalls, admit: Admit, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         super().__init__(node, calls, admit, monotonic)
-        self.counter = DataCounter(node.settings, node.folder, self.table, self.policy.may_count)
+        self.counter = DataCounter(node.name, node.folder, self.table, self.policy.may_count)
         self.reader = ShardReader()
         self._source = source = ShardSource(self, self.reader)
         self.guest_shards, self.replicator = GuestShards(self), GuestReplicator(self, self.counter)

@@ -93,7 +93,7 @@ class RunHelper:
         node, before = self._node, self._help
         if not self._training.is_allowed or not node.state.members[node.name].cores:
             return "it is not taking jobs"
-        if node.settings.training.machines == 1:
+        if node.live_settings.for_own_jobs.training.machines == 1:
             return "its training.machines is 1"
         if self._is_busy or (before is not None and before.job.id != job.id and self._is_wanted(before)):
             return "it is training another net"

@@ -33,6 +33,7 @@ from p2p.net.node_calls import CallError, CallRefused
 BEATS_PER_LEASE = 4
 CALM_PAUSE = 1  # heartbeats that a calm node leaves out after each
 ANSWER_BYTES_MAX = 1 << 19  # with the word on the most nodes and jobs
+CALL_MAX_S = 60.0  # for one request, however long the lease is
 LEAST_S = 0.2  # between two, however often the leader changes
 BAD_BODY = 400  # status with which a leader refuses a report that it cannot read
 GAUGES = "gauges"  # in the query
@@ -93,7 +94,7 @@ class Heartbeat:
         consensus: Followed,
         report: Callable[[HeartbeatTimes], NodeReport],
         clocks: Clocks,
-        lease_s: float,
+        lease_s: float | Callable[[], float],
         *,
         hear: Callable[[str, LeaderSummary | None, float], None] = lambda _leader, _summary, _at: None,
         is_calm: Callable[[], bool] = lambda: False,
@@ -111,7 +112,7 @@ class Heartbeat:
         self._hear = hear
         self._is_calm = is_calm
         self._pause = 0  # turns that are left out while this node is calm
-        self._interval_s = lease_s / BEATS_PER_LEASE
+        self._get_lease_s = lease_s if callable(lease_s) else lambda: lease_s
         self._measured = HeartbeatTimes()
         self._wake = asyncio.Event()
         self._answer: HeartbeatAnswer | None = None
@@ -127,6 +128,10 @@ class Heartbeat:
         """The leader's latest answer; None before the first one, and while this node leads."""
         return self._answer
 
+    @property
+    def _interval_s(self) -> float:
+        return self._get_lease_s() / BEATS_PER_LEASE
+
     def wake(self) -> None:
         """Send a heartbeat soon, because something has changed that the leader acts on."""
         self._pause = 0
@@ -135,9 +140,9 @@ class Heartbeat:
     async def run(self, beat: Beat) -> None:
         """Send heartbeats until cancelled."""
         await every(
-            self._interval_s,
+            lambda: self._interval_s,
             self._turn,
-            timeout_s=2 * self._interval_s + 10.0,
+            timeout_s=2 * CALL_MAX_S + 10.0,
             wake=self._wake,
             min_interval_s=min(LEAST_S, self._interval_s),
             beat=beat,
@@ -187,7 +192,7 @@ class Heartbeat:
         body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
         wall, began = self._clocks.wall(), self._clocks.monotonic()
         content = await self._calls.ask(
-            leader, "POST", PATH, body, timeout_s=self._interval_s, bytes_max=ANSWER_BYTES_MAX
+            leader, "POST", PATH, body, timeout_s=min(self._interval_s, CALL_MAX_S), bytes_max=ANSWER_BYTES_MAX
         )
         answer = HeartbeatAnswer.model_validate_json(content)
         if excess := excess_of(answer):
@@ -206,9 +211,10 @@ class Heartbeat:
         self.trouble = why
 
     def _jumped(self, _version: int, before: ClusterState, after: ClusterState) -> None:
-        if before.epoch != after.epoch:
+        if before.epoch != after.epoch or before.settings != after.settings:
             self.wake()
 
     def _applied(self, before: ClusterState, after: ClusterState, _result: Result) -> None:
-        if before.roles.get(LEADER) != after.roles.get(LEADER) and before.epoch != after.epoch:
+        has_new_leader = before.roles.get(LEADER) != after.roles.get(LEADER) and before.epoch != after.epoch
+        if has_new_leader or before.settings is not after.settings:  # the lease may be shorter now
             self.wake()

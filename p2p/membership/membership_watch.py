@@ -35,8 +35,8 @@ class MembershipStatus(Enum):
 class MembershipWatch:
     """Watches the membership of one node; call `check` every few seconds."""
 
-    def __init__(self, node: str, calls: Calls, forget_after_s: float, wall: Callable[[], float]) -> None:
-        """`forget_after_s` is the silence after which a node like this one is forgotten, 0 for never.
+    def __init__(self, node: str, calls: Calls, forget_after_s: Callable[[], float], wall: Callable[[], float]) -> None:
+        """`forget_after_s` returns the silence after which a node like this one is forgotten, 0 for never.
 
         `wall` gives unix seconds by the machine's clock, which keeps running while the machine sleeps.
         """
@@ -54,7 +54,7 @@ class MembershipWatch:
         if self._connected_at is None or (is_member and not (trouble and await self._is_unknown(state))):
             return MembershipStatus.MEMBER
         away_s = self._wall() - self._connected_at
-        return MembershipStatus.FORGOTTEN if 0 < self._forget_after_s <= away_s else MembershipStatus.REMOVED
+        return MembershipStatus.FORGOTTEN if 0 < self._forget_after_s() <= away_s else MembershipStatus.REMOVED
 
     async def _is_unknown(self, state: ClusterState) -> bool:
         """Whether a majority of the other voters refuses this node because it is not a member."""

@@ -47,7 +47,7 @@ class MemberLife:
     def __init__(
         self, link: ClusterLink, pipeline: Pipeline, exchange: Exchange, heartbeat: Heartbeat, whereabouts: Whereabouts
     ) -> None:
-        basics, settings = link.basics, pipeline.node.settings
+        basics, is_spot = link.basics, pipeline.node.settings.node.spot
         self._kept = basics.kept
         self._refuse_twin = partial(
             refuse_twin,
@@ -60,8 +60,9 @@ class MemberLife:
         self._exchange = exchange
         self._heartbeat = heartbeat
         self._whereabouts = whereabouts
-        self._watch = MembershipWatch(self.node, link.calls, forget_after_s(settings, spot=settings.node.spot), wall)
-        self._policy = MemberPolicy(settings)
+        self._watch = MembershipWatch(
+            self.node, link.calls, lambda: forget_after_s(self._local.settings, spot=is_spot), wall
+        )
         self._out = asyncio.Event()
         self._why_out = ""
 
@@ -144,7 +145,7 @@ class MemberLife:
     async def _run(self, beat: Beat) -> None:
         facts = await self._kept.load_state()
         stored_at = time.monotonic()
-        silence = SilenceCount(self._local.settings, stored_at, _seconds(facts.get(SILENCES)))
+        silence = SilenceCount(self._local.live_settings, stored_at, _seconds(facts.get(SILENCES)))
         former = last_addresses(facts)
         await self._kept.save_state({ADDRESSES_FACT: [*self._local.own_record.addresses]})
 
@@ -194,7 +195,8 @@ class MemberLife:
         if not self._local.leads:
             return
         with suppress(StorageError):  # the next count decides again
-            for body in self._policy.decide(self._local.state, self._local.clock(), silent_s).bodies:
+            policy = MemberPolicy(self._local.settings)
+            for body in policy.decide(self._local.state, self._local.clock(), silent_s).bodies:
                 answer = await self._local.leader_proposer("MEMBER_POLICY").propose_once(body)
                 logger.info("removed a node that had been silent for a long time: %s %s", body, answer.reason)
 

@@ -26,6 +26,7 @@ from managers.pipeline import EVERYTHING, Pipeline
 from managers.promotion.net_intake import NetIntake
 from managers.runtime.every import every
 from managers.runtime.finding import Finding
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.runtime.state_manager import StateManager
@@ -145,16 +146,22 @@ async def working(link: ClusterLink, duty: frozenset[str], paths: PathWatch | No
     name, state, clock = settings.node.node_id, consensus.state, SteadyClock(at_least=consensus.state.now)
     own = await own_record(basics, session_after(state.members, name, clock()))
     link.journal.begin(state.seq)
-    watch = LauncherSettings(hang_s=settings.jobs.hang_seconds, stop_s=settings.jobs.stop_seconds)
+    live = LiveSettings(settings, consensus, prefer_local=duty != EVERYTHING)
     async with (
         EventRouter(name, str(own.session), clock, link.journal, trace=settings.monitoring.debug) as router,
-        LocalLauncher(folder.jobs, folder.job_logs, watch, command=job_command(settings)) as launcher,
+        LocalLauncher(
+            folder.jobs,
+            folder.job_logs,
+            LauncherSettings(stop_s=settings.jobs.stop_seconds),
+            command=job_command(settings),
+            get_hang_s=lambda: live.for_own_jobs.jobs.hang_seconds,
+        ) as launcher,
     ):
         if isinstance(consensus.engine, LocalConsensus):
             founder = Proposer(consensus, f"{name}/{own.session}/FOUND", clock)
             await adopt(consensus, basics.kept, founder, folder, link.cluster_id or secrets.token_hex(ID_BYTES))
         await basics.kept.save_state({NAME_FACT: name})
-        node = Node(link, NodeRun(own, clock, router), launcher, duty, paths)
+        node = Node(link, live, NodeRun(own, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.kept.load_state())
         async with node.pipeline:
             yield node
@@ -164,7 +171,13 @@ class Node:
     """The parts of a node; constructing them starts nothing."""
 
     def __init__(
-        self, link: ClusterLink, run: NodeRun, launcher: Launcher, duty: frozenset[str], paths: PathWatch | None = None
+        self,
+        link: ClusterLink,
+        live: LiveSettings,
+        run: NodeRun,
+        launcher: Launcher,
+        duty: frozenset[str],
+        paths: PathWatch | None = None,
     ) -> None:
         basics, consensus, calls = link.basics, link.consensus, link.calls
         settings, folder, name = basics.settings, basics.folder, basics.settings.node.node_id
@@ -172,7 +185,7 @@ class Node:
 
         # this node, and what it knows of the others
         self.gossip = link.gossip(run.own.session)
-        self.local = local = LocalNode(settings, folder, run, consensus, launcher, self.gossip, link.breaker)
+        self.local = local = LocalNode(live, folder, run, consensus, launcher, self.gossip, link.breaker)
         self.voters = VoterView(local, consensus, calls, time.monotonic)
 
         # files between nodes, and the learning loop that works on them
@@ -183,7 +196,8 @@ class Node:
         # what it tells the others
         self._report = report = OwnReport(pipeline, exchange, time.monotonic)
         self._heartbeat = Heartbeat(
-            name, calls, consensus, report.heartbeat, Clocks(wall, time.monotonic), settings.jobs.lease_seconds,
+            name, calls, consensus, report.heartbeat, Clocks(wall, time.monotonic),
+            lambda: live.current.jobs.lease_seconds,
             hear=lambda *answer: local.membership.hear_leader(local.state, *answer), is_calm=report.is_calm,
         )  # fmt: skip
         self.event_spread = EventSpread(run.router, calls, self.gossip, local, EventSeal(name, basics.key, local), wall)

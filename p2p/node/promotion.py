@@ -25,6 +25,7 @@ from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import GatePlan, PromotionResult, gate_plan, gauntlet_fields
 from managers.promotion.promotion_ticket import Request
+from managers.runtime.live_settings import resolve_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.ports import Report
@@ -190,7 +191,9 @@ async def _plan(settings: Settings, request: Request) -> GatePlan:
     node = promotion_client(None, settings.node.data_dir)
     with suppress(NotRunning):
         return await node.plan(request)
-    return gate_plan((await _stored_state(settings)).learner(str(request.key)), settings, request.gauntlet_games)
+    state = await _stored_state(settings)
+    effective = resolve_settings(settings, state, prefer_local=True)
+    return gate_plan(state.learner(str(request.key)), effective, request.gauntlet_games)
 
 
 async def _stored_state(settings: Settings) -> ClusterState:
@@ -231,9 +234,8 @@ async def _evaluate(settings: Settings, interval_s: float, show_message: ShowMes
     """Run a node that judges and promotes nets, but trains none."""
     async with _own_node(settings, EVALUATION) as node:
         node.consensus.on_applied(partial(_applied, show_message))
-        show_message(
-            f"no loop is running here: testing and promoting nets of {', '.join(settings.games)}; press Ctrl-C to stop"
-        )
+        games = ", ".join(node.node.settings.active_games) or "no game (all are paused)"
+        show_message(f"no loop is running here: testing and promoting nets of {games}; press Ctrl-C to stop")
         while True:
             await asyncio.sleep(interval_s)
             show_message(_status_line(node.node))

@@ -122,6 +122,7 @@ async def _run_until(
         async with paths.running():
             while goes_on:
                 async with whole_node(settings, arrive=arrive, tls=access.trust, paths=paths) as node:
+                    screen.show_message(_describe_start(node.local))
                     stop.kill_now = killing(node.local)
                     server = NodeServer(node, access, screen, sources)
                     goes_on = await serve(server, limits.after(time.monotonic() - began_s), stop)
@@ -181,8 +182,8 @@ async def _until(node: Node, limits: NodeWish, stop: Stop) -> bool:
 
 async def _promoted_enough(node: LocalNode, champions: int) -> None:
     """Wait until every configuration has had so many champions and the last ones are installed here."""
-    consensus, games = node.consensus, node.settings.games
-    while not all(promotions_of(consensus.state.learner(game)) >= champions for game in games):
+    consensus = node.consensus
+    while not all(promotions_of(consensus.state.learner(game)) >= champions for game in _awaited_games(node)):
         await consensus.changed(consensus.version, CHANGE_S)
     for _ in range(INSTALL_CHECKS_MAX):
         if await asyncio.to_thread(_installed, node):
@@ -190,8 +191,23 @@ async def _promoted_enough(node: LocalNode, champions: int) -> None:
         await asyncio.sleep(INSTALL_CHECK_S)
 
 
+def _active_games(node: LocalNode) -> tuple[str, ...]:
+    return tuple(game for game in node.games if game not in node.settings.paused_games)
+
+
+def _awaited_games(node: LocalNode) -> tuple[str, ...]:
+    """The games that count for `--champions`; pausing all of them does not end the run."""
+    return _active_games(node) or node.games
+
+
+def _describe_start(node: LocalNode) -> str:
+    games = ", ".join(_active_games(node))
+    activity = f"training {games}" if games else "all games are paused"
+    return f"{activity} in {node.folder.root}; press Ctrl-C to stop"
+
+
 def _installed(node: LocalNode) -> bool:
-    for game in node.settings.games:
+    for game in _awaited_games(node):
         present = node.installer.registry.production(ConfigKey.parse(game))
         if present is None or present.sha256 != node.state.learner(game).champion:
             return False

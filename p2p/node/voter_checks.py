@@ -44,7 +44,6 @@ class VoterChecks:
         self._consensus = consensus
         self._others = local.membership
         self._heartbeat = heartbeat
-        self._lease_s = local.settings.jobs.lease_seconds
         self._published: Set[str] = set()
         self._monotonic = monotonic
         self._leads_since: float | None = None
@@ -74,7 +73,7 @@ class VoterChecks:
     def _is_reached(self, connected: set[str]) -> bool:
         """Whether most nodes that live send this leader heartbeats; `connected` are the voters that Raft reaches."""
         now = self._monotonic()
-        patience_s = max(self._lease_s, SILENCE_S)
+        patience_s = max(self._local.settings.jobs.lease_seconds, SILENCE_S)
         if self._leads_since is None or now - self._leads_since < patience_s:
             return True
         alive = connected | {node for node, it in self._others.gossip.observations().items() if it.is_heard}
@@ -86,7 +85,8 @@ class VoterChecks:
 
         The first heartbeats to a new leader still compare with the clock of the previous one.
         """
-        since = math.inf if self._leads_since is None else self._leads_since + self._lease_s / BEATS_PER_LEASE
+        interval_s = self._local.settings.jobs.lease_seconds / BEATS_PER_LEASE
+        since = math.inf if self._leads_since is None else self._leads_since + interval_s
         latest = self._others.sightings.latest.items()
         return {node: it.report.clock_ahead_s or 0.0 for node, it in latest if it.at >= since}
 

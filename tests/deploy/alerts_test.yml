@@ -17,6 +17,9 @@ tests:
         values: 0x800
       - series: ringrift_production_model_since_seconds{job="learns",instance="a",model_id="square8_2p",version="v2",how="gate"}
         values: 1200x800
+      - {series: 'ringrift_production_model_since_seconds{job="paused",instance="a"}', values: 0x800}
+      - {series: 'ringrift_uptime_seconds{job="paused",instance="a"}', values: 0+60x800}
+      - {series: 'ringrift_game_paused{job="paused",instance="a",config="hex8_2p"}', values: 1x800}
       - series: ringrift_uptime_seconds{job="learns",instance="a"}
         values: 0+60x800
     alert_rule_test:

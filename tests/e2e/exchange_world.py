@@ -13,6 +13,7 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from config.sections import ExchangeSettings
 from managers.files.guest_shard_rules import RequestedSelfplay
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import CountData
 from p2p.api.audits_api import audits_handlers
@@ -120,6 +121,7 @@ class Local:
     def __init__(self, world: World, node: Node) -> None:
         self.world, self.node = world, node
         self.name, self.settings, self.folder = node.settings.node.node_id, node.settings, node.folder
+        self.live_settings = LiveSettings(node.settings, self)
         self.clock = lambda: NOON.timestamp() + world.elapsed_s
         self.membership = SimpleNamespace(files_of=lambda _node: "")
         self.machine = SimpleNamespace(unfit="", gpus=tuple)

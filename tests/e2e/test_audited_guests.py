@@ -90,7 +90,6 @@ def test_games_count_and_reach_a_trainer_without_the_owner(tmp_path, questions):
         begin(world)
         await world.look()
         stems = {play(world, guest) for guest in (A, B)}
-        world[A].counter._settings = world[A].settings.model_copy(update={"games": ("square8_2p",)})
         await count(world)
         assert world.mesh.state.learner(GAME).total.games == 8
         assert await fetch_for_training(world, C) == stems

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from managers.deciders.net_traffic import transfer_bytes
 from managers.promotion.model_installer import ModelInstaller
+from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, TakeRole
 from p2p.exchange.spread_plans import ParentForm
 from tests.commanded import GAME, selfplay
@@ -70,7 +71,9 @@ def test_only_own_nodes_fetch_a_large_champion(tmp_path: Path):
         sha256, _ = publish(world, content_of(0.1))
         world.mesh.cluster.do(Promote(game=GAME, candidate=sha256, expected=None, how="manual", reason="a test"))
         assert [await world[name].exchange.models.fetch_missing() for name in (OWNER, PLAYER)] == [1, 0]
-        assert not ModelInstaller(world[PLAYER].settings, world[PLAYER].folder).install(world.mesh.state, 0)
+        assert not ModelInstaller(LiveSettings(world[PLAYER].settings), world[PLAYER].folder).install(
+            world.mesh.state, 0
+        )
         assert not world[PLAYER].exchange.awaited()
 
     run(tmp_path, test, NAMES)

@@ -37,6 +37,7 @@ class Machine(Node):
     def __init__(self, root, mesh, name):
         super().__init__(root / name, mesh.cluster, training={"machines": 3 if name == "n2" else "auto"})
         self.name, self.jobs, self.silent, self.machines = name, self.manager, {}, {}
+        self.live_settings = self.jobs.host.live_settings
         self.settings, self.folder, self.clock = self.jobs.host.settings, self.jobs.host.folder, lambda: 0.0
         self.jobs.host = replace(self.jobs.host, node=name)
         self.membership = SimpleNamespace(files_of=lambda _: "", reliance=SimpleNamespace(doubted={}))

@@ -34,6 +34,7 @@ from managers.events.outcomes import outcomes_of
 from managers.jobs.job_manager import NodeIdentity
 from managers.report.status import Sight, status_of
 from managers.report.status_records import encode_status
+from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, Found, Join, TakeRole, encode
 from managers.state.machine import StateMachine
@@ -144,7 +145,7 @@ class Leader:
         self._sequence = 0
         jobs: Any = SimpleNamespace(pause="", running={}, usage=dict, device_trouble="")
         self.membership = Membership(
-            NodeIdentity("v", SESSION), self.settings, jobs, SimpleNamespace(leads=True), NoGossip()
+            NodeIdentity("v", SESSION), LiveSettings(self.settings), jobs, SimpleNamespace(leads=True), NoGossip()
         )
         consensus: Any = self.log
         feed: Any = None
@@ -185,7 +186,7 @@ class Leader:
 
         plain = (
             QueuePopulator(settings, scheduler), TrainingCoordinator(settings), FeedbackLoopController(settings),
-            ShadowTournament(settings), PromotionController(settings, missing), RollbackManager(settings),
+            ShadowTournament(settings), PromotionController(LiveSettings(settings), missing), RollbackManager(settings),
         )  # fmt: skip
         return (
             *((lambda state, it=it: it.decide(state, self.at)) for it in plain),

@@ -33,6 +33,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.pipeline import PASS_S, ROLLBACK_S
+from managers.runtime.live_settings import LiveSettings
 from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import AddNet, Body, Cancel, Command, HaltAll, Promote, ResumeAll, decode, encode
@@ -333,7 +334,7 @@ class Control:
         populator = QueuePopulator(settings, scheduler)
         self._silence = Silence(standstill_s=2 * LOOK_S)
         self._dispatcher = Dispatcher(settings, scheduler, lambda: self._reliance.doubted)
-        self._reliance = Reliance(settings.jobs.lease_seconds, lambda: sim.t)
+        self._reliance = Reliance(LiveSettings(settings), lambda: sim.t)
         self.silent: dict[str, str] = {}
         self._rollback = RollbackManager(settings, lambda: sim.verification.withdrawn)
         self._deciders: dict[str, Decide] = {
@@ -342,7 +343,7 @@ class Control:
             "FEEDBACK_LOOP": FeedbackLoopController(settings).decide,
             "SHADOW_TOURNAMENT": ShadowTournament(settings, lambda: sim.verification.withdrawn).decide,
             "AUTO_PROMOTION": PromotionController(
-                settings, lambda _, stem: sim.world.results[stem], sim.verification.objection
+                LiveSettings(settings), lambda _, stem: sim.world.results[stem], sim.verification.objection
             ).decide,
             "ROLLBACK": self._roll_back,
             "DISPATCHER": self._dispatch,

@@ -22,6 +22,7 @@ from managers.jobs.gpu_grants import GpuGrants, device_trouble, name_of
 from managers.jobs.job_manager import JobHost
 from managers.jobs.local_launcher import JOB_COMMAND, LocalLauncher
 from managers.runtime.gpu_probe import Gpu, GpuProbe, Gpus
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.ports import Child, Order, Report
@@ -77,7 +78,7 @@ class Trial:
         self._settings = settings
         self._plan = plan
         self._folder = NodeFolder(folder)
-        self._host = JobHost("doctor", 1, settings, self._folder)
+        self._host = JobHost("doctor", 1, LiveSettings(settings), self._folder)
         self._probe = probe
         self._say = say
         self._cores = settings.node.cores or usable_cores()
@@ -251,7 +252,7 @@ class Trial:
         """Run `count` jobs, as far as a node would give GPUs to them, and measure them together; by UUID."""
         if not gpus:
             return {}
-        grants = GpuGrants.of(self._settings, lambda: tuple(gpus))
+        grants = GpuGrants.of(self._host.live_settings, lambda: tuple(gpus))
         cores = self._training_cores if task.kind == "training" else 1
         watches: list[JobWatch] = []
         reading: list[asyncio.Task[None]] = []

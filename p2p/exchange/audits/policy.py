@@ -1,7 +1,8 @@
 """AUDIT_POLICY: tells every node which guests are audited, and whose games are withdrawn.
 
-Players, trainers and voters must agree on this, so all follow the leader. A node of an earlier release would neither
-train on the games of audited guests nor accept their counts. While such a node may train, no guest is audited.
+Players, trainers and voters must agree on this, so all take withdrawals from the leader and `jobs.trained_by` from the
+cluster settings. Until an upgrade is finalized, they take both from the leader. A node of an earlier release would then
+neither train on the games of audited guests nor accept their counts: while such a node may train, no guest is audited.
 """
 
 import asyncio
@@ -42,13 +43,23 @@ class AuditPolicySync:
 
     def __init__(self, node: LocalNode, calls: NodeCalls, withdrawn: WithdrawnGuests) -> None:
         self._node, self._calls, self._withdrawn = node, calls, withdrawn
-        self._trust = Trust.of(node.settings)
-        self.audited_from = self._trust.trained_by
+        self._leader_choice: Origin | None = None  # matters only while the state has no settings
         self._polled_at = -inf
         self._outdated_epoch: int | None = None  # of a leader that has no policy, and logs every request for one
         self._probe_at: dict[tuple[str, int], float] = {}  # by member and session; never again once it has responded
         self._outdated: set[tuple[str, int]] = set()
         self.service = periodic("AUDIT_POLICY", PASS_S, self.update, timeout_s=12 * CALL_S)
+
+    @property
+    def audited_from(self) -> Origin:
+        """The least trusted guests whose games count before they are checked."""
+        if self._node.state.settings is None and self._leader_choice is not None:
+            return self._leader_choice
+        return self._trust.trained_by
+
+    @property
+    def _trust(self) -> Trust:
+        return self._node.live_settings.derive(Trust.of)
 
     @property
     def current(self) -> AuditPolicy:
@@ -79,9 +90,9 @@ class AuditPolicySync:
     async def update(self) -> None:
         """Decide the policy as the leader, or else poll the leader when that is due."""
         members = self._node.state.members
-        if self._node.leads:
+        if self._node.leads and self._node.state.settings is None:
             await self._probe_members()
-            self.audited_from = Origin.OWN if self._outdated else self._trust.trained_by
+            self._leader_choice = Origin.OWN if self._outdated else self._trust.trained_by
             return
         self._probe_at, self._outdated = {}, set()
         if self._node.clock() - self._polled_at >= len(members) / POLLS_PER_S:
@@ -103,7 +114,7 @@ class AuditPolicySync:
             return
         if policy is None:
             self._outdated_epoch, policy = leader.seq, AuditPolicy(audited_from=Origin.OWN)
-        self.audited_from = policy.audited_from
+        self._leader_choice = policy.audited_from
         await asyncio.to_thread(self._withdrawn.take, policy.withdrawn)
 
     async def _probe_members(self) -> None:

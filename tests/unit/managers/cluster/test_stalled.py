@@ -2,9 +2,11 @@
 
 import pytest
 
+from config.schema import Settings
 from managers.cluster.sightings import JOBS_MAX
 from managers.cluster.stalled import StalledJobs
 from managers.jobs.job_progress import JobGauge, JobProgress
+from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll
 from managers.state.jobs import JobStatus
 from tests.commanded import A, Commanded, selfplay, training
@@ -15,7 +17,7 @@ FROZEN = JobProgress(progress="step 1 of 100", silent_s=0.0)
 
 class Leader:
     def __init__(self, node=GUEST, task=None) -> None:
-        self.cluster, self.stalled, self.at = Commanded(node), StalledJobs(lease_s=30, hang_s=300), 0
+        self.cluster, self.stalled, self.at = Commanded(node), StalledJobs(LiveSettings(Settings())), 0
         self.job = self.cluster.queued(task or training())
 
     def minutes_until_requeued(self, report, *, is_reporting=True, minutes=1440) -> int | None:

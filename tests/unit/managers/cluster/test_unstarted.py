@@ -1,6 +1,8 @@
 """Jobs that were given to a node and do not start go to another one."""
 
+from config.schema import Settings
 from managers.cluster.unstarted import FETCH_S, PAUSE_S, SILENT_S, UnstartedJobs
+from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, HaltAll, Release, ResumeAll, Start
 from managers.state.jobs import JobStatus
 from tests.commanded import Commanded, training
@@ -13,7 +15,7 @@ def given(cluster: Commanded, name: str, node: str = "b") -> int:
 def made() -> tuple[Commanded, UnstartedJobs, str]:
     cluster = Commanded("a")
     cluster.join("b")
-    return cluster, UnstartedJobs(lease_s=30), cluster.queued(training())
+    return cluster, UnstartedJobs(LiveSettings(Settings())), cluster.queued(training())
 
 
 def test_a_job_that_its_node_does_not_even_name_is_taken_back_soon():

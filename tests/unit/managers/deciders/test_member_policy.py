@@ -3,6 +3,7 @@
 import pytest
 
 from managers.deciders.member_policy import HOUR_S, MemberPolicy, SilenceCount
+from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Join, Leave, SetVoters
 from tests.commanded import Commanded
 from tests.game_settings import settings_of
@@ -51,7 +52,7 @@ def test_an_invitation_ends_when_it_says_and_a_guest_that_has_come_stays():
 
 
 def test_a_silence_is_counted_over_a_change_of_the_leader():
-    count = SilenceCount(SETTINGS, 0.0, {})
+    count = SilenceCount(LiveSettings(SETTINGS), 0.0, {})
     count.update({"a": 100.0}, epoch=5, at=10.0)
     count.update({}, epoch=6, at=20.0)  # the new leader has not missed anybody yet
     count.update({"a": 31.0}, epoch=6, at=60.0)
@@ -63,8 +64,8 @@ def test_a_silence_is_counted_over_a_change_of_the_leader():
 
 
 def test_the_time_in_which_nobody_ran_does_not_count():
-    before = SilenceCount(SETTINGS, 0.0, {})
+    before = SilenceCount(LiveSettings(SETTINGS), 0.0, {})
     before.update({"a": 100.0}, epoch=5, at=10.0)
-    after = SilenceCount(SETTINGS, 1e6, before.silent_s)
+    after = SilenceCount(LiveSettings(SETTINGS), 1e6, before.silent_s)
     after.update({"a": 31.0}, epoch=6, at=1e6 + 40.0)
     assert after.silent_s == {"a": 140.0}

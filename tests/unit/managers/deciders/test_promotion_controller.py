@@ -9,6 +9,7 @@ from managers.deciders.decision import Decision
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.promotion_controller import DAY_S, FETCH_S, PromotionController
 from managers.deciders.training_coordinator import gate_form
+from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Judge, Promote, RollBack
 from managers.state.learners import NetStatus
 from managers.state.tasks import GateForm
@@ -23,7 +24,7 @@ def settings(**promotion: object) -> Settings:
 
 
 def decided(world: Gated, **promotion: object) -> Decision:
-    return PromotionController(settings(**promotion), world.read).decide(world.state, world.now)
+    return PromotionController(LiveSettings(settings(**promotion)), world.read).decide(world.state, world.now)
 
 
 def why(decision: Decision) -> str:
@@ -101,7 +102,7 @@ def test_a_gauntlet_that_cannot_be_read_promotes_nobody():
     world = Gated()
     stem = world.examined(A)
     world.stored.clear()
-    controller = PromotionController(settings(), world.read)
+    controller = PromotionController(LiveSettings(settings()), world.read)
     for later_s, is_trouble in ((0.0, False), (FETCH_S, True)):  # at first it may be on its way from another node
         decision = controller.decide(world.state, world.now + later_s)
         assert why(decision) == f"the gauntlet result cannot be read: there is no gauntlet {stem}"
@@ -142,7 +143,7 @@ def test_a_net_that_a_person_has_submitted_is_promoted_by_every_leader_also_with
 
 
 def test_a_node_that_works_for_one_request_promotes_nothing_else():
-    world, controller = Gated(), PromotionController(settings(skip_gauntlet=True), Gated().read)
+    world, controller = Gated(), PromotionController(LiveSettings(settings(skip_gauntlet=True)), Gated().read)
     world.trained(C)
     world.examined(A)
     assert controller.decide(world.state, world.now, only_requested=True) == Decision()
@@ -153,7 +154,7 @@ def test_a_submitted_net_whose_gauntlet_is_lost_is_in_nobodys_way():
     lost = world.examined(A, form=GateForm(asked=True))
     world.examined(B)
     del world.stored[lost]
-    controller = PromotionController(settings(), world.read)
+    controller = PromotionController(LiveSettings(settings()), world.read)
     assert not controller.decide(world.state, world.now).bodies
     assert not controller.decide(world.state, world.now + FETCH_S).bodies
     assert list(controller.refused) == [lost]
@@ -191,7 +192,7 @@ def by(**variables: str) -> Settings:
 def test_ringrift_auto_promote_false_waits_for_a_person():
     world = Gated()
     world.examined(A)
-    controller = PromotionController(by(RINGRIFT_AUTO_PROMOTE="false"), world.read)
+    controller = PromotionController(LiveSettings(by(RINGRIFT_AUTO_PROMOTE="false")), world.read)
     assert "auto_promote (RINGRIFT_AUTO_PROMOTE) is false" in why(controller.decide(world.state, START))
 
 
@@ -199,7 +200,7 @@ def test_ringrift_skip_gauntlet_promotes_every_candidate_without_games_and_queue
     chosen = by(RINGRIFT_SKIP_GAUNTLET="true")
     world = Gated()
     world.trained(A)
-    controller = PromotionController(chosen, world.read)
+    controller = PromotionController(LiveSettings(chosen), world.read)
     assert FeedbackLoopController(chosen).decide(world.state, START) == Decision()
     (body,) = controller.decide(world.state, START).bodies
     assert isinstance(body, Promote)
@@ -215,11 +216,14 @@ def test_skipping_gauntlets_promotes_neither_a_blocked_net_nor_one_that_a_person
     world.sealed(B)
     blocked = world.learner().model_copy(update={"blocked": {A: "weak"}})
     state = world.state.model_copy(update={"learners": {GAME: blocked}})
-    controller = PromotionController(settings(skip_gauntlet=True), world.read)
+    controller = PromotionController(LiveSettings(settings(skip_gauntlet=True)), world.read)
     assert controller.decide(state, START) == Decision()
     world = Gated()
     world.examined(A, WEAK)
-    assert PromotionController(settings(skip_gauntlet=True), world.read).decide(world.state, START) == Decision()
+    assert (
+        PromotionController(LiveSettings(settings(skip_gauntlet=True)), world.read).decide(world.state, START)
+        == Decision()
+    )
 
 
 def test_ringrift_gauntlet_games_are_the_least_games_of_the_next_gauntlet():
@@ -241,10 +245,10 @@ def test_a_win_rate_of_the_environment_is_asked_of_the_next_gauntlet_and_of_ever
     world.examined(A, STRONG)  # under the documented rates
     strict = by(**{variable: "0.93"})
     assert getattr(gate_form(strict), opponent) == 0.93
-    told = why(PromotionController(strict, world.read).decide(world.state, START))
+    told = why(PromotionController(LiveSettings(strict), world.read).decide(world.state, START))
     assert f"against {opponent}" in told
     assert "the gate requires 0.93" in told
-    assert PromotionController(by(), world.read).decide(world.state, START).bodies
+    assert PromotionController(LiveSettings(by()), world.read).decide(world.state, START).bodies
 
 
 @pytest.mark.parametrize(("asked", "cancelled"), [(True, 0), (False, 1)])

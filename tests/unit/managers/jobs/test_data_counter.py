@@ -32,7 +32,7 @@ def counter_of(settings: Settings, folder: NodeFolder) -> DataCounter:
     """A counter of a node that has started without shards."""
     table = ShardTable(folder, fresh())
     table.read_refs()
-    return DataCounter(settings, folder, table)
+    return DataCounter(settings.node.node_id, folder, table)
 
 
 def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeFolder):
@@ -106,7 +106,7 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
     settings, cluster, guest = settings_of(GAME), Commanded("a"), "guest.0123abcd"
     cluster.join(guest)
     made = {guest: DataCount(games=5, rows=50), "guest.ffffffff": DataCount(games=7, rows=70)}
-    monkeypatch.setattr(GuestGames, "of", lambda _games, _game: made)
+    monkeypatch.setattr(GuestGames, "of", lambda _games, game: made if game == GAME else {})
     counter = counter_of(settings, folder)
     assert counter.decide(cluster.state).bodies == (CountData(game=GAME, node=guest, count=made[guest]),)
     cluster.do(CountData(game=GAME, node=guest, count=made[guest]))

@@ -36,9 +36,8 @@ class Trainer(Node):
         self.arch = "micro"
         write = Proposer(self.consensus, "a/1/DISTILLATION", lambda: cluster.now).propose_once
         role = ClusterRole(DISTILLATION_LEADER, "a", 1, cluster, write, lambda: cluster.now)
-        coordinator = TrainingCoordinator(self.manager.host.settings)
         training = own_training.OwnTraining(self.manager, self.inputs, cluster, self.machine)
-        self.made = Distillation("nano", training, coordinator, role, lambda: cluster.now)
+        self.made = Distillation(training, role, lambda: cluster.now)
         self.made._registry = SimpleNamespace(production=lambda _: SimpleNamespace(arch=self.arch))
         net = self.manager.host.folder.net(SMALL)
         net.parent.mkdir(parents=True)

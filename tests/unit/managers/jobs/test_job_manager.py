@@ -13,6 +13,7 @@ import pytest
 from managers.jobs.gpu_grants import GpuGrants
 from managers.jobs.job_manager import END_S, FEEDING, PAUSED_STOP_S, JobManager, NodeIdentity
 from managers.runtime.gpu_probe import Gpu
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Assign, Body, Cancel, Command, Enqueue, Fail, HaltAll, Release, ResumeAll, decode
@@ -122,7 +123,7 @@ class Node:
         self.reports: list[Report] = []
         self.manager = JobManager(
             NodeIdentity("a", 1),
-            settings_of(**sections),
+            LiveSettings(settings_of(**sections)),
             NodeFolder(root),
             self.launcher,
             lambda name: Proposer(self.consensus, f"a/1/{name}", lambda: cluster.now),

@@ -6,7 +6,6 @@ import json
 import pytest
 
 from managers.deciders.net_growth import Rival, rival_beside
-from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.jobs import own_training
 from managers.jobs.rival_training import RivalTraining
 from managers.state.commands import Cancel
@@ -39,7 +38,7 @@ class Keeper(Node):
         super().__init__(root, cluster, training=TWO)
         self.job = cluster.queued(training(parent=A))
         own = own_training.OwnTraining(self.manager, self.inputs, cluster, self.machine)
-        self.service = RivalTraining(own, TrainingCoordinator(self.manager.host.settings), lambda: cluster.now)
+        self.service = RivalTraining(own, lambda: cluster.now)
         self.kept = self.manager.host.folder.rival(GAME)
         self.kept.parent.mkdir(parents=True)
         self.kept.write_text("old")

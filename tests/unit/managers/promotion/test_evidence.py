@@ -14,6 +14,7 @@ from managers.promotion import evidence
 from managers.promotion.evidence import AGAIN_S, MISSING_S, Evidence
 from managers.promotion.unrated_matches import list_unrated
 from managers.promotion.verification_budget import BURST_S, DUTY
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Complete, Judge, Release
 from managers.state.tasks import GauntletOutcome, PartOutcome
@@ -53,7 +54,9 @@ class Desk:
         self.evidence = Evidence(
             self.folder, self.launcher, cluster, self.doubts, lambda: cluster.now, lambda: self.withdrawn
         )
-        self.controller = PromotionController(settings_of(), self.evidence.result, self.evidence.objection)
+        self.controller = PromotionController(
+            LiveSettings(settings_of()), self.evidence.result, self.evidence.objection
+        )
 
     def bring_files(self) -> None:
         """The matches and the candidate have come."""

@@ -8,6 +8,7 @@ import pytest
 
 from managers.promotion.first_nets import FirstNets
 from managers.promotion.net_intake import NetIntake, version_path
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import HaltAll
 from managers.state.ports import BusyError
@@ -49,7 +50,7 @@ def cluster(tmp_path):
 def looked(cluster: Commanded, folder: NodeFolder, *games: str, leads: bool = True, **sections: dict) -> list:
     desk = Desk()
     intake = NetIntake(folder, lambda: START)
-    nets = FirstNets(settings_of(*games, **sections), intake, desk, cluster, SimpleNamespace(leads=leads))
+    nets = FirstNets(LiveSettings(settings_of(*games, **sections)), intake, desk, cluster, SimpleNamespace(leads=leads))
 
     async def twice() -> None:
         await nets.look()

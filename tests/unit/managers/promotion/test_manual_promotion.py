@@ -16,6 +16,7 @@ from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
 from managers.promotion.promotion_result import PromotionResult, gate_plan, requested_form
 from managers.promotion.promotion_ticket import Progress, Request, Ticket, number_of, tickets_in
+from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import AddNet, Body, Cancel, HaltAll, Judge, Promote, RollBack
 from managers.state.learners import Learner
 from managers.state.machine import StateMachine
@@ -73,7 +74,7 @@ class Desk:
 
     def __post_init__(self) -> None:
         self.proposer = Proposer(self.consensus, "people", lambda: START)
-        self.controller = PromotionController(self.settings, self.world.read)
+        self.controller = PromotionController(LiveSettings(self.settings), self.world.read)
         self.promotion = ManualPromotion(
             self.consensus, self.proposer, self.intake, self.installer, self.controller, lambda: self.now
         )

@@ -15,6 +15,7 @@ from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.model_installer import ModelInstaller
 from managers.report.model_rows import model_rows
 from managers.report.status import Sight, status_of
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Promote
@@ -42,7 +43,7 @@ def asked(
 ) -> Any:
     """Ask a node whose champions were these nets, one after the other; it installs what changes."""
     folder, settings = NodeFolder(root), Settings()
-    installer = ModelInstaller(settings, folder)
+    installer = ModelInstaller(LiveSettings(settings), folder)
     for net in nets:
         installer.registry.register(net.path, NOW)
 
@@ -59,7 +60,9 @@ def asked(
                 body = Promote(game=GAME, candidate=net.sha256, expected=champion, how="manual", reason="test")
                 assert (await proposer.propose(body)).accepted
                 champion = net.sha256
-            return await ask(ManualRollback(settings, consensus, proposer, installer, lambda: START + 600))
+            return await ask(
+                ManualRollback(LiveSettings(settings), consensus, proposer, installer, lambda: START + 600)
+            )
 
     return asyncio.run(main())
 

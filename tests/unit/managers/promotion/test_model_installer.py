@@ -8,6 +8,7 @@ import pytest
 from config.schema import Settings
 from config.sections import PromotionSettings
 from managers.promotion.model_installer import PATIENCE_S, ModelInstaller
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import RollBack
 from ringrift_core.game.config_key import ConfigKey
@@ -39,7 +40,7 @@ def installer(tmp_path: Path, nets: list[SavedNet]) -> ModelInstaller:
 
 def installer_of(root: Path, nets: list[SavedNet], **promotion: object) -> ModelInstaller:
     settings = Settings(promotion=PromotionSettings.model_validate(promotion))
-    installer = ModelInstaller(settings, NodeFolder(root))
+    installer = ModelInstaller(LiveSettings(settings), NodeFolder(root))
     for net in nets:
         installer.registry.register(net.path, NOW)
     return installer

@@ -170,7 +170,8 @@ def test_of_several_sentences_the_first_of_the_list_wins():
     )  # fmt: skip
     without: list[dict[str, object]] = [
         {"missing_voters": ()}, {"health": Health(status="ok")}, {"halt": None},
-        {"games": (board(hours=9), found.games[1])}, {"games": (board(hours=9), board("hex8_3p", 9))}, {"self": OWN},
+        {"games": (board(hours=9), found.games[1])}, {"games": (board(hours=9, paused=True),)},
+        {"games": (board(hours=9), board("hex8_3p", 9))}, {"self": OWN},
         {"games": (board(hours=1), board("hex8_3p", 9))}, {"games": (board(hours=1),)}, {"games": (board(),)},
     ]  # fmt: skip
     shown = [headline(found)]
@@ -179,3 +180,12 @@ def test_of_several_sentences_the_first_of_the_list_wins():
         shown.append(headline(found))
     assert [it.id.partition(" ")[0] for it in shown] == list(RULES)
     assert [rank_of(it) for it in shown] == list(range(len(RULES)))
+
+
+def test_a_paused_game_is_not_expected_to_improve():
+    stale = board("hex8_3p", 30, stuck=9, nets=10, freshness_h=30.0)
+    paused = stale.model_copy(update={"paused": True})
+    assert {line.id for line in advice(status(stale)).advice} == {"stuck", "no games"}
+    assert advice(status(paused)).advice == ()
+    assert headline(status(paused)).text == "Training is paused for hex8_3p."
+    assert "hex8_3p" not in words(status(board(hours=1), paused))

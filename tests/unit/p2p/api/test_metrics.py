@@ -26,6 +26,7 @@ DOCUMENTED = {
     "ringrift_games_synced": ("counter", {"host"}),
     "ringrift_training_runs": ("counter", {"config", "status"}),
     "ringrift_elo_rating": ("gauge", {"model", "config"}),
+    "ringrift_game_paused": ("gauge", {"config"}),
     "ringrift_best_elo": ("gauge", {"config"}),
     "ringrift_promotion": ("counter", {"config"}),
     "ringrift_promotion_decisions": ("counter", {"outcome"}),

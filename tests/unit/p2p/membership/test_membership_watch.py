@@ -32,7 +32,7 @@ class Others:
         raise Unreachable(node, "it is down")
 
     def watch(self, forget_after_s: float = HOUR_S) -> MembershipWatch:
-        return MembershipWatch("n", self, forget_after_s, lambda: self.now)
+        return MembershipWatch("n", self, lambda: forget_after_s, lambda: self.now)
 
 
 def state(*, member: bool = True) -> ClusterState:

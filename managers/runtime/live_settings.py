@@ -1,0 +1,109 @@
+"""LiveSettings: the settings in force on a node, which are its own combined with those in the replicated state.
+
+They are derived from the state when they are read, so there is no notification to miss. A long-lived object keeps the
+LiveSettings, never a `Settings` or a cluster-wide value; `derive` rebuilds objects that do keep them.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import TypeVar, cast
+
+from config.schema import Settings
+from config.scope import MACHINE_OVERRIDES, apply_cluster_values, explicit_cluster_values, split_usable
+from managers.runtime.finding import Finding
+from managers.state.cluster_state import ClusterState
+from managers.state.members import LEADER
+from managers.state.ports import StateSource
+
+PLAYED_RECENTLY_S = 3600.0
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class _Snapshot:
+    """All that follows from one set of cluster values. It is replaced as a whole, so threads need no lock."""
+
+    values: Mapping[str, object] | None
+    current: Settings
+    for_own_jobs: Settings
+    unusable: Mapping[str, str] = field(default_factory=dict)  # reasons by key
+    derived: dict[object, object] = field(default_factory=dict)  # by factory
+
+
+class LiveSettings:
+    """The effective settings of one node. The local ones apply without a `source`, and while its state has none."""
+
+    def __init__(self, local: Settings, source: StateSource | None = None, *, prefer_local: bool = False) -> None:
+        """`prefer_local` lets explicit local values win, for a command that runs a node only for its own request."""
+        self.local = local
+        self._source = source
+        self._prefer_local = prefer_local
+        self._snapshot = _Snapshot(None, local, local)
+
+    @property
+    def current(self) -> Settings:
+        """The effective settings now."""
+        return self._refresh().current
+
+    @property
+    def for_own_jobs(self) -> Settings:
+        """The effective settings with this node's MACHINE_OVERRIDES; not for decisions about other nodes."""
+        return self._refresh().for_own_jobs
+
+    @property
+    def findings(self) -> tuple[Finding, ...]:
+        """A finding if the state has values that this release cannot use."""
+        if not (unusable := self._refresh().unusable):
+            return ()
+        node, (key, reason) = self.local.node.node_id, min(unusable.items())
+        text = f"{node} is ignoring cluster settings that its release cannot use: {', '.join(unusable)}"
+        advice = f"upgrade {node}, or run `ringrift-p2p config unset {key}`. Defaults apply until then ({reason})"
+        return (Finding("settings", text, advice=advice, node=node),)
+
+    def derive(self, factory: Callable[[Settings], T]) -> T:
+        """`factory(current)`, cached until the settings change; pass a class or a method, not a new lambda."""
+        snapshot = self._refresh()
+        if factory not in snapshot.derived:
+            snapshot.derived[factory] = factory(snapshot.current)
+        return cast("T", snapshot.derived[factory])
+
+    def _refresh(self) -> _Snapshot:
+        values, snapshot = None if self._source is None else _get_values(self._source.state), self._snapshot
+        if values is not snapshot.values:
+            self._snapshot = snapshot = _resolve(self.local, values, prefer_local=self._prefer_local)
+        return snapshot
+
+
+def resolve_settings(local: Settings, state: ClusterState, *, prefer_local: bool = False) -> Settings:
+    """The effective settings for a state that was read from a stopped node's folder."""
+    return _resolve(local, _get_values(state), prefer_local=prefer_local).current
+
+
+def list_cluster_games(state: ClusterState, settings: Settings) -> tuple[str, ...]:
+    """The games of the cluster, paused ones included; never empty.
+
+    While the state has no settings, only the leader knows them. Other nodes go by what the cluster is playing.
+    """
+    leader = state.roles.get(LEADER)
+    if state.settings is not None or leader is None or leader.node == settings.node.node_id:
+        return settings.games
+    configured = [game for game in settings.games if "games" in settings.model_fields_set or game in state.learners]
+    played_at = {game: learner.total.newest_at for game, learner in state.learners.items()}
+    since = max(played_at.values(), default=0.0) - PLAYED_RECENTLY_S
+    playing = {game for game, at in played_at.items() if at >= since} | {job.game for job in state.jobs.active.values()}
+    return tuple(dict.fromkeys((*configured, *sorted(playing)))) or settings.games
+
+
+def _get_values(state: ClusterState) -> Mapping[str, object] | None:
+    return None if state.settings is None else state.settings.values
+
+
+def _resolve(local: Settings, values: Mapping[str, object] | None, *, prefer_local: bool) -> _Snapshot:
+    if values is None:
+        return _Snapshot(None, local, local)
+    explicit = explicit_cluster_values(local)
+    usable, unusable = split_usable({**values, **explicit} if prefer_local else values)
+    overrides = {key: explicit[key] for key in MACHINE_OVERRIDES if key in explicit}
+    current, for_own_jobs = apply_cluster_values(local, usable), apply_cluster_values(local, {**usable, **overrides})
+    return _Snapshot(values, current, for_own_jobs, unusable)

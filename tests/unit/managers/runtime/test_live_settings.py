@@ -1,0 +1,145 @@
+"""The effective settings of a node, and what its deciders do when they change."""
+
+import pytest
+
+from config.loading import load
+from managers.deciders.decider_set import DeciderSet
+from managers.deciders.training_machines import machines_max
+from managers.rental.demand import DemandLimit, find_demand_limit
+from managers.report.advice import advice
+from managers.report.status import Sight, status_of
+from managers.runtime.live_settings import LiveSettings, list_cluster_games
+from managers.state.commands import Cancel, ChangeSettings, TakeRole
+from managers.state.members import LEADER
+from managers.state.settings import ChangeSource
+from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay
+
+
+@pytest.fixture
+def cluster():
+    cluster = Commanded("a")
+    cluster.join()
+    return cluster
+
+
+def follow(cluster, local=(), **options):
+    return LiveSettings(
+        load(overrides={"node.node_id": "b", **dict(local)}, environment={}).settings, cluster, **options
+    )
+
+
+def change(cluster, values):
+    revision = cluster.state.settings.revision if cluster.state.settings else 0
+    source = ChangeSource.SET if revision else ChangeSource.SEED
+    cluster.do(ChangeSettings(expected=revision, values=values, by="a", source=source))
+
+
+def build_deciders(settings):
+    return DeciderSet(settings, lambda *_: False, dict, dict)
+
+
+def run_deciders(cluster):
+    """One pass of the deciders that queue jobs; returns the reasons of cancellations."""
+    deciders, reasons = follow(cluster).derive(build_deciders), set()
+    for decider in (deciders.populator, deciders.training, deciders.feedback, deciders.shadow):
+        decision = decider.decide(cluster.state, cluster.now)
+        reasons |= {body.reason for body in decision.bodies if isinstance(body, Cancel)}
+        cluster.follow(decision)
+    return reasons
+
+
+def list_jobs(cluster):
+    return {(job.kind, job.game) for job in cluster.state.jobs.active.values()}
+
+
+def test_local_settings_apply_only_until_the_state_has_some(cluster):
+    live = follow(cluster, {"seed": 5, "node.cores": 3})
+    assert live.current is live.local
+    change(cluster, {})
+    assert (live.current.seed, live.current.node.cores) == (1, 3)
+
+
+def test_derived_objects_are_rebuilt_only_when_settings_change(cluster):
+    change(cluster, {})
+    live = follow(cluster)
+    deciders = live.derive(build_deciders)
+    cluster.counted(5)
+    assert live.derive(build_deciders) is deciders
+    change(cluster, {"seed": 2})
+    assert live.derive(build_deciders) is not deciders
+
+
+def test_a_machine_override_applies_only_to_the_nodes_own_jobs(cluster):
+    change(cluster, {"jobs.gpu_slots_per_device": 8, "training.precision": "fp32"})
+    live = follow(cluster, {"jobs.gpu_slots_per_device": 2, "seed": 5})
+    assert live.current.jobs.gpu_slots_per_device == 8
+    own = live.for_own_jobs
+    assert (own.jobs.gpu_slots_per_device, own.training.precision, own.seed) == (2, "fp32", 1)
+
+
+def test_the_options_of_a_one_off_command_win(cluster):
+    change(cluster, {"promotion.auto_promote": False, "seed": 7})
+    settings = follow(cluster, {"promotion.auto_promote": True}, prefer_local=True).current
+    assert (settings.promotion.auto_promote, settings.seed) == (True, 7)
+
+
+def test_unusable_values_are_reported_and_the_others_apply(cluster):
+    change(cluster, {"seed": 7, "training.size": "giant", "future.knob": 1, "slurm.enabled": True})
+    live = follow(cluster)
+    assert (live.current.seed, live.current.training.size, live.current.uses_slurm) == (7, "auto", False)
+    (line,) = advice(status_of(Sight(cluster.state, live.current, cluster.now, (GAME,), findings=live.findings))).advice
+    assert "future.knob, slurm.enabled, training.size" in line.text
+
+
+def test_without_cluster_settings_a_follower_goes_by_the_games_that_are_played(cluster):
+    cluster.do(TakeRole(role=LEADER, node="a", session=1, lease_s=60, term=1))
+    live = follow(cluster)
+    cluster.counted(5, game="hex8_4p", newest_at=cluster.now - 86_400)
+    cluster.counted(5, game="hex8_3p", newest_at=cluster.now)
+    cluster.queued(selfplay("square8_2p"))
+    assert list_cluster_games(cluster.state, live.current) == ("hex8_3p", "square8_2p")
+    change(cluster, {"games": ("hex8_4p",)})
+    assert list_cluster_games(cluster.state, live.current) == ("hex8_4p",)
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("sims", 24), ("cheap_sims", 2), ("full_share", 0.5), ("opening_max", 1), ("drawn_decisions", 1),
+     ("heuristic_share", 0.2)],
+)  # fmt: skip
+def test_endless_selfplay_restarts_once_when_its_settings_change(cluster, name, value):
+    cluster.crowned(A)
+    change(cluster, {})
+    run_deciders(cluster)
+    change(cluster, {"training.passes": 3})
+    assert run_deciders(cluster) == set()
+    change(cluster, {f"selfplay.{name}": value})
+    assert run_deciders(cluster) == {"the selfplay settings have changed"}
+    assert ("selfplay", GAME) in list_jobs(cluster)
+    assert run_deciders(cluster) == set()
+
+
+def test_a_paused_game_gets_no_jobs_until_it_is_resumed(cluster):
+    cluster.crowned(A)
+    cluster.counted(100_000, newest_at=cluster.later(3600))
+    cluster.queued(selfplay(model=A))
+    change(cluster, {"games": (GAME, OTHER_GAME), "paused_games": (GAME,)})
+    assert run_deciders(cluster) == {f"{GAME} is paused"}
+    assert list_jobs(cluster) == {("selfplay", OTHER_GAME)}
+    change(cluster, {"games": (GAME,), "paused_games": ()})
+    assert run_deciders(cluster) == {f"{OTHER_GAME} is no longer trained"}
+    assert list_jobs(cluster) == {("selfplay", GAME), ("training", GAME), ("canary", GAME)}
+
+
+def test_with_all_games_paused_nothing_is_rented_and_queued_work_finishes(cluster):
+    cluster.crowned(A)
+    cluster.queued_training()
+    change(cluster, {"paused_games": (GAME,)})
+    run_deciders(cluster)
+    settings, state = follow(cluster).current, cluster.state
+    assert list_jobs(cluster) == {("training", GAME)}
+    assert build_deciders(settings).dispatcher.decide(state, cluster.now).bodies
+    assert machines_max(state, settings) == 1
+    assert find_demand_limit(state, settings, None) == DemandLimit(0, "all games are paused")
+    (game,) = status_of(Sight(state, settings, cluster.now, settings.games, running=True)).games
+    assert (game.paused, game.champion.sha256, game.milestones) == (True, A, ())
