@@ -25,6 +25,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import ServiceStatus, State
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, HaltAll, ResumeAll
+from managers.state.refusal import CommandRefusal, RefusalCode
 from p2p.api.access import Access
 from p2p.api.admin_api import admin_handlers
 from p2p.api.advice_api import advice_handlers
@@ -133,7 +134,10 @@ class FakeDoor:
         if not isinstance(body, HaltAll):
             return self.loop.ask(body)
         self.orders.append(body.reason)
-        return Result(accepted=len(self.orders) == 1, seq=7, reason="" if len(self.orders) == 1 else "halted already")
+        if len(self.orders) == 1:
+            return Result(accepted=True, seq=7)
+        refusal = CommandRefusal.create(RefusalCode.ALREADY_HALTED, by="admin")
+        return Result(accepted=False, seq=7, reason="halted already", refusal=refusal)
 
     @property
     def services(self) -> Mapping[str, ServiceStatus]:

@@ -129,7 +129,12 @@ def test_a_halt_is_handed_on_with_its_reason_and_repeated_without_harm():
         first = await client.post("/admin/halt", json={"reason": "the fan is loud"})
         assert await first.json() == {"changed": True, "seq": 7, "reason": ""}
         second = await client.post("/admin/halt")
-        assert await second.json() == {"changed": False, "seq": 7, "reason": "halted already"}
+        assert await second.json() == {
+            "changed": False,
+            "seq": 7,
+            "reason": "halted already",
+            "reason_code": "already_halted",
+        }
 
     ask(answering(door), use)
     assert door.orders == ["the fan is loud", "no reason given"]
