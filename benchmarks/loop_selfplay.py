@@ -35,6 +35,7 @@ from p2p.node.running import running_node
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
+from ringrift_core.registry.admission import admitted_net
 
 NEVER = 100_000_000  # new games before a training: so many that none begins
 RATIOS = ("per_s", "per_core_s")
@@ -73,14 +74,7 @@ async def loop(asked: argparse.Namespace) -> None:
     (version,) = await asyncio.to_thread(ModelRegistry(folder.models).versions, ConfigKey.parse(asked.game))
     net = version.sha256
     bodies: Sequence[Body] = (
-        AddNet(
-            game=asked.game,
-            sha256=net,
-            size_bytes=version.size_bytes,
-            arch=version.arch,
-            version=version.label,
-            parent=None,
-        ),
+        AddNet(game=asked.game, **admitted_net(version).model_dump(exclude={"rules_digest"})),
         Promote(game=asked.game, candidate=net, expected=None, how="manual", reason="benchmark"),
     )
     async with running_node(settings) as pipeline:
