@@ -12,7 +12,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools bench learn soak hosts night night-sim fmt clean
+.PHONY: demo test test-fast check kernels tools bench learn soak upgrade hosts night night-sim fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -98,6 +98,11 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.soak.planted_causes $(OUT)/dashboard/causes
 	rm -rf $(OUT)/killed-voters
 	$(BIN)/python -m tests.killer voters $(OUT)/killed-voters --kills 20 --writes 1000
+
+upgrade: $(VENV)/dev.stamp kernels  ## upgrades from 0.3.0 with real nodes: rolling, back, finalized under kill -9, old nodes that return
+	rm -rf $(OUT)/finalize
+	$(BIN)/python -m tests.soak.upgrade $(OUT)/finalize --back --released 5dec6b3d
+	$(BIN)/python -m tests.soak.finalize $(OUT)/finalize
 
 hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small internet of their own; some hours
 	$(BIN)/ringrift warmup

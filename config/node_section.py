@@ -116,6 +116,13 @@ class NodeSettings(Section):
         description="number of nodes that must agree before a cluster is formed; null: a majority of the "
         "peers and this node",
     )
+    initial_schema: int | None = Field(
+        default=None,
+        ge=1,
+        le=2,
+        description="state schema of a cluster that this node founds; 1 lets nodes older than 0.4.0 join until the "
+        "upgrade is finalized; null: the newest",
+    )
     spot: bool = Field(default=False, description="this machine may be reclaimed, so it votes only as a last resort")
     forget_after_hours: float = Field(
         default=168, ge=0, le=1e6, description="time out of contact after which the leader removes a node; 0: never"

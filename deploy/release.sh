@@ -68,6 +68,8 @@ case ${1:-} in
         done ;;
     back)
         if [ -f "$releases/previous" ]; then
+            previous_bin=$(sed -n 's|^ExecStart=\([^ ]*\)/[^ /]*.*|\1|p' "$releases/previous")
+            "$programs/bin/python" -P -m p2p.rollout.rollback_check "$data" "$previous_bin/python" || [ $? != 3 ] || exit 1
             cp "$releases/previous" "$unit"
             systemctl daemon-reload
             systemctl restart "$service"

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from managers.cluster.leader_summary import LeaderSummary, summary_of
 from managers.cluster.observation import champions_digest
 from managers.cluster.reliance import Reliance
+from managers.cluster.schema_support import TOO_OLD, SchemaSupport
 from managers.cluster.sightings import NodeReport, Seen, Sightings
 from managers.cluster.silence import GossipReports, Silence
 from managers.cluster.stalled import StalledJobs
@@ -42,6 +43,7 @@ class Membership:
         self._settings = settings
         self.gossip = gossip
         self.sightings = Sightings()  # the latest heartbeat of every other node, received while this one leads
+        self.schemas = SchemaSupport()
         self.troubles: Mapping[str, str] = {}  # nodes that do not work, as this one has found out, and what to do
         self.reliance = Reliance(settings)
         self._stalled = StalledJobs(settings)
@@ -59,7 +61,7 @@ class Membership:
         """Take in what gossip has found out; call it once a second."""
         self.sightings.keep(state.members)
         self._silence.heard(self._own.node, self._own.session, at)
-        self._silence.update(state, self.gossip, at)
+        self._silence.update(state, self.gossip, at, ignored=self.schemas.outdated(state, at))
 
     def hear_report(self, node: str, report: NodeReport, at: float) -> None:
         """Take a heartbeat that a member has sent to this node as the leader."""
@@ -188,7 +190,9 @@ class Membership:
     def _unfit_here(self, state: ClusterState, at: float) -> dict[str, str]:
         """The nodes that get no jobs, by what this one knows as the leader."""
         listened = self._silence.listening_time(at)
-        return {**self.reliance.unfit(listened), **self._stalled.unfit(listened), **self.sightings.unfit(state)}
+        outdated = {node: TOO_OLD for node in self.schemas.outdated(state, at) if node in state.members}
+        unreliable = {**self.reliance.unfit(listened), **self._stalled.unfit(listened)}
+        return {**unreliable, **self.sightings.unfit(state), **outdated}
 
     def _with_own(self, others: Mapping[str, str]) -> dict[str, str]:
         """The nodes that get no jobs, and why; this node is among them while it is paused."""

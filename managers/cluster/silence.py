@@ -4,7 +4,7 @@ Contact is normally observed through gossip. For members that do not gossip, suc
 relies on their heartbeats, and other nodes on the leader's summary. Pure: times are arguments, in monotonic seconds.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Protocol
 
 from managers.cluster.observation import Observation
@@ -49,11 +49,11 @@ class Silence:
         """A member was there at this time."""
         self._heard_at[node, session] = max(at, self._heard_at.get((node, session), at))
 
-    def update(self, state: ClusterState, gossip: GossipReports, at: float) -> None:
+    def update(self, state: ClusterState, gossip: GossipReports, at: float, ignored: Collection[str] = ()) -> None:
         """Take in what gossip knows; call it once a second.
 
         A new member counts as heard. Time in which this node was stalled, or may itself have been cut off, does not
-        count as silence of the others.
+        count as silence of the others. The `ignored` members cannot work, so their gossip does not count as contact.
         """
         passed_s = 0.0 if self._looked_at is None else at - self._looked_at
         self._looked_at = at
@@ -63,7 +63,7 @@ class Silence:
         members = ((it.node, it.session) for it in state.members.values())
         self._heard_at = {who: min(at, self._heard_at.get(who, at) + excused_s) for who in members}
         for node, found in gossip.observations().items():
-            if found.is_heard and (node, found.session) in self._heard_at:
+            if found.is_heard and node not in ignored and (node, found.session) in self._heard_at:
                 self._heard_at[node, found.session] = at
 
     def known_until(self, at: float) -> float:

@@ -28,6 +28,7 @@ from managers.report.words import ago, capital, counted, ended, lasting, listed,
 from managers.runtime.finding import CANONICAL, Finding
 from managers.runtime.health import WELL
 from managers.runtime.hindrance import WANTED, hindrance_of
+from managers.state.schema import FINALIZE_HINT
 
 ADVICE_MAX = 20  # lines in an answer
 PLACES = {"machine": "node", "board": "game"}  # field of a line for the one that it is about
@@ -57,7 +58,8 @@ def advice(status: Status, machines: Sequence[NodeRow] = ()) -> Advice:
     """The headline and the advice for a status; slow machines are named where the rows of `/nodes` are given."""
     found = troubles_of(status, machines)
     more = max(0, len(found) - ADVICE_MAX)
-    return Advice(at=status.at, headline=headline_of(status, found), advice=found[:ADVICE_MAX], more=more)
+    hints = (FINALIZE_HINT,) if status.can_finalize else ()
+    return Advice(at=status.at, headline=headline_of(status, found), advice=found[:ADVICE_MAX], more=more, hints=hints)
 
 
 def troubles_of(status: Status, machines: Sequence[NodeRow] = ()) -> tuple[AdviceLine, ...]:

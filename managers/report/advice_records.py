@@ -2,6 +2,8 @@
 
 from typing import Literal
 
+from pydantic import Field
+
 from managers.state.line import Line
 from managers.state.record import StateRecord
 
@@ -45,3 +47,5 @@ class Advice(StateRecord):
     headline: Headline
     advice: tuple[AdviceLine, ...]
     more: int  # lines beyond those
+    # suggestions while nothing is wrong; left out if empty, since earlier releases reject the field
+    hints: tuple[Line, ...] = Field(default=(), exclude_if=lambda hints: not hints)

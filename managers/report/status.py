@@ -64,6 +64,7 @@ from managers.state.learners import Learner, Reign
 from managers.state.members import LEADER, RoleLease
 from managers.state.ports import Report, Usage
 from managers.state.ratings import promotion_elo
+from managers.state.schema import FINALIZE_HINT
 from managers.state.tally import promotions_of
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
@@ -130,6 +131,7 @@ class Sight:
     addresses: tuple[str, ...] = ()
     versions: Versions = PRESENT
     notes: tuple[str, ...] = ()
+    can_finalize: bool = False
     missing: tuple[MissingShards, ...] = ()
     withdrawn: frozenset[str] = frozenset()  # guests whose games are not used, and so not shown in the counts
     before: tuple[GameStatus, ...] = ()  # in the previous status
@@ -169,6 +171,8 @@ def status_of(sight: Sight) -> Status:
         term=leader.term if leader is not None and state.voters else None,
         epoch=0 if leader is None else leader.seq,
         cluster_id=state.cluster_id or None,
+        schema_version=state.schema_version,
+        can_finalize=sight.can_finalize,
         voters=sight.voters,
         missing_voters=sight.missing_voters,
         alive_peers=tuple(it.node_id for it in alive),
@@ -203,7 +207,7 @@ def status_of(sight: Sight) -> Status:
         missing=sight.missing,
         recent=sight.recent[-OUTCOMES_MAX:],
         recent_events=tuple(entry.row for entry in sight.events[-EVENTS_MAX:]),
-        notes=sight.notes,
+        notes=(*sight.notes, FINALIZE_HINT) if sight.can_finalize else sight.notes,
     )
 
 

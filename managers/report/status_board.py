@@ -179,6 +179,8 @@ class StatusBoard:
         services = tuple(self._node.services.values())
         silent, known_nodes = self._node.silent, self._known_nodes(self._health(services))
         self._ailing = ailing_nodes(silent, known_nodes.unfit)
+        schemas, at = self._node.membership.schemas, self._monotonic()
+        lease_start = at - self._node.settings.jobs.lease_seconds
         return Sight(
             state=self.state,
             settings=self._node.settings,
@@ -192,7 +194,7 @@ class StatusBoard:
             clock_apart_s=self._node.clock.machine_ahead_s if isinstance(self._node.clock, SteadyClock) else 0.0,
             services=services,
             waits=self._node.waits,
-            findings=(*pipeline.findings, *self._dangers),
+            findings=(*pipeline.findings, *self._dangers, *schemas.findings(self.state, at)),
             resources=self._node.machine.resources,
             work=work_of(pipeline),
             games_per_h={game: rate.per_h(now) for game, rate in self._rates.items()},
@@ -207,6 +209,7 @@ class StatusBoard:
             voters=self._network.voters.voting,
             missing_voters=self._network.voters.missing,
             addresses=self.addresses,
+            can_finalize=self._node.leads and schemas.can_finalize(self.state, self._node.name, lease_start),
             notes=(*self._network.remarks, *self._notes),
             missing=pipeline.files.counter.shards.missing,
             gpu_efficiency=self._measure_efficiency(known_nodes, silent),

@@ -283,6 +283,8 @@ class Status(StateRecord):
     term: int | None  # of the consensus, in which the leader was elected; None in a cluster of one
     epoch: int  # seq of the command by which the leader claimed leadership
     cluster_id: str | None  # None: not founded yet
+    schema_version: int = 1  # of the replicated state
+    can_finalize: bool = False  # only on the leader: all members support a newer schema
     voters: tuple[str, ...]  # nodes that vote in the consensus; none in a cluster of one
     missing_voters: tuple[str, ...] = ()  # those that this node is not connected to, if it votes itself
     alive_peers: tuple[str, ...]  # other nodes that are alive

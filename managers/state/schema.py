@@ -22,6 +22,10 @@ if TYPE_CHECKING:
 SCHEMA_NEWEST = schema_marks.SCHEMA_NEWEST
 SINCE_KEY = "x-since-schema"
 FINALIZE_COMMAND = "ringrift-p2p upgrade finalize"
+FINALIZE_HINT = (
+    f"All members support state schema {SCHEMA_NEWEST}. Once you no longer need to go back to the earlier release, run "
+    f"`{FINALIZE_COMMAND}`."
+)
 
 
 class NotFinalizedError(RingriftError):

@@ -15,6 +15,7 @@ from p2p.net.origin import public_origin
 from p2p.net.peer import normalized_address
 from p2p.net.pin_file import load_pins
 from p2p.net.refusal_log import RefusalLog
+from p2p.net.schema_fence import SchemaFence
 from p2p.net.sessions import Sessions
 from p2p.net.tls import client_context, is_loopback, server_context, warning_for
 
@@ -38,6 +39,7 @@ class Access:
         verifier: Verifier | None = None,
         epoch: Callable[[], int] = lambda: 0,
         cluster: ClusterTokens | None = None,
+        fence: SchemaFence | None = None,
     ) -> Gate:
         """The guard's settings; `wall` gives unix seconds. Without a verifier, signed requests of nodes are refused.
 
@@ -54,6 +56,7 @@ class Access:
             epoch=epoch,
             cluster=cluster or ClusterTokens(),
             public_url=self.public_url,
+            fence=fence or SchemaFence(),
         )
 
 

@@ -12,6 +12,7 @@ from p2p.membership.admission import Admission, AdmissionRefused, JoinForm
 from p2p.membership.bootstrap import Adoption
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.schema_fence import parse_schema_header
 
 
 def cluster_join_handlers(admission: Admission) -> Handlers:
@@ -27,7 +28,7 @@ def cluster_join_handlers(admission: Admission) -> Handlers:
     async def join(request: web.Request) -> web.Response:
         form = await body_of(request, JoinForm)
         try:
-            return json_answer(await admission.admit(form, request[PEER].address))
+            return json_answer(await admission.admit(form, request[PEER].address, parse_schema_header(request.headers)))
         except AdmissionRefused as error:
             raise RequestRefused(error.refusal) from None
 

@@ -31,6 +31,7 @@ from p2p.net.peer import ConnectionKind, Peer, is_address, peer_of
 from p2p.net.principals import EVERYBODY, OUTSIDERS, Principal, always
 from p2p.net.refusal import Refusal
 from p2p.net.refusal_log import RefusalLog
+from p2p.net.schema_fence import SchemaFence, parse_schema_header, refuse_outdated
 from p2p.net.sessions import Sessions, cookie_name
 
 PRINCIPAL = web.RequestKey("principal", Principal)  # whose permissions the request has
@@ -40,6 +41,7 @@ PAGE = web.RequestKey("page", PageOrigin)  # the page that sent the request
 GRANT = web.RequestKey("grant", Grant)  # what the credential of the request allows; absent without one
 QUESTIONS = frozenset({"GET", "HEAD"})
 NO_CREDENTIAL = "no_credential"  # code of a refusal: nobody can order this without a token
+UNFENCED_PATH = "/cluster/standing"  # an outdated voter learns there that it has been replaced
 BODY_S = 10.0  # to receive a whole request body
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
 CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # codes for refused bodies; others: bad_body
@@ -64,6 +66,7 @@ class Gate:
     body_s: float = BODY_S
     cluster: ClusterTokens = field(default_factory=ClusterTokens)  # checks tokens that are not this node's own
     public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
+    fence: SchemaFence = field(default_factory=SchemaFence)
 
 
 class RequestRefused(RequestError):  # noqa: N818 - named like the Refusal that it carries
@@ -88,12 +91,29 @@ def guard(gate: Gate) -> Middleware:
             if request.method == "OPTIONS" and (methods := methods_at(_path(request))):  # a health check of haproxy
                 return web.Response(status=204, headers={"Allow": ",".join(methods)})
             await _admit(gate, request, peer, host)
-            return await handler(request)
+            return await (_fenced(gate.fence, request, handler) if SENDER in request else handler(request))
         except RequestRefused as error:
             gate.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
             return _answer(error, peer)
 
     return guarded
+
+
+async def _fenced(fence: SchemaFence, request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Handle a member's request, unless its release is too old for the state schema."""
+    node, supported = request[SENDER], parse_schema_header(request.headers)
+    fence.record(node, supported)
+
+    def check() -> None:
+        refusal = refuse_outdated(node, supported, fence.cluster_schema())
+        if refusal is not None and _path(request) != UNFENCED_PATH:
+            raise RequestRefused(refusal)
+
+    check()
+    response = await handler(request)
+    if not response.prepared:
+        check()  # a long poll that began before the finalization would deliver it
+    return response
 
 
 async def _peer(gate: Gate, proxies: LocalProxies, request: web.Request) -> Peer:

@@ -152,6 +152,7 @@ class NodeCollector:
         troubles = [it.id for it in troubles_of(status)]
         counts = ((kind, sum(it.startswith(kind) for it in troubles)) for kind in TROUBLES)
         yield gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
+        yield plain("schema_version", "Schema version of the replicated state.", status.schema_version)
         if not status.voters or status.node_id in status.voters:
             yield plain("majority", "Whether this voter can reach a majority of the voters.", has_majority(status))
 

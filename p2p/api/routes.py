@@ -41,6 +41,7 @@ from p2p.membership.invitation import TokenForm, TokensAnswer
 from p2p.membership.member_orders import MachineOrder, MemberAnswer, PauseForm
 from p2p.membership.reach import Proof, ProofForm, Reached, ReachForm
 from p2p.membership.state_check import StateDigests
+from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, SupportedSchema, UpgradeStatus
 from p2p.membership.voter_report import VoterReport, VotersAnswer
 from p2p.net.principals import ADMINS, EVERYBODY, FETCHERS, NODES, READERS, VIEWERS, WATCHERS, Principal
 from ringrift_core.play import records as play
@@ -318,6 +319,9 @@ ROUTES = (
     get("/admin/state", "the replicated state as it is stored, for backups; not for other programs", None, WATCHERS),
     post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.OrderAnswer),
     post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.OrderAnswer),
+    get("/upgrade", "the cluster's state schema, and which members support the newest one", UpgradeStatus),
+    post("/admin/upgrade/finalize", "switch to the newest state schema, which cannot be undone; 409 names the members "
+         "that are too old or offline", FinalizeRequest, FinalizeResponse),
     post("/admin/nodes/{node}/drain", "drain a node: assign it no new jobs, let its jobs finish, and copy the files "
          "that exist nowhere else to other nodes; repeat until `done`, then the machine can be switched off",
          forms.EmptyForm, MemberAnswer),
@@ -378,6 +382,7 @@ ROUTES = (
     get("/cluster/voters", "the voters, their leader, any missing voters, and what a pending voter change is "
         "waiting for; queries the other voters", VotersAnswer, READERS),
     get("/cluster/standing", "whether this node is a voter, and its view of the other voters", VoterReport, NODES),
+    get("/cluster/schema", "the newest state schema that this node supports", SupportedSchema, NODES),
     get("/cluster/digests", "digests of this node's replicated state at selected versions, which nodes compare to "
         "detect differences", StateDigests, NODES),
     without_guests(get("/cluster/rental", "the ledger of rented machines, for other nodes that have provider API keys",

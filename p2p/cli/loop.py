@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from config.yaml_file import Plain
     from managers.report.status_records import Status
     from managers.state.cluster_state import Result
-    from managers.state.commands import HaltAll, ResumeAll
+    from managers.state.commands import Body
     from p2p.node.running import NodeWish
 
 ORDER = {"halt": "halted", "resume": "resumed"}
@@ -268,7 +268,7 @@ def ordered(settings: "Settings", name: str, reason: str, url: str | None = None
     return result.accepted, result.reason
 
 
-async def written(settings: "Settings", body: "HaltAll | ResumeAll") -> "Result":
+async def written(settings: "Settings", body: "Body") -> "Result":
     """Write a command into the log of a folder in which no loop runs."""
     import secrets
 

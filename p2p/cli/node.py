@@ -18,6 +18,7 @@ from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, VersionOpt
 from p2p.cli.rent import rent
 from p2p.cli.tokens import tokens
 from p2p.cli.up import up
+from p2p.cli.upgrade import upgrade
 from p2p.cli.voters import voters
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ app.command(context_settings=PASS_ON)(guard)
 app.add_typer(jobs, name="jobs")
 app.add_typer(nodes, name="nodes")
 app.add_typer(tokens, name="tokens")
+app.add_typer(upgrade, name="upgrade")
 app.add_typer(voters, name="voters")
 
 

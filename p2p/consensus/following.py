@@ -28,6 +28,7 @@ from managers.state.codec import decode_result
 from managers.state.members import LEADER
 from managers.state.ports import BusyError, LedConsensus
 from managers.state.record import Count, StateRecord
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.effects import Outdated
 from p2p.consensus.outdated import OutdatedNodes
 from p2p.consensus.state_copy import write_copy
@@ -71,6 +72,7 @@ class FollowTiming:
     """Timeouts and intervals in seconds."""
 
     wait_s: float = 15.0  # of a long poll without news
+    first_wait_s: float = 2.0  # the same at a voter that may have been locked out, and would never catch up
     slack_s: float = 5.0  # for its answer beyond that
     dump_s: float = 60.0  # for a further part of a snapshot
     least_s: float = 0.1  # between two requests: a voter accepts 34 calls per second from a node
@@ -94,6 +96,7 @@ class _Reach:
     since_s: float  # time of the last answer, or of the start, on the loop's clock
     missed: dict[str, str] = field(default_factory=dict)  # why requests have failed since then, by node
     turn: int = 0  # index of the voter to ask
+    voter: str = ""  # that responded last
     behind_s: float | None = None  # since when all voters that answer have an older state
 
 
@@ -109,10 +112,13 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         chance: Callable[[], float],
         timing: FollowTiming | None = None,
         copy: Path | None = None,
+        *,
+        schema_min: int = 1,
     ) -> None:
         """`contacts` are asked while the state names no voter; `chance` returns random numbers from 0 to 1.
 
-        `copy` is the file for a copy of the state; None: there is none.
+        `copy` is the file for a copy of the state; None: there is none. `schema_min` is the state schema that the
+        cluster had in this node's last run.
         """
         super().__init__(machine)
         self._calls = calls
@@ -121,6 +127,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         self._chance = chance
         self._timing = timing or FollowTiming()
         self._copy = copy
+        self._schema_min = schema_min
         self._copied = 0  # version of the copy
         self._reach = _Reach(0.0)
         self._tasks = asyncio.TaskGroup()
@@ -309,7 +316,9 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
         """Request news from a voter and apply it; False when that fails."""
         timing = self._timing
         since = 0 if self._renews else self._version
-        path = f"/cluster/watch?since={since}&wait={timing.wait_s:.0f}&copied={self._copied}"
+        is_untested = voter != self._reach.voter and self._state.schema_version == SCHEMA_NEWEST
+        wait_s = min(timing.wait_s, timing.first_wait_s) if is_untested else timing.wait_s
+        path = f"/cluster/watch?since={since}&wait={wait_s:.0f}&copied={self._copied}"
         try:
             async with asyncio.timeout(None) as limit:
                 self._poll = voter, limit
@@ -329,7 +338,9 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             return False
         # Contacts are asked in order, since voters come first among them. Then followers spread over the voters.
         turn = self._reach.turn + (0 if self._loaded.is_set() else int(self._chance() * len(self.voters)))
-        self._reach = _Reach(asyncio.get_running_loop().time(), turn=turn)
+        self._reach = _Reach(asyncio.get_running_loop().time(), turn=turn, voter=voter)
+        if self._state.schema_version < SCHEMA_NEWEST and isinstance(answer, Records) and not answer.bodies:
+            self._reach.turn += 1  # a voter that was locked out by a finalization never has news
         self._loaded.set()
         return True
 
@@ -381,6 +392,8 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
                 raise ValueError("the voter no longer has the snapshot")  # noqa: TRY004 - one exception for all that is malformed
             piece = answer
         state = await asyncio.to_thread(self._machine.load, bytes(content))
+        if state.schema_version < max(self._schema_min, self._state.schema_version if self._loaded.is_set() else 1):
+            raise ValueError("its state is from before the upgrade was finalized; upgrade RingRift there")
         renews, self._renews = self._renews, False
         if version < self._version and not renews:
             logger.error(

@@ -79,6 +79,7 @@ def folder(root: Path, *, held: bool) -> FolderFacts:
             champions = {game: it.champion for game, it in state.learners.items() if it.champion is not None}
             untrue = {**untrue_outcomes(state), **untrue_records(state)}
             facts = facts.model_copy(update={"records": records, "damaged": damaged, "untrue": untrue})
+            facts = facts.model_copy(update={"schema_version": state.schema_version if state.seq else None})
         except (StorageError, OSError) as error:
             facts = facts.model_copy(update={"log_trouble": str(error)})
     if not paths.models.exists():

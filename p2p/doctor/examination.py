@@ -101,5 +101,6 @@ def run_checks(facts: DoctorFacts) -> tuple[CheckResult, ...]:
         *(node_checks.check_token(token, facts.listening) for token in facts.tokens),
         node_checks.check_tls(facts.listening),
         node_checks.check_running(facts.running),
+        *node_checks.check_upgrade(facts.running, facts.folder),
         *node_checks.check_peers(facts.peers, "" if facts.running is None else facts.running.cluster),
     )

@@ -132,6 +132,7 @@ class RunningFacts(Fact):
     waits: str = ""  # what it waits for while it is in no cluster yet
     gpus: dict[str, tuple[str, ...]] = {}  # a line per GPU, by node; other nodes only if this one leads
     gpu_findings: tuple[str, ...] = ()
+    upgrade: str = ""  # the next step of an upgrade that is not finalized
     trouble: str = ""  # why it is not responding
 
 
@@ -141,6 +142,7 @@ class FolderFacts(Fact):
     used: bool  # whether a node has run there
     held: bool = False  # whether a process uses it now
     records: int | None = None  # in the log; None if it was not read
+    schema_version: int | None = None  # of the stored state; None if there is none or it was not read
     log_trouble: str = ""  # why the log cannot be read
     damaged: tuple[str, ...] = ()  # damaged snapshots
     untrue: dict[str, str] = {}  # what members have written that no real node writes, by member

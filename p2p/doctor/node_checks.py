@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from managers.state.members import remedy_for
+from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
 from p2p.doctor.facts import (
     FolderFacts,
     ListeningFacts,
@@ -120,6 +121,16 @@ def check_running(facts: RunningFacts | None) -> CheckResult:
     if facts.reasons:
         return warn("node", f"{name} is running, but reports: {'; '.join(facts.reasons)}", "see logs/coordination.log")
     return ok("node", f"{name} is healthy")
+
+
+def check_upgrade(running: RunningFacts | None, folder: FolderFacts) -> list[CheckResult]:
+    """A reminder while an upgrade is not finalized, which is a valid state to stay in."""
+    if running is not None and running.upgrade:
+        return [ok("upgrade", running.upgrade)]
+    if folder.schema_version is not None and folder.schema_version < SCHEMA_NEWEST:
+        text = f"state schema {folder.schema_version}; once all nodes run this release, run `{FINALIZE_COMMAND}`"
+        return [ok("upgrade", text)]
+    return []
 
 
 def check_log(facts: FolderFacts) -> CheckResult:

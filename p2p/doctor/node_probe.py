@@ -18,6 +18,7 @@ from config.schema import Settings
 from managers.log.log_files import LOCK
 from managers.report.gpu_findings import gpu_words
 from managers.report.status_records import Status
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningFacts, TokenFacts
 from p2p.net.node_client import NotRunning, fetch
 from p2p.net.node_socket import read_record
@@ -70,11 +71,21 @@ def running_found(folder: Path) -> tuple[RunningFacts, float | None]:
             "reasons": tuple(reasons),
             "cluster": str(status.get("cluster_id") or ""),
             "waits": str(status.get("waits_for") or ""),
+            "upgrade": _describe_upgrade(folder, status.get("schema_version")),
             **gpu_use(status),
         }
     )
     apart = status.get("clock_apart_s")
     return found, float(apart) if isinstance(apart, int | float) else None
+
+
+def _describe_upgrade(folder: Path, schema_version: object) -> str:
+    if not isinstance(schema_version, int) or schema_version >= SCHEMA_NEWEST:
+        return ""
+    try:
+        return str(_object(fetch(folder, "GET", "/upgrade")).get("text", ""))
+    except RingriftError as error:
+        return f"not finalized, and its status is not available: {error}"
 
 
 def gpu_use(status: Mapping[str, object]) -> Mapping[str, object]:

@@ -19,11 +19,13 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.members import MEMBERS_MAX, Member, is_guest
 from managers.state.record import Address, ClusterId, Count, PublicKey, StateRecord, Text
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.bootstrap import CONTACTS_MAX, LIFE_BYTES, Card, Contact, NodeName
 from p2p.membership.budget import Rate, SiteBudget
 from p2p.net.envelope import NONCE_BYTES, TIMESTAMP
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
 from p2p.net.refusal import Refusal
+from p2p.net.schema_fence import refuse_outdated
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 
@@ -119,11 +121,15 @@ class Admission:
         name, state = self._node.name, self._node.state
         return Card(node=name, life=self._life, cluster_id=state.cluster_id or None, contacts=contacts_in(state))
 
-    async def admit(self, form: JoinForm, address: str) -> Admitted:
-        """Check a request that came from `address` and add the node to the cluster; AdmissionRefused if that fails."""
+    async def admit(self, form: JoinForm, address: str, schema: int = SCHEMA_NEWEST) -> Admitted:
+        """Check a request that came from `address` and add the node to the cluster; AdmissionRefused if that fails.
+
+        `schema` is the newest state schema that the node supports.
+        """
         if (refusal := self._checked(form, address)) is not None:
             raise AdmissionRefused(refusal)
         record = Join.model_validate_json(form.record)
+        self._require_schema(record.node, schema)
         result = await self._node.proposer("ADMISSION").propose_once(record)
         if not result.accepted:
             raise AdmissionRefused(self._against(record) or Refusal("refused", 409, result.reason))
@@ -164,6 +170,13 @@ class Admission:
         if excess := excess_of(record):
             return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node} is implausible: {excess}")
         return self._late(form) or _protocol(record) or self._against(record)
+
+    def _require_schema(self, node: str, schema: int) -> None:
+        """Refuse a node that is too old. Other voters send it on to the leader, whose `/advice` should name it."""
+        state = self._node.state
+        if (refusal := refuse_outdated(node, schema, state.schema_version)) is not None:
+            self._node.membership.schemas.record(state, node, schema, self._monotonic())
+            raise AdmissionRefused(refusal if self._node.leads else Refusal("refused", 409, refusal.message))
 
     def _late(self, form: JoinForm) -> Refusal | None:
         now, at = self._wall(), float(form.timestamp)

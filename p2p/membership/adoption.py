@@ -26,8 +26,9 @@ async def adopt(
     founder: Proposer,
     folder: NodeFolder,
     new_id: str,
+    schema: int = SCHEMA_NEWEST,
 ) -> str:
-    """Return the cluster id of the node in a folder; without one, found the cluster `new_id` (random).
+    """Return the cluster id of the node in a folder; without one, found the cluster `new_id` (random) at `schema`.
 
     StorageError, before anything is written, when the log and the stored id belong to two clusters.
     """
@@ -39,8 +40,8 @@ async def adopt(
             f"{str(known)[:64]}; restore whichever is incorrect from a backup, or move {folder.node_state} away "
             "to continue with the log"
         )
-    if consensus.state.seq == 0:  # a new cluster has no earlier release to go back to
-        await founder.propose(Finalize(schema_version=SCHEMA_NEWEST))
+    if consensus.state.seq == 0 and schema > 1:  # a new cluster has no earlier release to go back to
+        await founder.propose(Finalize(schema_version=schema))
     if not found:
         answer = await founder.propose(Found(cluster_id=new_id))
         if not answer.accepted:

@@ -18,6 +18,7 @@ from p2p.membership.resting import (
     GUEST_FACT,
     NAME_FACT,
     REMOVED_FACT,
+    SCHEMA_FACT,
     facts_of,
     keep_facts,
     resting,
@@ -25,7 +26,7 @@ from p2p.membership.resting import (
 )
 from ringrift_core.errors import RingriftError
 
-FORGOTTEN = (FACT, FOLLOWS_FACT, ADOPTED, CONTACTS, REMOVED_FACT, GUEST_FACT)
+FORGOTTEN = (FACT, FOLLOWS_FACT, ADOPTED, CONTACTS, REMOVED_FACT, GUEST_FACT, SCHEMA_FACT)
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,8 +20,10 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.client_reqrep import ConnectionKey
 from yarl import URL
 
+from managers.state.schema_marks import SCHEMA_NEWEST
 from p2p.net.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_context
 from p2p.net.lanes import Lane
+from p2p.net.schema_fence import SCHEMA_HEADER
 from p2p.net.segments import limited_socket
 from p2p.net.tls import NodeTrust
 from ringrift_core.errors import InvariantError
@@ -33,7 +35,7 @@ RELAYED_PORT = 0  # placeholder in the address of a node that is reached through
 LINE_BYTES_MAX = 8190  # of an answer's headers
 CLOSE_S = 1.0  # for the farewell of a WebSocket's other end
 OUTSIDE = "requests must be sent inside an HttpClient context"
-HEADERS = {"Accept-Encoding": "identity", "User-Agent": "ringrift-node"}
+HEADERS = {"Accept-Encoding": "identity", "User-Agent": "ringrift-node", SCHEMA_HEADER: str(SCHEMA_NEWEST)}
 
 
 class TooLargeError(aiohttp.ClientPayloadError):

@@ -195,7 +195,10 @@ class ClusterLink:
         """Create a follower, which copies the state from the voters in `state` or from nodes with learned addresses."""
         contacts = (*(() if state is None else state.voters), *self._learned)
         copy = None if self.basics.is_guest else self.basics.folder.state_copy
-        return FollowingConsensus(StateMachine(), self.calls, contacts, self._node.node_id, CHANCE.random, copy=copy)
+        schema = self.basics.last_schema if state is None else state.schema_version
+        return FollowingConsensus(
+            StateMachine(), self.calls, contacts, self._node.node_id, CHANCE.random, copy=copy, schema_min=schema
+        )
 
     def _raft(
         self, cluster_id: str, voters: tuple[str, ...], base: tuple[int, Callable[[], bytes]] | None = None

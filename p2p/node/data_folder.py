@@ -52,6 +52,7 @@ class NodeBasics:
     tls: ssl.SSLContext | None = None  # for calls to other nodes over https; None: plain HTTP
     is_guest: bool = False  # invited with a token of its own: a member already, which never votes
     pins: Mapping[str, str] | None = None  # public keys by node, if its token had them (p2p/net/key_pins.py)
+    last_schema: int = 1  # the state schema of its cluster in its last run
 
 
 @asynccontextmanager

@@ -25,6 +25,7 @@ from p2p.api.access import Access
 from p2p.api.cluster_reach_api import cluster_reach_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerParts, listening
+from p2p.api.upgrade_api import schema_handlers
 from p2p.consensus.following import NoVoterError
 from p2p.membership.addresses import chosen, names_of, own_addresses, published, raft_address, strangers
 from p2p.membership.adoption import FACT
@@ -160,7 +161,7 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
         if not (inputs.peers or inputs.contacts):
             return await service.run()
         trials = ReachTrials(ProofCalls(arrival.tls), lambda _key: node.peers, time.monotonic)
-        handlers = {**service.handlers(), **cluster_reach_handlers(arrival.key, trials)}
+        handlers = {**service.handlers(), **cluster_reach_handlers(arrival.key, trials), **schema_handlers()}
         async with listening(ServerParts(handlers, access, gate, metrics), node, note, must_listen=arrival.must_listen):
             entry = await service.run()
     note(f"{'founded' if entry.kind is EntryKind.FOUNDER else 'joined'} the cluster {entry.cluster_id}")

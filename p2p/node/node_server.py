@@ -58,6 +58,7 @@ from p2p.api.sync_api import sync_handlers
 from p2p.api.tokens_api import token_handlers
 from p2p.api.training_api import training_handlers
 from p2p.api.unfinished_games_api import unfinished_games_handlers
+from p2p.api.upgrade_api import schema_handlers, upgrade_handlers, upgrade_translations
 from p2p.client.attached import attach, detach
 from p2p.consensus.watch import WatchFeed
 from p2p.membership.admin_token import AdminToken
@@ -68,6 +69,7 @@ from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.envelope import Verifier
 from p2p.net.json_answer import Handlers
 from p2p.net.member_keys import MemberKeys
+from p2p.net.schema_fence import SchemaFence
 from p2p.node.cluster_link import wall
 from p2p.node.http_watch import HttpWatch
 from p2p.node.local_services import local_services
@@ -137,14 +139,18 @@ class NodeServer:
         local, cluster = self._local, self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
         verifier = Verifier(cluster, local.name, keys, since=wall()) if cluster else None
+        fence = SchemaFence(lambda: local.state.schema_version, self.node.upgrade.record_support)
         return self._access.gate(
-            wall, time.monotonic, verifier=verifier, epoch=lambda: local.state.epoch, cluster=self._tokens
+            wall, time.monotonic, verifier=verifier, epoch=lambda: local.state.epoch, cluster=self._tokens, fence=fence
         )
 
     def handlers(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
         """The handlers of all routes, by route; those that only the leader can answer are forwarded to it."""
         handlers = {**self._for_users(gate, metrics), **self._for_nodes()}
-        translations = OrderTranslation(self._facade, self.node.exchange.catalogue).by_route
+        translations = {
+            **OrderTranslation(self._facade, self.node.exchange.catalogue).by_route,
+            **upgrade_translations(self.node.upgrade),
+        }
         return own_first(forwarded(handlers, self._forwarder, translations), self.node.life)
 
     def _for_users(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
@@ -170,6 +176,7 @@ class NodeServer:
             **games.handlers,
             **LearningApi(self.play, games).handlers,
             **member_handlers(node.orders, node.life),
+            **upgrade_handlers(node.upgrade, self._forwarder.wrap),
             **sync_handlers(node.exchange),
             **costs_handlers(node.renting, elsewhere),
             **session_handlers(gate, secrets.token_bytes),
@@ -188,6 +195,7 @@ class NodeServer:
             **cluster_voters_handlers(node.voters, node.state_check),
             **cluster_watch_handlers(self._facade, node.voters, self._feed, wall, exchange.policy.may_count),
             **heartbeat_handlers(self._facade, Clocks(wall, time.monotonic)),
+            **schema_handlers(),
             **gossip_handlers(node.gossip, node.event_spread),
             **relay_handlers(link.relays.relay),
             **exchange.handlers,

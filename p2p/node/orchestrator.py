@@ -35,6 +35,7 @@ from managers.state.machine import StateMachine
 from managers.state.members import EXTERNAL_SYNC_LEADER, session_after
 from managers.state.ports import Launcher
 from managers.state.proposer import Proposer
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.backup.external_sync import ExternalSync
 from p2p.exchange.exchange import Exchange
 from p2p.membership.addresses import own_addresses, strangers
@@ -51,10 +52,11 @@ from p2p.membership.membership_watch import refuse_removed
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.peer_watch import PeerWatch
 from p2p.membership.removal import Removal
-from p2p.membership.resting import GUEST_FACT, NAME_FACT
+from p2p.membership.resting import GUEST_FACT, NAME_FACT, SCHEMA_FACT
 from p2p.membership.state_check import StateCheck
 from p2p.membership.state_dangers import state_dangers
 from p2p.membership.twin import last_addresses, refuse_twin
+from p2p.membership.upgrade import ClusterUpgrade
 from p2p.membership.voter_view import VoterView
 from p2p.membership.whereabouts import LOOK_S, LOOK_TIMEOUT_S, Whereabouts
 from p2p.net.key_pins import KeyPin
@@ -133,7 +135,9 @@ async def opened(
         key, is_guest = await asyncio.to_thread(node_key, folder.root), bool(known.get(GUEST_FACT))
         await refuse_twin(last_addresses(known), key.text, ProofCalls(tls, find_pin=KeyPin), folder.root)
         pins = await asyncio.to_thread(load_pins, folder.root)
-        yield NodeBasics(settings, folder, state_manager, key, tls, is_guest, pins), kind, str(known.get(FACT) or "")
+        schema = stored if isinstance(stored := known.get(SCHEMA_FACT), int) else 1
+        basics = NodeBasics(settings, folder, state_manager, key, tls, is_guest, pins, schema)
+        yield basics, kind, str(known.get(FACT) or "")
 
 
 @asynccontextmanager
@@ -159,7 +163,8 @@ async def working(link: ClusterLink, duty: frozenset[str], paths: PathWatch | No
     ):
         if isinstance(consensus.engine, LocalConsensus):
             founder = Proposer(consensus, f"{name}/{own.session}/FOUND", clock)
-            await adopt(consensus, basics.kept, founder, folder, link.cluster_id or secrets.token_hex(ID_BYTES))
+            new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
+            await adopt(consensus, basics.kept, founder, folder, new_id, settings.node.initial_schema or SCHEMA_NEWEST)
         await basics.kept.save_state({NAME_FACT: name})
         node = Node(link, live, NodeRun(own, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.kept.load_state())
@@ -208,6 +213,7 @@ class Node:
         self.whereabouts = Whereabouts(settings.node, basics.key.text, calls, local, keep, link.relays)
         self.life = MemberLife(link, pipeline, exchange, self._heartbeat, self.whereabouts)
         self.orders = MemberOrders(local, self.voters, exchange, calls)
+        self.upgrade = ClusterUpgrade(local, calls)
         self._peers = strangers(settings.node.peers, own_addresses(settings.node))
         self.peer_watch = PeerWatch(name, self._peers, local)
 
@@ -216,6 +222,7 @@ class Node:
         self._voter_checks = VoterChecks(local, calls, consensus, self._heartbeat)
         self.state_check = StateCheck(name, consensus, calls, StateMachine().dump, time.monotonic)
         self._kept_contacts: tuple[Contact, ...] = ()
+        self._stored_schema = basics.last_schema
 
         # rented machines and backups
         keys = keys_of(process_environment()) if duty == EVERYTHING else {}
@@ -274,7 +281,7 @@ class Node:
         await every(VOTING_S, look, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 
     async def _keep_contacts(self, beat: Beat) -> None:
-        """Store which nodes to contact at the next start: the voters, or the leader if there are none."""
+        """Store for the next start the schema, and whom to contact: the voters, or the leader if there are none."""
 
         async def look() -> None:
             found = tuple(it for it in contacts_in(self.local.state) if it.node != self.local.name)
@@ -283,6 +290,9 @@ class Node:
                     await asyncio.to_thread(save_pins, self.local.folder.root, collect_pins(self.local.state, found))
                 await keep_contacts(self.link.basics.kept, found)
                 self._kept_contacts = found
+            if (schema := self.local.state.schema_version) != self._stored_schema:
+                await self.link.basics.kept.save_state({SCHEMA_FACT: schema})
+                self._stored_schema = schema
 
         await every(CONTACTS_S, look, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 

@@ -156,12 +156,13 @@ async def _until(node: Node, limits: NodeWish, stop: Stop) -> bool:
     """Wait until the node should stop; True if it should only restart because its address has changed.
 
     It stops on a signal, when time is up, after the last champion, when a critical service has failed, when its
-    folder is gone, or when it was removed from its cluster.
+    folder is gone, or when it was removed from its cluster or is too old for it.
     """
     ends = [
         stop.requested.wait(),
         node.pipeline.supervisor.ended(),
         node.life.removed(),
+        node.upgrade.raise_when_outdated(),
         folder_lost(node.local.folder),
     ]
     if limits.champions is not None:

@@ -147,7 +147,7 @@ def voting(found: Sequence[Answer]) -> bool:
     return (
         len(found) == len(NAMES)
         and len(same) == 1
-        and found[0]["voters"] == [*NAMES]
+        and found[0].get("voters") == [*NAMES]
         and bool(found[0]["leader_id"])
         and all("'reasons': []" in str(it["health"]) for it in found)
     )

@@ -27,6 +27,9 @@ class FakeLog:
     def recover(self) -> RecoveredLog:
         return RecoveredLog(0, None, (), ())
 
+    def raise_schema(self, schema: int) -> None:
+        assert schema == 1
+
     def append(self, bodies: Sequence[bytes]) -> int:
         self.began.set()
         self.go.wait(30)

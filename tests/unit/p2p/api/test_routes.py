@@ -28,7 +28,7 @@ VIEWERS = (
     "/status", "/metrics", "/events", "/jobs", "/jobs/17", "/models", f"/models/{'a' * 64}", "/nodes", "/elo",
     "/openapi.json", "/advice", "/jobs/17/log", "/jobs/17/curve", "/games", "/games/live", "/games/live/1",
     "/games/1", "/costs", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
-    f"/models/{'a' * 64}/against/{'b' * 64}", "/curves", "/lessons",
+    f"/models/{'a' * 64}/against/{'b' * 64}", "/curves", "/lessons", "/upgrade",
 )  # fmt: skip
 READERS = ("/config", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")
 PLAYERS = (
@@ -46,7 +46,7 @@ ADMINS = (
     "/admin/promote", "/admin/distribute-model", "/admin/rollback", "/admin/halt", "/admin/resume", "/admin/sync",
     "/admin/daemons/sync/restart", "/events", "/admin/rollback/hex8_2p/baseline", "/admin/tokens",
     "/admin/nodes/n/drain", "/admin/nodes/n/pause", "/admin/nodes/n/resume", "/admin/nodes/n/remove",
-    "/admin/jobs/17/cancel", "/admin/train", "/admin/budget",
+    "/admin/jobs/17/cancel", "/admin/train", "/admin/budget", "/admin/upgrade/finalize",
 )  # fmt: skip
 FETCHERS = ("/manifest", f"/blobs/{'a' * 64}", f"/blobs/{'a' * 64}/chunks")
 PATHS = (
@@ -63,6 +63,7 @@ PATHS = (
     | {
         ("GET", "/cluster/standing"): {V, W},
         ("GET", "/cluster/digests"): {V, W},
+        ("GET", "/cluster/schema"): {V, W},
         ("POST", "/cluster/reach"): {A, V, W, O},
     }
     | {("GET", path): {V, W} for path in ("/cluster/relay", "/cluster/relay/n")}

@@ -12,7 +12,18 @@ import pytest
 from managers.cluster.size import SMALL_MAX
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Body, Command, Found, HaltAll, Join, ResumeAll, SetVoters, TakeRole, encode
+from managers.state.commands import (
+    Body,
+    Command,
+    Finalize,
+    Found,
+    HaltAll,
+    Join,
+    ResumeAll,
+    SetVoters,
+    TakeRole,
+    encode,
+)
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.ports import BusyError
@@ -526,5 +537,23 @@ def test_a_follower_in_a_large_cluster_asks_seldom_but_does_not_wait_for_its_own
                 assert found.asked == ["v1 /cluster/watch"]
                 assert (await follower.propose(command(joining(20)), SOON_S)).accepted
                 assert len(follower.state.members) == 21
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("last_schema", [1, 2])
+def test_a_follower_does_not_stay_with_a_voter_that_missed_the_finalization(last_schema):
+    async def run() -> None:
+        async with voters("old") as stale, voters("new") as current:
+            await current.consensus.propose(
+                encode(Command(version=2, client="b", sequence=1, at=1000.0, body=Finalize(schema_version=2))), SOON_S
+            )
+            current.feeds |= stale.feeds
+            timing = replace(TIMING, wait_s=0.0)
+            async with FollowingConsensus(
+                StateMachine(), current, ("old", "new"), "w", lambda: 0.0, timing, schema_min=last_schema
+            ) as follower:
+                assert follower.state.schema_version >= last_schema
+                await until(lambda: follower.state.schema_version == 2)
 
     asyncio.run(run())

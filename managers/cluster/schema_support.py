@@ -1,0 +1,70 @@
+"""SchemaSupport: the newest state schema that each other node supports. Pure: `at` is monotonic seconds.
+
+Nodes name it in every request. A report holds for one session, since a restart may change the release.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from managers.runtime.finding import Finding
+from managers.state.cluster_state import ClusterState
+from managers.state.members import MEMBERS_MAX, nodes_in
+from managers.state.schema import SCHEMA_NEWEST
+
+OUTDATED_S = 3600.0  # for how long a refused node is reported; most exit at their first refusal
+NAMED_MAX = 8
+TOO_OLD = "its release is too old for the cluster's state schema: upgrade RingRift there"
+
+
+class SchemaReport(NamedTuple):
+    """What a node supported at its latest contact."""
+
+    schema: int
+    session: int | None  # None: it was not a member
+    at: float
+
+
+class SchemaSupport:
+    """The latest report of each node."""
+
+    def __init__(self) -> None:
+        self._reports: dict[str, SchemaReport] = {}
+
+    def record(self, state: ClusterState, node: str, schema: int, at: float) -> None:
+        """Note what a node supports."""
+        self._reports.pop(node, None)
+        self._reports[node] = SchemaReport(schema, _current_session(state, node), at)
+        if len(self._reports) > MEMBERS_MAX:
+            del self._reports[next(iter(self._reports))]
+
+    def supported(self, state: ClusterState, node: str, since: float) -> int | None:
+        """What a node supports; None without a report from its current session after the time `since`."""
+        report = self._reports.get(node)
+        if report is None or report.at < since or report.session != _current_session(state, node):
+            return None
+        return report.schema
+
+    def can_finalize(self, state: ClusterState, own_node: str, since: float) -> bool:
+        """Whether all other members have reported support for a newer schema than the cluster uses."""
+        if state.schema_version >= SCHEMA_NEWEST:
+            return False
+        others = nodes_in(state.members).keys() - {own_node}
+        return all((self.supported(state, node, since) or 0) >= SCHEMA_NEWEST for node in others)
+
+    def outdated(self, state: ClusterState, at: float) -> list[str]:
+        """The nodes, members or not, that are too old for the cluster's schema."""
+        needed = state.schema_version
+        too_old = (node for node, report in self._reports.items() if report.schema < needed)
+        return sorted(node for node in too_old if self.supported(state, node, at - OUTDATED_S) is not None)
+
+    def findings(self, state: ClusterState, at: float) -> Iterator[Finding]:
+        """The first outdated nodes, for `/advice`."""
+        for node in self.outdated(state, at)[:NAMED_MAX]:
+            text = f"the node {node} is too old for this cluster, which uses state schema {state.schema_version}"
+            advice = f"upgrade RingRift on {node} and restart it with the same data folder"
+            yield Finding("outdated", text, advice=advice, node=node)
+
+
+def _current_session(state: ClusterState, node: str) -> int | None:
+    member = state.members.get(node)
+    return None if member is None else member.session

@@ -1,0 +1,119 @@
+"""The commands `ringrift-p2p upgrade`: show whether all members run this release, and finalize the upgrade."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p.cli.node_target import AsGivenOption, UrlOption, answer, choose_node, read
+
+if TYPE_CHECKING:
+    from config.schema import Settings
+    from p2p.membership.upgrade_status import FinalizeResponse, UpgradeStatus
+
+TEXT_CHARS_MAX = 4000
+
+upgrade = typer.Typer(help="Show the state of an upgrade, or finalize it.", no_args_is_help=True)
+
+FolderOption = Annotated[
+    Path | None, typer.Option("--data-dir", help="Data folder of a running node, or of a stopped single node.")
+]
+IgnoreOfflineOption = Annotated[
+    bool,
+    typer.Option("--ignore-offline", help="Do not wait for offline members; they must be upgraded before they return."),
+]
+
+
+@upgrade.command()
+def status(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
+    """Show the cluster's state schema, and which members support the newest one."""
+    from managers.state.line import one_line
+    from p2p.membership.upgrade_status import UpgradeStatus
+
+    if (settings := _find_stopped_node(url, data_dir)) is None:
+        content = answer(choose_node(url, data_dir), "/upgrade")
+    else:
+        content = _read_stored_status(settings).model_dump_json().encode()
+    if as_json:
+        typer.echo(content)
+        return
+    report = read(UpgradeStatus, content)
+    width = max((len(member.node) for member in report.members), default=0)
+    for member in report.members:
+        typer.echo(f"{one_line(member.node):{width}}  {member.status.replace('_', ' ')}")
+    typer.echo(one_line(report.text, TEXT_CHARS_MAX))
+
+
+@upgrade.command()
+def finalize(
+    ignore_offline: IgnoreOfflineOption = False,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    as_json: AsGivenOption = False,
+) -> None:
+    """Switch the cluster to the newest state schema. Afterwards no node can go back to an earlier release."""
+    from managers.state.line import one_line
+    from p2p.membership.upgrade_status import FinalizeResponse
+
+    if (settings := _find_stopped_node(url, data_dir)) is None:
+        body = {"ignore_offline": ignore_offline}
+        content = answer(choose_node(url, data_dir), "/admin/upgrade/finalize", "POST", body)
+    else:
+        content = _finalize_stored(settings, ignore_offline=ignore_offline).model_dump_json().encode()
+    typer.echo(content if as_json else one_line(read(FinalizeResponse, content).text, TEXT_CHARS_MAX))
+
+
+def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | None":
+    """The settings for the chosen or current folder, if it has a log and no running node.
+
+    Finalizing cannot be undone, so such a folder takes precedence over whichever node has the default port.
+    """
+    from config.environment import URLS, process_environment
+    from managers.runtime.node_folder import NodeFolder
+    from p2p.cli.loop import settings_of
+    from p2p.net.node_client import NotRunning, fetch
+
+    names_url = url is not None or (data_dir is None and any(map(process_environment().get, URLS)))
+    root = (data_dir or Path()).absolute()
+    if names_url or not NodeFolder(root).log.exists():
+        return None
+    try:
+        fetch(root, "GET", "/health")
+    except NotRunning:
+        return settings_of(None, None, [], {"node.data_dir": str(root)}, None).settings
+    return None
+
+
+def _read_stored_status(settings: "Settings") -> "UpgradeStatus":
+    from managers.state.members import nodes_in
+    from managers.state.schema import SCHEMA_NEWEST
+    from p2p.cli.loop import answer_of
+    from p2p.membership.upgrade_status import build_upgrade_status
+    from p2p.node.data_folder import opened_state
+
+    async def load() -> "UpgradeStatus":
+        async with opened_state(settings) as consensus:
+            state = consensus.state
+        # The node with the log founded the cluster, so it is the first member. Any others follow it.
+        members = enumerate(nodes_in(state.members))
+        supported = {node: None if index else SCHEMA_NEWEST for index, node in members}
+        return build_upgrade_status(state.schema_version, supported)
+
+    return answer_of(load())
+
+
+def _finalize_stored(settings: "Settings", *, ignore_offline: bool) -> "FinalizeResponse":
+    from managers.state.commands import Finalize
+    from p2p.cli.loop import answer_of, written
+    from p2p.membership.upgrade_status import build_finalize_response, describe_blockers, select_members
+    from ringrift_core.errors import RingriftError
+
+    report = _read_stored_status(settings)
+    if report.finalized:
+        return build_finalize_response(changed=False)
+    if describe_blockers(report.members, ignore_offline=ignore_offline):
+        raise RingriftError(report.text)
+    result = answer_of(written(settings, Finalize(schema_version=report.newest_schema)))
+    if not result.accepted:
+        raise RingriftError(f"the upgrade was not finalized: {result.reason}")
+    return build_finalize_response(changed=True, ignored=select_members(report.members, "offline"))

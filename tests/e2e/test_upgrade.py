@@ -1,0 +1,67 @@
+"""Finalizing an upgrade on real nodes; tests/soak/finalize.py does it with nodes of the earlier release."""
+
+import json
+import sys
+
+import pytest
+from typer.testing import CliRunner
+
+from p2p.cli.node import app
+from p2p.doctor.node_probe import running_found
+from p2p.rollout import rollback_check
+from tests.mesh_cluster import SETTINGS, Cluster, agreed
+
+FINALIZE = "/admin/upgrade/finalize"
+# This release, but its requests name schema 1. It is also what this release is to a cluster with a later schema.
+OLD_NODE = (
+    "-c",
+    "from p2p.net import http_client as c; del c.HEADERS[c.SCHEMA_HEADER]; from p2p.cli.node import main; main()",
+)
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    nodes = Cluster(tmp_path, "ab", (*SETTINGS, "node.initial_schema=1"))
+    try:
+        nodes.start("a")
+        nodes.until(agreed)
+        yield nodes
+    finally:
+        nodes.end()
+
+
+def upgrade(cluster, name, *words):
+    arguments = ["upgrade", *words, "--json", "--data-dir", str(cluster.folder / name)]
+    return json.loads(CliRunner().invoke(app, arguments, catch_exceptions=False).stdout)
+
+
+def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_old_nodes(cluster):
+    cluster.start("b", "a", module=OLD_NODE)
+    cluster.until(lambda statuses: agreed(statuses) and "Too old: b." in upgrade(cluster, "a", "status")["text"])
+    assert "Too old: b." in cluster.ask("a", "POST", FINALIZE, {"ignore_offline": True})["error"]["message"]
+
+    cluster.kill("b")
+    cluster.start("b", "a")
+    cluster.until(lambda _: cluster.ask("b", "GET", "/advice").get("hints"))
+    assert cluster.ask("a", "GET", "/health")["status"] == "ok"
+    assert "upgrade finalize" in running_found(cluster.folder / "b")[0].upgrade
+    assert [upgrade(cluster, "b", "finalize")["changed"] for _ in range(2)] == [True, False]
+    cluster.until(lambda statuses: all(status["schema_version"] == 2 for status in statuses))
+    assert len(cluster.ask("b", "GET", "/events?types=UPGRADE_FINALIZED")["events"]) == 1
+
+    cluster.kill("b")
+    cluster.start("b", "a", module=OLD_NODE)
+    assert cluster.processes["b"].wait(cluster.wait_s) != 0
+    del cluster.processes["b"]
+    assert "upgrade RingRift on b" in (cluster.folder / "b.log").read_text()
+    cluster.until(lambda _: "b is too old" in json.dumps(cluster.ask("a", "GET", "/advice")))
+
+
+def test_a_stopped_single_node_is_finalized_in_its_folder_and_not_rolled_back_afterwards(cluster):
+    folder, old_python = str(cluster.folder / "a"), "false"
+    cluster.kill("a")
+    assert upgrade(cluster, "a", "status")["can_finalize"]
+    assert rollback_check.main(folder, old_python) == 0
+    assert [upgrade(cluster, "a", "finalize")["changed"] for _ in range(2)] == [True, False]
+    assert rollback_check.main(folder, old_python) == rollback_check.REFUSED
+    assert rollback_check.main(folder, sys.executable) == 0
