@@ -95,7 +95,7 @@ class LocalNode:
         self.status = LocalStatus()
         self.supervisors: list[Supervisor] = []  # that of the pipeline, then that of the services around it
 
-        identity = NodeIdentity(self.name, self.session)
+        identity = NodeIdentity(self.name, self.session, run.own.is_guest)
         self.events = NodeEvents(run.router, self.name, time.monotonic)
         self.leadership = Leadership(consensus, self.name, self.session)
         self.machine = LocalMachine(NodePause(run.clock))

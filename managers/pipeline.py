@@ -50,7 +50,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import Body
 from managers.state.jobs import JobStatus
-from managers.state.members import DISTILLATION_LEADER, is_guest
+from managers.state.members import DISTILLATION_LEADER
 from managers.state.ports import JobInputs
 from managers.state.proposer import Proposer
 from ringrift_core.errors import RingriftError, StorageError
@@ -266,7 +266,7 @@ class Pipeline:
 
     def _distillation(self) -> tuple[Service, ...]:
         """What trains small nets; a guest may hold no role for it."""
-        if is_guest(self.node.name):
+        if self.node.own_record.is_guest:
             return ()
         role = self.node.role(DISTILLATION_LEADER)
         return (Distillation(self._own_training, role, self.node.clock).service,)

@@ -13,6 +13,7 @@ from managers.state.codec import encode_command
 from managers.state.jobs import Job
 from managers.state.learners import DataCount, Learner
 from managers.state.machine import StateMachine
+from managers.state.members import Origin
 from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import (
     AgentRating,
@@ -30,6 +31,7 @@ from managers.state.tasks import (
     TrainingOutcome,
     TrainingTask,
 )
+from managers.state.tokens import GUEST_NAME
 from ringrift_core.game.config_key import ConfigKey
 
 GAME, OTHER_GAME, GAME_OF_THREE = "hex8_2p", "square8_2p", "square8_3p"
@@ -39,9 +41,17 @@ A, B, C = NETS[:3]
 HEURISTIC = f"{0xABC:064x}"  # the digest of the frozen player
 NODE = "here"  # the node of `alone()`
 START = 1_000_000.0  # seconds: the clock of a new cluster
+INVITED_PREFIX = "guest.00"
 GATE = GateForm()
 ROWS = 1000  # that a training knows of unless a test says so
 TRAINING_TICKS, GAUNTLET_TICKS = 60, 120  # how long these jobs take unless a test says so
+
+
+def named_origin(node: str) -> Origin:
+    """The origin with which tests let a node join unless they give another; these names work in every schema."""
+    if not GUEST_NAME.fullmatch(node):
+        return Origin.OWN
+    return Origin.INVITED if node.startswith(INVITED_PREFIX) else Origin.RENTED
 
 
 class Commanded:
@@ -125,7 +135,12 @@ class Commanded:
         """A node begins a session; `more` are other fields of the command."""
         node = node or self.node
         fields = {"node": node, "session": session, "cores": cores, "raft_address": f"{node}:8771", **more}
-        self.do(asked.Join.model_validate(fields))
+        self.do(asked.Join.model_validate({"origin": named_origin(node), **fields}))
+
+    def invite(self, node: str, for_s: float = 3600.0, **more: object) -> None:
+        """A guest gets an invitation."""
+        fields = {"node": node, "origin": named_origin(node), "public_key": "", "expires_at": int(self.now + for_s)}
+        self.do(asked.Invite.model_validate(fields | more))
 
     def counted(self, games: int, rows: int | None = None, game: str = GAME, newest_at: float | None = None) -> Result:
         """The node has made so many games and rows."""

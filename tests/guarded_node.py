@@ -50,7 +50,7 @@ class Members:
 
     def known(self, node_id: str) -> MemberIdentity | None:
         principal = {WORKER: Principal.WORKER, GUEST: Principal.WORKER, VOTER: Principal.VOTER}.get(node_id)
-        return None if principal is None else MemberIdentity(key_of(node_id).public, principal)
+        return None if principal is None else MemberIdentity(key_of(node_id).public, principal, node_id == GUEST)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """States in which a rented machine has trained huge nets."""
 
 from managers.state.commands import Complete
-from managers.state.members import SESSION_LEAST
+from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import GAME, Commanded, alone, digest, training_outcome
 
@@ -19,7 +19,7 @@ def train_huge(cluster: Commanded, net: str, game: str = GAME, node: str = RENTE
 def rented_cluster(games: tuple[str, ...] = (GAME,), nets: int = 1, machines: int = 2) -> Commanded:
     cluster = alone()
     for node in RENTED[:machines]:
-        cluster.join(node, session=SESSION_LEAST, raft_address="")
+        cluster.join(node, session=CLOCK_SESSION_MIN, raft_address="")
     for number, game in enumerate(games * nets, 1):
         train_huge(cluster, digest(number), game)
     return cluster

@@ -11,8 +11,7 @@ from aiohttp.test_utils import TestServer
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Found, Join
-from managers.state.members import SESSION_LEAST, is_guest
+from managers.state.commands import Found
 from p2p.api.guard import Gate
 from p2p.api.node_api import node_app
 from p2p.api.request_metrics import RequestMetrics
@@ -55,10 +54,8 @@ class Mesh:
     def join(self, *names: str, spot: bool = False) -> None:
         """New members."""
         for name in names:
-            key, session = key_of(name).text, SESSION_LEAST if is_guest(name) else 1
-            self.cluster.do(
-                Join(node=name, session=session, cores=1, public_key=key, spot=spot, addresses=(f"{name}:8770",))
-            )
+            fields = {"public_key": key_of(name).text, "spot": spot, "addresses": (f"{name}:8770",)}
+            self.cluster.join(name, cores=1, raft_address="", **fields)
 
     def wall(self, name: str) -> float:
         """Unix seconds by the clock of a node."""

@@ -10,7 +10,7 @@ from managers.report.status import Sight, status_of
 from managers.report.status_records import Status
 from managers.state.commands import CountData
 from managers.state.learners import DataCount
-from managers.state.members import SESSION_LEAST
+from managers.state.members import CLOCK_SESSION_MIN
 from tests.commanded import GAME, A, Commanded, digest, selfplay, training, training_outcome
 
 GAMES_PER_S, SAMPLES_PER_GAME = 2.0, 10
@@ -30,11 +30,11 @@ class Fleet:
             self.invite(node)
 
     def invite(self, node: str) -> None:
-        self.cluster.join(node, cores=0, spot=True, raft_address="")
+        self.cluster.invite(node)
 
     def start(self, node: str, *, job: str | None = "running", busy_percent: float = 85.0, gpus: int = 1) -> None:
         """The node joins; `job`: running, leased or None."""
-        self.cluster.join(node, session=SESSION_LEAST, gpus=gpus, raft_address="")
+        self.cluster.join(node, session=CLOCK_SESSION_MIN, gpus=gpus, raft_address="")
         jobs = ()
         if job is not None:
             name = self.cluster.queued(selfplay(model=A))
@@ -47,7 +47,7 @@ class Fleet:
             trouble="", jobs=tuple(running.job for running in jobs),
         )  # fmt: skip
         devices = NodeGpus(devices=(gpu,) * gpus)
-        self.reports[node] = NodeReport(session=SESSION_LEAST, versions=PRESENT, jobs=jobs, gpus=devices)
+        self.reports[node] = NodeReport(session=CLOCK_SESSION_MIN, versions=PRESENT, jobs=jobs, gpus=devices)
 
     def start_all(self, **how) -> "Fleet":
         for node in self.nodes:

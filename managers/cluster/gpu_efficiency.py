@@ -19,7 +19,6 @@ from managers.cluster.gpu_time import Waste, Work, classify_gpu_time
 from managers.cluster.sightings import NodeReport
 from managers.jobs.data_counter import COUNTS_PER_S_MAX, PAUSE_S
 from managers.state.cluster_state import ClusterState
-from managers.state.members import Member, is_guest, is_invitation, is_invited
 from managers.state.record import StateRecord
 
 TARGET_SHARE = 0.8  # below it the bottleneck is named
@@ -88,9 +87,13 @@ class EfficiencyMeter:
         self._polled_at, self._elapsed_s = at, self._elapsed_s + passed_s
         while self._intervals[0].began < self._elapsed_s - PERIOD_S:
             self._intervals.popleft()
-        rented = [member for member in state.members.values() if _is_rented(member)]
-        self._rented_at = {member.node: self._rented_at.get(member.node, self._elapsed_s) for member in rented}
-        jobs, all_gpus = state.jobs.by_node(), 0
+        rented = [member for member in state.members.values() if member.is_rented]
+        starting = [node for node in state.invitations if state.is_rented(node)]
+        nodes = (*starting, *(member.node for member in rented))
+        self._rented_at = {node: self._rented_at.get(node, self._elapsed_s) for node in nodes}
+        jobs, all_gpus = state.jobs.by_node(), len(starting)
+        for node in starting:
+            self._charge(state, node, Waste.STARTING, passed_s, passed_s)
         for member in rented:
             node, gpus = member.node, max(1, member.gpus) if member.is_real else 1
             all_gpus += gpus
@@ -176,11 +179,6 @@ class EfficiencyMeter:
             counted_s = gpu_s * valid * (1 - uncounted)
             yield Waste.TRAINING_BEHIND, counted_s * _ratio(skipped, samples)
             yield Waste.TRAINING_STALLED, counted_s * _ratio(overdue, samples)
-
-
-def _is_rented(member: Member) -> bool:
-    is_view_token = is_invitation(member) and not member.spot
-    return is_guest(member.node) and not is_invited(member.node) and not is_view_token
 
 
 def _counted_games(state: ClusterState, node: str, game: str) -> int:

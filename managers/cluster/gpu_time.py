@@ -8,7 +8,7 @@ from managers.cluster.machine_records import GpuRow
 from managers.cluster.sightings import NodeReport
 from managers.runtime.gpu_lacks import IDLE_SHARE
 from managers.state.jobs import Job, JobStatus
-from managers.state.members import Member, is_invitation
+from managers.state.members import Member
 
 
 class Waste(StrEnum):
@@ -38,7 +38,7 @@ def classify_gpu_time(
     member: Member, jobs: Sequence[Job], report: NodeReport | None
 ) -> Iterator[tuple[Waste | Work, float]]:
     """Split the time of a responsive machine into shares that add up to 1; its `jobs` share it by their cores."""
-    if is_invitation(member) or report is None or report.session != member.session:
+    if report is None or report.session != member.session:
         yield Waste.STARTING, 1.0
         return
     progress = {(running.job, running.fence): running.word for running in report.jobs}

@@ -9,7 +9,6 @@ from pydantic import Field
 from managers.cluster.size import SMALL_MAX
 from managers.jobs.job_progress import JobProgress
 from managers.state.line import LINE_MAX, one_line
-from managers.state.members import is_guest
 from managers.state.record import Name, StateRecord
 
 NODES_MAX = 256
@@ -42,13 +41,13 @@ def summary_of(
     )
 
 
-def trim_summary(summary: LeaderSummary, node: str, members: int) -> LeaderSummary:
+def trim_summary(summary: LeaderSummary, node: str, members: int, *, is_guest: bool) -> LeaderSummary:
     """The part of a summary that a node is sent in a cluster with so many members.
 
     The leader may have a household's uplink. So guests of a large cluster get no progress of jobs, which only people
     read, and fewer entries about others as the cluster grows: they know by gossip who is silent.
     """
-    if members <= SMALL_MAX or not is_guest(node):
+    if members <= SMALL_MAX or not is_guest:
         return summary
     return LeaderSummary(
         silent_s=_first_and_own(summary.silent_s, GUESTS_SILENT_MAX // members, node),

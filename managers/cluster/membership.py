@@ -24,7 +24,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.leadership import Leadership
-from managers.state.members import Member, nodes_in
+from managers.state.members import Member
 
 UNHEARD = "it has not sent a heartbeat yet"
 VOTER_SILENCE_MAX_S = 20.0  # a node that has been silent for longer is not made a voter
@@ -118,7 +118,7 @@ class Membership:
         reporting = {node for node, heartbeat in self.sightings.latest.items() if at - heartbeat.at <= self._lease_s}
         late = self.reliance.take_back(state, progress, listened)
         late += self._stalled.decide(state, progress, reporting, listened)
-        false = self.reliance.stop(state, {**self.sightings.accused(), **(accused or {})})
+        false = self.reliance.stop(state, {**self.sightings.accused(state), **(accused or {})})
         return expired_leases(state, self.silent_s(state, at)) + late + false
 
     # ---- who gets jobs ----
@@ -128,7 +128,7 @@ class Membership:
         if not self._leadership.leads:
             return {**self._with_own(self._summary.unfit), **self.silent(state, at)}
         heard = {node for node, it in self.sightings.latest.items() if is_session(state, node, it.report.session)}
-        found = dict.fromkeys(nodes_in(state.members).keys() - heard, UNHEARD)
+        found = dict.fromkeys(state.members.keys() - heard, UNHEARD)
         found |= {**self._unfit_here(state, at), **self.silent(state, at)}
         found.pop(self._own.node, None)  # it needs no heartbeat from itself
         return found

@@ -5,6 +5,7 @@ from dataclasses import asdict, dataclass
 from config.schema import Settings
 from managers.runtime.resource_watch import ResourceWatch
 from managers.state.commands import Join
+from managers.state.members import Origin
 from ringrift_core.capacity import usable_cores
 
 
@@ -19,6 +20,12 @@ class OwnRecord:
     spot: bool = False
     protocol: int = 0
     rules: str = ""
+    origin: Origin = Origin.OWN  # a guest claims the least trust; its invitation decides
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether the node joins with a token of its own."""
+        return self.origin is not Origin.OWN
 
 
 def join_of(settings: Settings, resources: ResourceWatch, own: OwnRecord) -> Join:

@@ -22,6 +22,7 @@ class Reliance:
 
     def __init__(self, settings: LiveSettings, clock: Callable[[], float] = monotonic) -> None:
         self.doubts = Doubts()
+        self.not_rented = frozenset[str]()  # guests that the state presumes to be rented, but the ledger lacks
         self._unstarted = UnstartedJobs(settings)
         self._clock = clock
         self._lost: Mapping[str, str] = {}
@@ -30,14 +31,15 @@ class Reliance:
     @property
     def doubted(self) -> Mapping[str, str]:
         """Members that may neither train nor judge for now, and why."""
-        return {node: it.why for node, it in self.doubts.present(self._clock()).items()}
+        barred = dict.fromkeys(self.not_rented, "it is not among the machines that the cluster rents")
+        return barred | {node: it.why for node, it in self.doubts.present(self._clock()).items()}
 
     @property
     def findings(self) -> Iterator[Finding]:
-        """The same for people."""
-        for node, why in self.doubted.items():
+        """The members whose results failed verification."""
+        for node, doubt in self.doubts.present(self._clock()).items():
             removing = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
-            advice = f"{why}. The node will not get training or gauntlet jobs for now; {removing}"
+            advice = f"{doubt.why}. The node will not get training or gauntlet jobs for now; {removing}"
             yield Finding("member", f"results from {node} failed verification", advice=advice, node=node)
 
     def unfit(self, at: float) -> Mapping[str, str]:

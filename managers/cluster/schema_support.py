@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from managers.runtime.finding import Finding
 from managers.state.cluster_state import ClusterState
-from managers.state.members import MEMBERS_MAX, nodes_in
+from managers.state.members import MEMBERS_MAX
 from managers.state.schema import SCHEMA_NEWEST
 
 OUTDATED_S = 3600.0  # for how long a refused node is reported; most exit at their first refusal
@@ -48,7 +48,7 @@ class SchemaSupport:
         """Whether all other members have reported support for a newer schema than the cluster uses."""
         if state.schema_version >= SCHEMA_NEWEST:
             return False
-        others = nodes_in(state.members).keys() - {own_node}
+        others = state.members.keys() - {own_node}
         return all((self.supported(state, node, since) or 0) >= SCHEMA_NEWEST for node in others)
 
     def outdated(self, state: ClusterState, at: float) -> list[str]:

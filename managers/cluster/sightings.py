@@ -23,7 +23,7 @@ from managers.runtime.hindrance import Hindrance
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.line import Line
-from managers.state.members import MEMBERS_MAX, Member, is_guest, unreal_text
+from managers.state.members import MEMBERS_MAX, Member, unreal_text
 from managers.state.record import Count, Digest, Game, Name, StateRecord
 
 JOBS_MAX = 256  # that a node tells of
@@ -134,14 +134,14 @@ class Sightings:
                 if job is not None and (job.node, job.fence) == (node, running.fence):
                     yield job, running
 
-    def accused(self) -> dict[str, str]:
+    def accused(self, state: ClusterState) -> dict[str, str]:
         """The guests that nodes of the cluster's own accuse, and of what."""
         return {
             guest: why
             for node, it in self._latest.items()
-            if not is_guest(node)
+            if not state.is_guest(node)
             for guest, why in it.report.accused.items()
-            if is_guest(guest)
+            if state.is_guest(guest)
         }
 
     def keep(self, members: Iterable[str]) -> None:

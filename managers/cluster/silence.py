@@ -9,7 +9,6 @@ from typing import Protocol
 
 from managers.cluster.observation import Observation
 from managers.state.cluster_state import ClusterState
-from managers.state.members import nodes_in
 
 STANDSTILL_S = 5.0  # between two looks, which are a second apart; a longer pause means that this node stood still
 PAIR = 2  # members; neither can tell whether the other one is gone or it is cut off itself
@@ -57,7 +56,7 @@ class Silence:
         """
         passed_s = 0.0 if self._looked_at is None else at - self._looked_at
         self._looked_at = at
-        is_own_fault = passed_s > self._standstill_s or (gossip.is_cut_off and len(nodes_in(state.members)) > PAIR)
+        is_own_fault = passed_s > self._standstill_s or (gossip.is_cut_off and len(state.members) > PAIR)
         excused_s = passed_s if is_own_fault else 0.0
         self._excused_s += excused_s
         members = ((it.node, it.session) for it in state.members.values())
@@ -80,5 +79,5 @@ class Silence:
 
     def longer_than(self, seconds: float, state: ClusterState, at: float) -> dict[str, float]:
         """Members that have not been heard for more than `seconds`, and for how long."""
-        found = {it.node: self.ago_s(it.node, it.session, at) for it in nodes_in(state.members).values()}
+        found = {it.node: self.ago_s(it.node, it.session, at) for it in state.members.values()}
         return {node: ago_s for node, ago_s in found.items() if ago_s > seconds}

@@ -1,11 +1,10 @@
 """The size at which a cluster counts as large: its nodes then track only their neighbours' files."""
 
 from managers.state.cluster_state import ClusterState
-from managers.state.members import nodes_in
 
 SMALL_MAX = 12  # nodes that all read each other's lists of files
 
 
 def is_large(state: ClusterState) -> bool:
     """Whether the cluster has more than SMALL_MAX nodes, silent ones included."""
-    return len(state.members) > SMALL_MAX and len(nodes_in(state.members)) > SMALL_MAX
+    return len(state.members) > SMALL_MAX

@@ -17,7 +17,6 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Release
 from managers.state.jobs import Job, JobStatus
-from managers.state.members import is_guest
 from managers.state.tasks import is_contest
 
 HANG_PERIODS = 4  # of `jobs.hang_seconds`, without activity or without a training step
@@ -73,13 +72,13 @@ class StalledJobs:
                 attempt = self._attempts[job.id, job.fence] = known.get((job.id, job.fence)) or _Attempt(at, at)
                 if job.id in progress or node not in reporting:
                     attempt.named_at = at
-                if reason := self._check(job, attempt, progress.get(job.id), at):
+                if reason := self._check(job, attempt, progress.get(job.id), at, is_guest=state.is_guest(node)):
                     releases.append(Release(job=job.id, fence=job.fence, reason=reason))
             if len(releases) > before and node not in self.unfit(at):
                 self._lapses[node] = add_lapse(self._lapses.get(node), at)
         return Decision(tuple(releases))
 
-    def _check(self, job: Job, attempt: _Attempt, progress: JobProgress | None, at: float) -> str:
+    def _check(self, job: Job, attempt: _Attempt, progress: JobProgress | None, at: float, *, is_guest: bool) -> str:
         """Record a job's progress; returns why the job is taken back, "" if it is not."""
         if at - attempt.named_at > self._unnamed_s:
             return f"{job.node} started the job but stopped reporting it"
@@ -91,7 +90,7 @@ class StalledJobs:
             attempt.pause_max_s = max(attempt.pause_max_s, paused_s)
             return ""
         limit_s = self._stall_s * (GAMES_FACTOR if _plays_games(job, progress) else 1) * 2 ** self._stalls[job.id]
-        if paused_s <= max(limit_s, PAUSE_FACTOR * attempt.pause_max_s) or not is_guest(job.node or ""):
+        if paused_s <= max(limit_s, PAUSE_FACTOR * attempt.pause_max_s) or not is_guest:
             return ""
         self._stalls[job.id] += 1
         return f"the job made no progress on {job.node} for {paused_s:.0f} s"

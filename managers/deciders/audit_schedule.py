@@ -17,7 +17,6 @@ from pydantic import BaseModel, ConfigDict, Field
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
 from managers.state.line import Line
-from managers.state.members import is_guest
 from managers.state.record import Digest, Name, Time
 from ringrift_core.selfplay.suspicion import Comparison, Cusum, Suspicion
 
@@ -75,6 +74,7 @@ class Audit:
     auditor: str
     request: AuditRequest
     started_at: float
+    is_by_own_node: bool
 
 
 @dataclass(slots=True)
@@ -125,7 +125,9 @@ class AuditSchedule:
 
         members = state.members
         peers = [it for it in sorted(audited) if not members[it].draining and self._guests[it].case is None]
-        own = sorted((it for it in members if it in alive and not is_guest(it)), key=lambda it: -members[it].gpus)
+        own = sorted(
+            (it for it in members if it in alive and not members[it].is_guest), key=lambda it: -members[it].gpus
+        )
         busy, started = {it.auditor for it in self._running.values()}, list[Audit]()
         self._rng.shuffle(peers)
         peers.sort(key=lambda it: not members[it].gpus)
@@ -135,7 +137,7 @@ class AuditSchedule:
                 games = playing.get(guest, set())  # a node that plays the same game has the net already
                 auditor = next((it for it in free if not games.isdisjoint(playing.get(it, ()))), free[0])
                 busy.add(auditor)
-                self._running[guest] = Audit(auditor, _build_request(guest, history, now), now)
+                self._running[guest] = Audit(auditor, _build_request(guest, history, now), now, auditor in own)
                 started.append(self._running[guest])
         return started
 
@@ -143,7 +145,7 @@ class AuditSchedule:
         """Record a result; return the guest's fault if it is now confirmed, else ""."""
         guest = audit.request.guest
         del self._running[guest]
-        if not is_guest(audit.auditor):
+        if audit.is_by_own_node:
             self._rests_until[audit.auditor] = audit.started_at + (now - audit.started_at) / OWN_DUTY
         history = self._guests.get(guest)
         if history is None:
@@ -160,7 +162,7 @@ class AuditSchedule:
         elif fault := result.invalid or Suspicion().accuses(result.compared):
             history.case.confirmed_by.add(audit.auditor)
             history.due_at = now
-            if not is_guest(audit.auditor) or len(history.case.confirmed_by) >= QUORUM:
+            if audit.is_by_own_node or len(history.case.confirmed_by) >= QUORUM:
                 del self._guests[guest]
                 return fault
         elif not Cusum().add(result.compared).is_alarming:

@@ -25,7 +25,6 @@ from managers.deciders.game_assignment import Assignment
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.job_memory import GB, job_bytes, needed_bytes
 from managers.deciders.net_growth import rival_beside
-from managers.deciders.net_traffic import is_rented
 from managers.deciders.node_selector import NodeSelector, Ranked
 from managers.deciders.room import NodeCapacity, Obstacle, Room, gpus_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
@@ -102,7 +101,7 @@ class Dispatcher:
             if (trainer := state.members.get(job.node or "")) is None or trainer.gpus:
                 continue
             free = (state.members[node] for node in helpers_for(state, self._settings, job) if node not in unfit)
-            joined = [member.joined_at for member in free if member.gpus and is_rented(member.node)]
+            joined = [member.joined_at for member in free if member.gpus and member.is_rented]
             if joined and min(joined) > job.started_at:
                 yield Release(job=job.id, fence=job.fence, reason="moving to a rented GPU")
 

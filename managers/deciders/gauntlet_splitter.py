@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, pause_after_failures
 from managers.deciders.gauntlet_parts import AheadChunk, chunk_of, parts_of
-from managers.deciders.net_traffic import is_rented
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.trust import Trust
 from managers.state.cluster_state import ClusterState
@@ -75,8 +74,8 @@ class GauntletSplitter:
             for it in state.members.values()
             if it.node != job.node
             and it.node not in unfit
-            and not self._trust.refusal(it.node, "part")
-            and not _plays_other_games(it.node, job.game, running.get(it.node, ()))
+            and not self._trust.refusal(it.origin, "part")
+            and not _plays_other_games(it, job.game, running.get(it.node, ()))
             and self._has_room(it, running.get(it.node, ()))
         )
         return min(self._settings.evaluation.split_max, sum(1 for _ in helpers))
@@ -92,10 +91,10 @@ class GauntletSplitter:
         return not others or others + 1 <= member.cores - self._scheduler.cores_of_selfplay(member)
 
 
-def _plays_other_games(node: str, game: str, running: Iterable[Job]) -> bool:
+def _plays_other_games(member: Member, game: str, running: Iterable[Job]) -> bool:
     """Whether a rented machine would have to download all nets of a gauntlet for one part."""
     played = {job.game for job in running if job.kind == "selfplay"}
-    return bool(played) and game not in played and is_rented(node)
+    return bool(played) and game not in played and member.is_rented
 
 
 def _orphans(state: ClusterState) -> Iterator[Cancel]:

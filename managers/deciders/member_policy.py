@@ -11,7 +11,6 @@ from managers.deciders.decision import Decision
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Leave
-from managers.state.members import is_invitation
 
 HOUR_S = 3600.0
 
@@ -24,14 +23,15 @@ class MemberPolicy:
         self._spot_after_s = forget_after_s(settings, spot=True)
 
     def decide(self, state: ClusterState, now: float, silent_s: Mapping[str, float]) -> Decision:
-        """The members to forget, and the invitations that nobody has used in time.
+        """The members to forget, and the invitations and view tokens that have expired.
 
         `silent_s` are the members without heartbeats, and for how long (SilenceCount).
         """
-        gone = [Leave(node=it.node) for it in state.members.values() if is_invitation(it) and it.session <= now]
+        tokens = state.invitations | state.view_tokens
+        gone = [Leave(node=name) for name, token in tokens.items() if token.expires_at <= now]
         for node, for_s in silent_s.items():
             member = state.members.get(node)
-            if member is None or node in state.voters or is_invitation(member):
+            if member is None or node in state.voters:
                 continue
             limit_s = self._spot_after_s if member.spot else self._after_s
             if 0 < limit_s <= for_s:

@@ -5,13 +5,12 @@ machine add 1 % to the bill. Every player gets every net of its configuration, s
 gauntlet or an audit needs; what is limited is how often a net is made.
 """
 
+from itertools import chain
 from math import inf
 
 from config.sections import MACHINES_MAX
-from managers.deciders.trust import Origin, origin_of
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
-from managers.state.members import nodes_in
 from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, WEIGHT_BYTES
 from ringrift_core.training.round_files import ROUNDS
 
@@ -25,11 +24,6 @@ CHAMPIONS_BYTES_MAX = 16_000_000  # of all champions together, up to which rente
 ROUNDED_SHARE, EXACT_SHARE = 0.36, 0.85  # of a net's file that is left in byte planes; measured
 
 
-def is_rented(node: str) -> bool:
-    """Whether the cluster pays for a node's traffic and disk."""
-    return origin_of(node) is Origin.RENTED
-
-
 def transfer_bytes(size_bytes: int) -> int:
     """About how many bytes are sent for a trained net whose file has this size."""
     return round(size_bytes * (ROUNDED_SHARE if size_bytes >= WEIGHT_BYTES * ROUNDED_WEIGHTS_MIN else EXACT_SHARE))
@@ -37,7 +31,7 @@ def transfer_bytes(size_bytes: int) -> int:
 
 def net_interval_s(state: ClusterState, game: str) -> float:
     """The shortest time between two nets of a configuration that the budgets allow; 0 without rented machines."""
-    if not any(map(is_rented, state.members)):
+    if not any(map(state.is_rented, chain(state.members, state.invitations))):
         return 0.0
     sent = {name: transfer_bytes(_file_bytes(learner, learner.current)) for name, learner in state.learners.items()}
     leader_s = sum(max(LEADER_NET_S, size / LEADER_BYTES_S) for size in sent.values() if size)
@@ -59,18 +53,18 @@ def affordable_helpers(state: ClusterState, size_bytes: int, run_s: float, runs:
 def run_copy_interval_s(state: ClusterState, trainer: str, size_bytes: int) -> float:
     """The time between two copies of a run; a rented trainer also waits this long before the first one."""
     runs = max(1, sum(job.kind == "training" for job in state.jobs.active.values()))
-    budget = RUN_COPY_BYTES_S * max(1, _count_rented(state)) / runs if is_rented(trainer) else inf
+    budget = RUN_COPY_BYTES_S * max(1, _count_rented(state)) / runs if state.is_rented(trainer) else inf
     return size_bytes / min(RUN_COPY_BYTES_S_MAX, budget)
 
 
 def installs_champions(state: ClusterState, node: str) -> bool:
     """Whether a node fetches and installs all champions; if not, it gets only the nets of its jobs."""
     sizes = (_file_bytes(learner, learner.champion) for learner in state.learners.values())
-    return not is_rented(node) or sum(sizes) <= CHAMPIONS_BYTES_MAX
+    return not state.is_rented(node) or sum(sizes) <= CHAMPIONS_BYTES_MAX
 
 
 def _count_rented(state: ClusterState) -> int:
-    return sum(map(is_rented, nodes_in(state.members)))
+    return sum(member.is_rented for member in state.members.values())
 
 
 def _file_bytes(learner: Learner, sha256: str | None) -> int:

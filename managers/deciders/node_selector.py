@@ -18,7 +18,7 @@ from managers.deciders.trust import SETTING, Trust, maker_of
 from managers.state.bounds import total_of
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
-from managers.state.members import Member, is_guest, unreal_text
+from managers.state.members import Member, Origin, unreal_text
 from managers.state.tasks import (
     CanaryTask,
     GauntletOutcome,
@@ -118,9 +118,10 @@ class NodeSelector:
         """The nodes that are not trusted with a job, and why."""
         if job.kind not in SETTING:
             return {}
-        found = {node: why for node in self._state.members if (why := self._trust.refusal(node, job.kind))}
+        by_origin = {origin: self._trust.refusal(origin, job.kind) for origin in Origin}
+        found = {node: why for node, member in self._state.members.items() if (why := by_origin[member.origin])}
         for node, why in self._trust.doubted.items():
-            if is_guest(node) or self._has_other(node, found):
+            if self._state.is_guest(node) or self._has_other(node, found):
                 found.setdefault(node, why)
         party, why = self._party_to(job)
         is_new = self._state.now - job.queued_at < JUDGE_S
@@ -134,7 +135,7 @@ class NodeSelector:
             maker = maker_of(self._state, job.game, job.task.candidate)
             return maker, "it trained the net, so another machine will test it"
         played = self._state.learner(job.game).job_games if job.kind == "canary" else ()
-        if played and (last := played[-1].node) is not None and is_guest(last):
+        if played and (last := played[-1].node) is not None and self._state.is_guest(last):
             return last, "it played the champion's last test games, so another machine will play the next ones"
         return None, ""
 
@@ -145,7 +146,7 @@ class NodeSelector:
         """
         members = self._state.members
         others = [it for it in members.values() if it.node not in {node, *refused} and not self.why_unfit(it)]
-        needs_gpu = node in members and bool(members[node].gpus) and not is_guest(node)
+        needs_gpu = node in members and bool(members[node].gpus) and not self._state.is_guest(node)
         return any(it.gpus or not needs_gpu for it in others)
 
     def _rank(

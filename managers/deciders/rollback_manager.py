@@ -18,7 +18,6 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import Learner
 from managers.state.learners import Rollback as StateRollback
-from managers.state.members import is_guest
 from managers.state.ratings import promotion_elo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import (
@@ -91,9 +90,9 @@ class RollbackManager:
     def _doubt(self, state: ClusterState, learner: Learner, now: float) -> str:
         """Why the games that call for a rollback cannot be relied on yet; "" if they can."""
         trust = Trust.of(self._settings)
-        if not any(is_guest(node) and not trust.refusal(node, "canary") for node in (*state.members, *learner.data)):
+        if all(trust.refusal(origin, "canary") for origin in state.guest_origins(learner.game)):
             return ""
-        for guest, others in second_opinions(learner, is_guest):
+        for guest, others in second_opinions(learner, state.is_guest):
             if self._policy.should_rollback(observations_of(others), utc(now)).action is Action.KEEP:
                 source = f"the games of {guest}" if guest else "games from a machine that is no longer known"
                 return (

@@ -17,7 +17,6 @@ from managers.deciders.decision import Wait, pause_after_failures
 from managers.deciders.game_assignment import Assignment, assign_games
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.learning_pace import LearningPace
-from managers.deciders.net_traffic import is_rented
 from managers.deciders.signal_computer import elo_velocity
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
@@ -95,7 +94,7 @@ class SelfplayScheduler:
     def assignment(self, state: ClusterState, now: float, unfit: Collection[str]) -> Assignment:
         """The configurations that each rented machine plays; other machines play whichever has its turn."""
         able = (node for node, member in state.members.items() if member.cores and not member.draining)
-        nodes = [node for node in able if node not in unfit and is_rented(node)]
+        nodes = [node for node in able if node not in unfit and state.is_rented(node)]
         if len(nodes) < (1 if len(self._settings.active_games) > 1 else ASSIGNED_MIN):
             return {}
         resting = {wait.game for wait in self.pauses(state, now)}

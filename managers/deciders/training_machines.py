@@ -14,7 +14,7 @@ from managers.deciders.trust import Trust
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
-from managers.state.members import Member, is_guest, nodes_in
+from managers.state.members import Member
 
 GPUS_PER_SHARE = 5  # one in this many may train: enough to draw each row twice at 32 simulations
 GPUS_PER_RUN = 2  # for each concurrent run, so that at least half of the GPUs only play
@@ -25,7 +25,7 @@ SHARE_S = 90.0  # of work for each machine; with much less, a helper would spend
 
 def training_gpus(state: ClusterState, settings: Settings) -> list[int]:
     """The number of GPUs of each machine that may train."""
-    return [min(it.gpus, GUEST_GPUS_MAX) if is_guest(it.node) else it.gpus for it in _able(state, settings)]
+    return [min(it.gpus, GUEST_GPUS_MAX) if it.is_guest else it.gpus for it in _able(state, settings)]
 
 
 def concurrent_runs(state: ClusterState, settings: Settings) -> int:
@@ -62,7 +62,7 @@ def helpers_for(state: ClusterState, settings: Settings, job: Job) -> list[str]:
     """The nodes that may help with a run, the best first; the order is stable, so they can reuse their shards."""
     busy, devices = {it.node for it in state.jobs.active.values() if it.kind == "training"}, devices_of(job.task)
     free = [it for it in _able(state, settings) if it.node not in busy]
-    free.sort(key=lambda it: (-min(devices, it.gpus), is_guest(it.node), seed_of(f"{job.game}/{it.node}", 0)))
+    free.sort(key=lambda it: (-min(devices, it.gpus), it.is_guest, seed_of(f"{job.game}/{it.node}", 0)))
     return [it.node for it in free]
 
 
@@ -74,5 +74,5 @@ def _runs_at_once(state: ClusterState, settings: Settings) -> int:
 def _able(state: ClusterState, settings: Settings) -> list[Member]:
     """The members that may train; those without a GPU only if a person has set the number of machines."""
     trust, needs_gpu = Trust.of(settings), settings.training.machines == "auto"
-    found = (it for it in nodes_in(state.members).values() if it.cores and (it.gpus or not needs_gpu))
-    return [it for it in found if it.is_real and not it.draining and not trust.refusal(it.node, "training")]
+    found = (it for it in state.members.values() if it.cores and (it.gpus or not needs_gpu))
+    return [it for it in found if it.is_real and not it.draining and not trust.refusal(it.origin, "training")]

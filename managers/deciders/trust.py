@@ -6,20 +6,10 @@ machines that someone is accountable for: your own, and those that the cluster p
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from enum import StrEnum
 
 from config.schema import Settings
 from managers.state.cluster_state import ClusterState
-from managers.state.members import is_guest, is_invited
-
-
-class Origin(StrEnum):
-    """How a machine came into the cluster."""
-
-    OWN = "own"  # with the cluster token
-    RENTED = "rented"  # with a token that the node that rents made for it
-    INVITED = "invited"  # with a token of `tokens create`
-
+from managers.state.members import Origin
 
 ORIGINS = tuple(Origin)  # the most trusted first
 SETTING = {  # job kinds that not every machine gets, and the setting that names the least trusted machines allowed
@@ -40,30 +30,23 @@ class Trust:
         """What the settings say."""
         return Trust(Origin(settings.jobs.trained_by), Origin(settings.jobs.judged_by), doubted or {})
 
-    def refusal(self, node: str, kind: str) -> str:
-        """Why a node gets no jobs of a kind; "" if it does."""
+    def refusal(self, origin: Origin, kind: str) -> str:
+        """Why a machine of an origin gets no jobs of a kind; "" if it does."""
         setting = SETTING.get(kind)
         if setting is None:
             return ""
         least: Origin = getattr(self, setting)
-        if ORIGINS.index(origin_of(node)) > ORIGINS.index(least):
-            return f"{kind} jobs do not run on {origin_of(node)} machines (jobs.{setting} is {least})"
+        if ORIGINS.index(origin) > ORIGINS.index(least):
+            return f"{kind} jobs do not run on {origin} machines (jobs.{setting} is {least})"
         return ""
 
 
-def origin_of(node: str) -> Origin:
-    """How a machine came into the cluster, by the name that its token gave it."""
-    if not is_guest(node):
-        return Origin.OWN
-    return Origin.INVITED if is_invited(node) else Origin.RENTED
-
-
-def is_audited(node: str, least: Origin) -> bool:
+def is_audited(state: ClusterState, node: str, least: Origin) -> bool:
     """Whether a guest's games count at once and are audited afterwards, where that holds down to the origin `least`.
 
     That origin is the leader's `jobs.trained_by`: a machine that may train a net cannot do more harm with its games.
     """
-    return is_guest(node) and ORIGINS.index(origin_of(node)) <= ORIGINS.index(least)
+    return state.is_known_guest(node) and ORIGINS.index(state.origin(node)) <= ORIGINS.index(least)
 
 
 def maker_of(state: ClusterState, game: str, sha256: str) -> str | None:
@@ -78,5 +61,5 @@ def is_vouched(state: ClusterState, sha256: str) -> bool:
     for game, learner in state.learners.items():
         if (net := learner.nets.get(sha256)) is not None:
             maker = maker_of(state, game, sha256)
-            return net.job is None or (maker is not None and not is_guest(maker))
+            return net.job is None or (maker is not None and not state.is_guest(maker))
     return False

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence, Set
 from managers.deciders.decision import Decision
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import SetVoters
-from managers.state.members import LEADER, Member, is_guest
+from managers.state.members import LEADER, Member
 
 GROUP = 3  # voters of the smallest group that survives a loss
 GROUP_MAX = 5
@@ -122,7 +122,7 @@ def has_majority(voters: Set[str], heard: Set[str]) -> bool:
 
 def is_able(member: Member) -> bool:
     """Whether a node can be made a voter while it is heard."""
-    return bool(member.raft_address) and not member.draining and not is_guest(member.node)
+    return bool(member.raft_address) and not member.draining and not member.is_guest
 
 
 def is_steady(member: Member) -> bool:

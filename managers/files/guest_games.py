@@ -12,7 +12,7 @@ from threading import Lock
 
 from managers.files.ref import Ref
 from managers.state.learners import DataCount
-from managers.state.members import GUEST
+from managers.state.tokens import GUEST_NAME
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import STEM
 from ringrift_core.storage import make_folder, write_whole
@@ -92,7 +92,12 @@ class GuestGames:
 
     def _note(self, line: str) -> None:
         words = line.split(" ")
-        if not line.endswith("\n") or len(words) != 7 or not STEM.fullmatch(words[1]) or not GUEST.fullmatch(words[2]):
+        if (
+            not line.endswith("\n")
+            or len(words) != 7
+            or not STEM.fullmatch(words[1])
+            or not GUEST_NAME.fullmatch(words[2])
+        ):
             return
         game, stem, guest = words[:3]
         try:

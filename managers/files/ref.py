@@ -4,12 +4,11 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from managers.state.members import GUEST
 from managers.state.record import Digest, Game, Stem
+from managers.state.tokens import GuestName
 from ringrift_core.selfplay.manifest import PARTS_MAX, STEM_DIGITS
 
 SIZE_MAX = 1 << 30  # of a file that can be fetched
-Guest = Annotated[str, Field(pattern=f"^{GUEST.pattern}$")]
 Kind = Literal["net", "shard", "match", "gauntlet", "part", "run", "weights"]  # the last three are never listed
 KINDS: tuple[Kind, ...] = ("net", "shard", "match", "gauntlet")
 
@@ -34,7 +33,7 @@ class Ref(PeerMessage):
     games: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # of a shard
     manifest: Digest | None = None  # of a shard: the digest of its manifest, a blob of its own
     parts: Annotated[tuple[Stem, ...], Field(max_length=PARTS_MAX)] = ()  # of a merged shard: the shards it replaces
-    guest: Guest | None = None  # that made a shard, as the node knows that holds a copy
+    guest: GuestName | None = None  # that made a shard, as the node knows that holds a copy
 
     @property
     def stem(self) -> str:

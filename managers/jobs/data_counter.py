@@ -18,7 +18,6 @@ from managers.state.apply import SEED_BITS, seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CountData
 from managers.state.learners import DataCount, Learner
-from managers.state.members import is_guest
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.selfplay.shard_folder import leftovers
@@ -74,7 +73,7 @@ class DataCounter:
         is_alone = is_audited or len(state.members) <= 1  # its games wait for no copy
         own = sum((self._decide(it, is_alone=is_alone) for it in learners), Decision())
         least_s = 0.0 if is_audited else GUEST_S
-        if not is_guest(self._node):
+        if not state.is_known_guest(self._node):
             own += Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))
             least_s = 0.0
         if own.bodies:

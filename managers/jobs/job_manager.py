@@ -111,6 +111,7 @@ class NodeIdentity:
 
     node: str
     session: int
+    is_guest: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +122,7 @@ class JobHost:
     session: int
     live_settings: LiveSettings
     folder: NodeFolder
+    is_guest: bool = False
 
     @property
     def settings(self) -> Settings:
@@ -139,7 +141,7 @@ class JobHost:
         memory = await asyncio.to_thread(memory_share, job.kind, cores, settings, max(1, devices))
         if isinstance(spec, SelfplaySpec):
             own = {"memory_bytes_max": memory.planned_bytes, "find_wins": settings.selfplay.find_wins}
-            spec = spec.model_copy(update=own | shard_options(settings.node, kept, job.game))
+            spec = spec.model_copy(update=own | shard_options(settings.node, kept, job.game, is_guest=self.is_guest))
         folders = (kept.shards(job.game), kept.fetched_shards(job.game), kept.results(job.game), kept.job(job.id))
         for path in folders:
             await asyncio.to_thread(make_folder, path)
@@ -190,7 +192,7 @@ class JobManager:
         self.launcher = launcher
         self._proposer_of = proposer_of
         self._on_report = on_report
-        self.host = JobHost(identity.node, identity.session, settings, folder)
+        self.host = JobHost(identity.node, identity.session, settings, folder, identity.is_guest)
         self.gpus = gpus
         self._next_nets = NextNets(folder)
         self.pause = ""  # why this node runs no jobs now and returns those it has; "" when it may

@@ -6,7 +6,6 @@ from config.node_section import NodeSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import seed_of
 from managers.state.jobs import Job
-from managers.state.members import is_guest
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
     CanaryTask,
@@ -66,9 +65,9 @@ def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: P
             )
 
 
-def shard_options(node: NodeSettings, folder: NodeFolder, game: str) -> dict[str, object]:
+def shard_options(node: NodeSettings, folder: NodeFolder, game: str, *, is_guest: bool) -> dict[str, object]:
     """The fields of a selfplay spec that say how a node writes shards; rented machines are spot guests."""
-    if not is_guest(node.node_id):
+    if not is_guest:
         return {"shard_seconds": SPOT_SHARD_S} if node.spot else {}
     pooled = {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
     return {"mark_carried_over": True, **pooled}

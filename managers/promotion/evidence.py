@@ -32,7 +32,6 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord
-from managers.state.members import is_guest
 from managers.state.ports import Child, Launcher, Order, StateSource
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.errors import RingriftError, StorageError
@@ -84,7 +83,8 @@ class Evidence:
 
     def is_refuted(self, learner: Learner, net: NetRecord) -> bool:
         """Whether the verdict on a net has failed verification, as far as this node knows so far."""
-        job = self._source.state.jobs.judging(net.sha256, net.gauntlet) if self._has_guests(learner) else None
+        state = self._source.state
+        job = state.jobs.judging(net.sha256, net.gauntlet) if state.guest_origins(learner.game) else None
         return job is not None and bool(self._fault_of(job))
 
     def result(self, game: str, stem: str) -> GauntletResult:
@@ -99,7 +99,7 @@ class Evidence:
         if net.gauntlet is None:
             return None
         job = state.jobs.judging(net.sha256, net.gauntlet)
-        if job is None and not self._has_guests(learner):
+        if job is None and not state.guest_origins(learner.game):
             return None  # only the cluster's own machines have ever been members
         if job is None:
             return Objection(
@@ -108,10 +108,6 @@ class Evidence:
         if not (fault := self._fault_of(job)):
             return UNDER_WAY if fault is None else None
         return Objection(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)
-
-    def _has_guests(self, learner: Learner) -> bool:
-        """Whether any guest machine has ever been a member."""
-        return any(map(is_guest, (*self._source.state.members, *learner.data)))
 
     def _fault_of(self, job: Job) -> str | None:
         """What is wrong with a gauntlet; "" if nothing, None while that is being found out."""
@@ -183,14 +179,18 @@ class Evidence:
 
     async def _guilty(self, stem: str, job: Job) -> Collection[str | None]:
         """Find out who submitted the invalid results: the node that ran the gauntlet, or some of its helpers."""
-        if is_foreign(job) and await self._check(stem, job, ()):
+        if is_foreign(self._source.state, job) and await self._check(stem, job, ()):
             return {job.node}  # not only the decisions are wrong
-        parts = [it for it in parts_of(self._source.state, job) if it.status is JobStatus.SUCCEEDED and is_foreign(it)]
+        parts = [
+            it
+            for it in parts_of(self._source.state, job)
+            if it.status is JobStatus.SUCCEEDED and is_foreign(self._source.state, it)
+        ]
         helpers = {it.node for it in parts}
         found = {
             it for it in helpers if await self._check(stem, job, [_blocks(part) for part in parts if part.node == it])
         }
-        return found or ({job.node} if is_foreign(job) else helpers)
+        return found or ({job.node} if is_foreign(self._source.state, job) else helpers)
 
     def _conclude(self, stem: str, job: Job, fault: str, guilty: Collection[str | None]) -> None:
         self._found[stem] = fault
@@ -234,18 +234,18 @@ class Evidence:
         return fault
 
 
-def is_foreign(job: Job) -> bool:
+def is_foreign(state: ClusterState, job: Job) -> bool:
     """Whether a machine that is not the cluster's own has done a job."""
-    return job.node is not None and is_guest(job.node)
+    return job.node is not None and state.is_guest(job.node)
 
 
 def blocks_of_others(state: ClusterState, gauntlet: Job) -> Iterator[Blocks]:
     """The blocks of a gauntlet that machines of others have played."""
-    if is_foreign(gauntlet) and isinstance(gauntlet.task, GauntletTask):
+    if is_foreign(state, gauntlet) and isinstance(gauntlet.task, GauntletTask):
         yield from ((row, 0, BLOCKS_MAX) for row in range(3 + len(gauntlet.task.anchors)))
         return
     for part in parts_of(state, gauntlet):
-        if part.status is JobStatus.SUCCEEDED and is_foreign(part):
+        if part.status is JobStatus.SUCCEEDED and is_foreign(state, part):
             yield _blocks(part)
 
 

@@ -16,7 +16,6 @@ from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
-from managers.state.members import nodes_in
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, read_history, write_history
@@ -56,7 +55,7 @@ class ModelInstaller:
         is_installing = installs_champions(state, self._settings.current.node.node_id)
         for learner in state.learners.values() if is_installing else ():
             try:
-                found += self._install(learner, now, is_alone=len(nodes_in(state.members)) < 2)
+                found += self._install(learner, now, is_alone=len(state.members) < 2)
             except RingriftError as error:
                 found.append(Finding("failed", str(error), learner.game, learner.champion))
         try:

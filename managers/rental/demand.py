@@ -14,10 +14,10 @@ from managers.cluster.gpu_efficiency import START_S, GpuEfficiency
 from managers.cluster.gpu_time import Waste
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning_pace import LearningPace
-from managers.deciders.trust import Origin, Trust, origin_of
+from managers.deciders.trust import Trust
 from managers.jobs.data_counter import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
-from managers.state.members import Member, is_guest, nodes_in
+from managers.state.members import Member, Origin
 
 BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as long as making the first net
 SIMS_USEFUL = 256  # machines on order and larger nets deepen it further, until many games are never finished
@@ -41,8 +41,8 @@ class DemandLimit:
 
 def find_demand_limit(state: ClusterState, settings: Settings, efficiency: GpuEfficiency | None) -> DemandLimit | None:
     """The limit on useful machines; None if any number is useful. Only the leader has an `efficiency`."""
-    members = nodes_in(state.members).values()
-    rented = [member for member in members if origin_of(member.node) is Origin.RENTED and not member.draining]
+    members = state.members.values()
+    rented = [member for member in members if member.is_rented and not member.draining]
     limits = (*_loop_limits(state, settings), *_output_limits(state, rented, efficiency))
     return min((*limits, *_depth_limits(state, settings, len(rented))), default=None)
 
@@ -65,7 +65,7 @@ def _loop_limits(state: ClusterState, settings: Settings) -> Iterator[DemandLimi
     if all(state.learner(game).current is None for game in settings.active_games):
         yield DemandLimit(BOOTSTRAP_MAX, "the first net has not been trained yet")
     if Trust.of(settings).trained_by is Origin.OWN:
-        own = sum(not is_guest(node) for node in state.members)
+        own = sum(not member.is_guest for member in state.members.values())
         yield DemandLimit(max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)")
     problems = [_find_problem(state, settings, game) for game in settings.active_games]
     if problems and all(problems):

@@ -12,7 +12,7 @@ from managers.rental.demand import count_delay_s, counted_games, find_demand_lim
 from managers.rental.traffic import TrafficReading
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
-from managers.state.members import Member, is_guest, nodes_in
+from managers.state.members import Member
 
 FIRST_ELO = 1200.0  # of what plays before there is a champion
 
@@ -42,8 +42,8 @@ def build_cluster_view(
             gpu_computes=_gpu_computes(member, jobs.get(node, ()), observed.reports.get(node)),
             traffic=observed.traffic.get(node),
         )
-        for node, member in nodes_in(state.members).items()
-        if is_guest(node)
+        for node, member in state.members.items()
+        if member.is_guest
     }
     champions = (learner.reigns[-1] for learner in state.learners.values() if learner.reigns)
     return ClusterView(

@@ -24,7 +24,6 @@ from managers.report.status_records import (
 )
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
-from managers.state.members import is_invitation
 from managers.state.ratings import promotion_elo
 from ringrift_core.evaluation.odds import share_at
 from ringrift_core.game.config_key import ConfigKey
@@ -35,9 +34,9 @@ WAITING = (NetStatus.PASSED, NetStatus.CANDIDATE)  # nearest to promotion first
 def node_rows(
     state: ClusterState, own: str, silent: Mapping[str, str], versions: Versions, seen: Seen = NOTHING
 ) -> Iterator[NodeRow]:
-    """The members that have come, in the order of joining; only the leader knows versions and resources of others."""
+    """The members, in the order of joining; only the leader knows versions and resources of others."""
     selector = NodeSelector(state)
-    for member in (it for it in state.members.values() if not is_invitation(it)):
+    for member in state.members.values():
         mine = member.node == own
         report = None if mine else seen.reports.get(member.node)
         output = seen.outputs.get(member.node, NodeOutput())
@@ -97,7 +96,7 @@ def distributions(state: ClusterState, nets: NetReports) -> dict[str, Distributi
 
 def distribution(state: ClusterState, learner: Learner, champion: str, nets: NetReports) -> Distribution:
     """Which nodes have installed a champion; it is missing on all others that should."""
-    members = {it.node for it in state.members.values() if not is_invitation(it)} | nets.installed.keys()
+    members = state.members.keys() | nets.installed.keys()
     has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
     missing = tuple(sorted(node for node in members - has if installs_champions(state, node)))
     awaited = {node: found for node in missing if (found := nets.awaited.get(node, {}).get(champion)) is not None}

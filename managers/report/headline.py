@@ -8,7 +8,7 @@ from managers.events.outcomes import short
 from managers.report.advice_records import AdviceLine, Headline
 from managers.report.status_records import ChampionStatus, GameStatus, Status
 from managers.report.words import DAY_S, MINUTE_S, ago, between, counted, date, ended, lasting, listed, sentence, since
-from managers.state.members import SESSION_LEAST
+from managers.state.members import CLOCK_SESSION_MIN
 
 RECENT_S = 6 * 3600.0  # in which something should have got stronger
 LEARNING = frozenset({"selfplay", "training", "gauntlet", "promotion"})  # without these a game learns nothing new
@@ -45,7 +45,7 @@ def has_majority(status: Status) -> bool:
 
 def running_since(status: Status) -> float:
     """When the oldest session of the nodes that are alive began: since then the cluster has worked."""
-    sessions = [it.session / 1000 for it in status.peers if it.alive and it.session >= SESSION_LEAST]
+    sessions = [it.session / 1000 for it in status.peers if it.alive and it.session >= CLOCK_SESSION_MIN]
     return min([status.at - status.uptime_s, *sessions])
 
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from managers.state import commands as asked
+from managers.state import identity
 from managers.state import jobs as queue
 from managers.state import learners as learn
 from managers.state import members as people
@@ -364,23 +365,34 @@ def _finalize(change: WorkingState, body: asked.Finalize) -> None:
 
 def _join(change: WorkingState, body: asked.Join) -> None:
     member = people.Member(**body.model_dump(exclude={"kind"}), joined_at=change.now)
-    change.update(members=people.join(change.state.members, member))
+    change.state = identity.join(change.state, member)
     change.note(TransitionKind.MEMBER_JOINED, node=body.node)
     _lose(change, body.node, body.session, JobCause.NODE_RESTARTED)
 
 
 def _drain(change: WorkingState, body: asked.Drain) -> None:
-    change.update(members=people.drain(change.state.members, body.node, draining=body.draining))
+    change.state = identity.drain(change.state, body.node, draining=body.draining)
     change.note(TransitionKind.MEMBER_CHANGED, node=body.node)
 
 
 def _leave(change: WorkingState, body: asked.Leave) -> None:
-    session = people.known_member(change.state.members, body.node).session
+    member = change.state.members.get(body.node)
+    change.state = identity.leave(change.state, body.node)
+    if member is None:
+        return
     if body.node in change.state.voters:
         raise CommandRefused(RefusalCode.VOTER_CANNOT_LEAVE, node=body.node)
-    change.update(members=people.leave(change.state.members, body.node))
     change.note(TransitionKind.MEMBER_LEFT, node=body.node)
-    _lose(change, body.node, session + 1, JobCause.NODE_LEFT)
+    _lose(change, body.node, member.session + 1, JobCause.NODE_LEFT)
+
+
+def _without_transitions(
+    reducer: Callable[[ClusterState, Any, float], ClusterState],
+) -> Callable[[WorkingState, Any], None]:
+    def reduce(change: WorkingState, body: asked.Body) -> None:
+        change.state = reducer(change.state, body, change.now)
+
+    return reduce
 
 
 def _take_role(change: WorkingState, body: asked.TakeRole) -> None:
@@ -446,6 +458,11 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.Found: _found,
     asked.Finalize: _finalize,
     asked.Join: _join,
+    asked.Invite: _without_transitions(identity.invite),
+    asked.ConfirmRentals: _without_transitions(identity.confirm_rentals),
+    asked.AddViewToken: _without_transitions(identity.add_view_token),
+    asked.SetAdminToken: _without_transitions(identity.set_admin_token),
+    asked.RevokeAdminToken: _without_transitions(identity.revoke_admin_token),
     asked.Expire: _expire,
     asked.Drain: _drain,
     asked.Leave: _leave,

@@ -7,11 +7,12 @@ from pydantic import Field
 
 from managers.state.jobs import Jobs
 from managers.state.learners import Learner
-from managers.state.members import LEADER, Halt, Member, RoleLease
+from managers.state.members import LEADER, Halt, Member, Origin, RoleLease
 from managers.state.record import ClusterId, Count, Name, StateRecord, Text, Time
 from managers.state.refusal import CommandRefusal
 from managers.state.schema import SCHEMA_NEWEST, since
 from managers.state.settings import ClusterSettings
+from managers.state.tokens import AdminTokenRecord, PendingGuest, ViewToken
 
 
 def state_format(schema_version: int) -> str:
@@ -93,10 +94,48 @@ class ClusterState(StateRecord):
     halt: Halt | None = None
     settings: ClusterSettings | None = since(2, None)  # None: not seeded, so each node uses its own
     answered: dict[str, LatestAnswer] = Field(default_factory=dict)  # by client
+    invitations: dict[str, PendingGuest] = since(2, {})
+    view_tokens: dict[str, ViewToken] = since(2, {})
+    admin_token: AdminTokenRecord | None = since(2, None)
+    former_members: dict[str, Origin] = since(2, {})  # those whose games are counted
+    unconfirmed_rentals: tuple[Name, ...] = since(2, ())  # guests from schema 1 that may in fact have been invited
+    schema1_members: dict[str, tuple[int, Member]] = since(2, {})  # private to schema1/members.py, and never written
+    schema1_roles: dict[str, tuple[int, RoleLease]] = since(2, {})  # likewise
 
     def learner(self, game: str) -> Learner:
         """The learning state of a configuration; an empty one if there is none yet."""
         return self.learners.get(game) or Learner(game=game)
+
+    def find_node(self, node: str) -> Member | PendingGuest | None:
+        """The record of a node that may sign calls: a member, or a guest that has yet to join."""
+        return self.members.get(node) or self.invitations.get(node)
+
+    def origin(self, node: str, default: Origin = Origin.INVITED) -> Origin:
+        """The origin of a present, future or former member; by default an unknown node is trusted least."""
+        record = self.find_node(node)
+        return self.former_members.get(node, default) if record is None else record.origin
+
+    def is_guest(self, node: str) -> bool:
+        """Whether a node must be treated as a guest, as an unknown one must."""
+        return self.origin(node) is not Origin.OWN
+
+    def is_known_guest(self, node: str) -> bool:
+        """Whether a node is recorded as a guest; not for deciding whether to trust it."""
+        return self.origin(node, default=Origin.OWN) is not Origin.OWN
+
+    def is_rented(self, node: str) -> bool:
+        """Whether the cluster pays, or paid, for a node."""
+        return self.origin(node) is Origin.RENTED
+
+    def guest_origins(self, game: str) -> set[Origin]:
+        """The origins of all present guests, and of former ones that have played a configuration."""
+        former = (self.former_members.get(node, Origin.OWN) for node in self.learner(game).data)
+        return {*(member.origin for member in self.members.values()), *former} - {Origin.OWN}
+
+    @property
+    def names_in_use(self) -> int:
+        """The number of members, invitations and view tokens, which share one limit."""
+        return len(self.members) + len(self.invitations) + len(self.view_tokens)
 
     @property
     def schema_version(self) -> int:

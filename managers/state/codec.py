@@ -1,12 +1,16 @@
 """The boundary between the typed records that all code uses and the encoding of the cluster's schema version."""
 
+import secrets
+
 from pydantic import ValidationError
 
+from managers.state.apply import apply
 from managers.state.cluster_state import STATE_FORMATS, ClusterState, Result
 from managers.state.commands import Command, Finalize, decode, encode
 from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
-from managers.state.schema1 import convert, training
+from managers.state.schema1 import convert, members, training
 from managers.state.schema_marks import SchemaTooNewError, read_snapshot_schema
+from managers.state.tokens import GuestOrigin
 from managers.state.wording import explain_result
 from ringrift_core.errors import StorageError
 
@@ -40,6 +44,21 @@ def decode_command(content: bytes, state: ClusterState) -> Command:
     if command.version == 1:
         return command.model_copy(update={"body": convert.upgrade_command(command.body, state)})
     return command
+
+
+def apply_command(state: ClusterState, command: Command) -> tuple[ClusterState, Result]:
+    """Apply a decoded command, with the result that every release that has the state's schema computes."""
+    return members.apply_command(state, command) if state.schema_version == 1 else apply(state, command)
+
+
+def new_guest_name(state: ClusterState, origin: GuestOrigin) -> str:
+    """A random name under which the state's schema can store a guest of this origin."""
+    return members.new_guest_name(origin) if state.schema_version == 1 else f"guest.{secrets.token_hex(4)}"
+
+
+def is_listed_as_guest(node: str) -> bool:
+    """Whether a name means a guest in a list of members from an earlier release, which sends no origins."""
+    return members.is_guest_name(node)
 
 
 def encode_result(result: Result, command: Command) -> Result:

@@ -11,6 +11,7 @@ from pydantic import Field, TypeAdapter
 from config.sections import NetSize
 from managers.state.jobs import ReportedCause
 from managers.state.learners import DataCount
+from managers.state.members import MEMBERS_MAX, Origin
 from managers.state.record import (
     Address,
     ClusterId,
@@ -27,6 +28,7 @@ from managers.state.record import (
 from managers.state.schema import SCHEMA_NEWEST, since
 from managers.state.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
 from managers.state.tasks import GateForm, JobOutcome, Task
+from managers.state.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
 
 VERSION = 1  # of a command that names none; a version is that of the schema in which the command is encoded
 AT_MAX = 1e11  # unix seconds; deadlines are computed from it and must still fit a `Time` (below 1e12)
@@ -128,6 +130,61 @@ class Join(StateRecord):
     spot: bool = False
     protocol: Count = 0
     rules: Name | Literal[""] = ""
+    origin: Origin = since(2, Origin.OWN)  # applies only to a node that is neither a member nor invited
+
+
+class Invite(StateRecord):
+    """Let one guest join with a key."""
+
+    SINCE = 2
+
+    kind: Literal["invite"] = "invite"
+    node: GuestName
+    origin: GuestOrigin
+    public_key: PublicKey
+    expires_at: Expiry
+
+
+class ConfirmRentals(StateRecord):
+    """Name the unconfirmed rentals that are in the renter's ledger; the others become invited guests."""
+
+    SINCE = 2
+
+    kind: Literal["confirm_rentals"] = "confirm_rentals"
+    nodes: Annotated[tuple[GuestName, ...], Field(max_length=MEMBERS_MAX)]
+
+
+class AddViewToken(StateRecord):
+    """Add a read-only token."""
+
+    SINCE = 2
+
+    kind: Literal["add_view_token"] = "add_view_token"
+    name: GuestName
+    digest: TokenDigest
+    expires_at: Expiry
+
+
+class SetAdminToken(StateRecord):
+    """Make a node's admin token that of the cluster."""
+
+    SINCE = 2
+
+    kind: Literal["set_admin_token"] = "set_admin_token"
+    digest: TokenDigest
+    node: Name
+    session: Count
+
+
+class RevokeAdminToken(StateRecord):
+    """Stop accepting the admin token that a node has set."""
+
+    SINCE = 2
+
+    kind: Literal["revoke_admin_token"] = "revoke_admin_token"
+    digest: TokenDigest
+    node: Name
+    session: Count
 
 
 class Expire(StateRecord):
@@ -147,7 +204,7 @@ class Drain(StateRecord):
 
 
 class Leave(StateRecord):
-    """Remove a node from the members."""
+    """Remove a member, an invitation or a view token."""
 
     kind: Literal["leave"] = "leave"
     node: Name
@@ -286,6 +343,7 @@ class ChangeSettings(StateRecord):
 
 Body = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave
+    | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken
     | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
     | HaltAll | ResumeAll | ChangeSettings | Finalize,
     Field(discriminator="kind"),

@@ -4,9 +4,9 @@ machine = StateMachine()
 state, result = machine.apply(machine.initial(), encode(Command(client="a", sequence=1, at=now, body=...)))
 """
 
-from managers.state.apply import apply, refuse
+from managers.state.apply import refuse
 from managers.state.cluster_state import ClusterState, Result, state_format
-from managers.state.codec import InvalidCommandError, decode_command, decode_state, encode_state, migrate
+from managers.state.codec import InvalidCommandError, apply_command, decode_command, decode_state, encode_state, migrate
 from managers.state.refusal import RefusalCode
 from managers.state.wording import explain_result
 
@@ -24,7 +24,7 @@ class StateMachine:
             command = decode_command(body, state)
         except InvalidCommandError as error:
             return state, explain_result(refuse(state, RefusalCode.INVALID_COMMAND, problem=str(error)))
-        after, result = apply(state, command)
+        after, result = apply_command(state, command)
         if after.schema_version != state.schema_version:
             after = migrate(after, state.schema_version)
         return after, explain_result(result)

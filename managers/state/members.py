@@ -1,8 +1,7 @@
 """Members of the cluster, exclusive roles such as the leader's, and the cluster-wide halt."""
 
-import re
 from collections.abc import Mapping
-from functools import lru_cache
+from enum import StrEnum
 from typing import Annotated, Literal
 
 from pydantic import Field
@@ -10,17 +9,24 @@ from pydantic import Field
 from managers.state.bounds import are_real, excess_of
 from managers.state.record import Address, Count, Name, PublicKey, StateRecord, Text, Time
 from managers.state.refusal import CommandRefused, RefusalCode
+from managers.state.schema import since
 
 MEMBERS_MAX = 10_000
 ROLES_MAX = 100
-GUEST = re.compile(r"guest\.[0-9a-f]{8}")  # names of nodes that join with their own token
-INVITED = "guest.00"  # begins the names of nodes that people invite, and of no rented ones
-SESSION_LEAST = 100_000_000_000  # of a node that has started: milliseconds; lower numbers are ends of invitations
+CLOCK_SESSION_MIN = 100_000_000_000  # a lower session number is not a start time in milliseconds
 MACHINE = ("cores", "gpus", "memory_bytes")  # fields of a member record
 LEADER = "LEADER"  # the role of the node that decides for the cluster
 RENTER = "RENTER"  # that of the node that rents machines for it
 DISTILLATION_LEADER = "DISTILLATION_LEADER"  # that of the node that trains small nets
 EXTERNAL_SYNC_LEADER = "EXTERNAL_SYNC_LEADER"  # that of the node that writes a backup, maybe to a shared folder
+
+
+class Origin(StrEnum):
+    """How a machine came into the cluster, which decides how far it is trusted; the most trusted first."""
+
+    OWN = "own"  # with the cluster token
+    RENTED = "rented"  # with a token that the node that rents made for it
+    INVITED = "invited"  # with a token of `tokens create`
 
 
 class Member(StateRecord):
@@ -39,6 +45,17 @@ class Member(StateRecord):
     spot: bool = False  # a spot instance: may be taken away at any time
     protocol: Count = 0  # version of the protocol that it uses with other nodes
     rules: Name | Literal[""] = ""  # digest of the rules it plays by
+    origin: Origin = since(2, Origin.OWN)
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether it joined with a token of its own: it computes, and never votes."""
+        return self.origin is not Origin.OWN
+
+    @property
+    def is_rented(self) -> bool:
+        """Whether the cluster pays for its time, traffic and disk."""
+        return self.origin is Origin.RENTED
 
     @property
     def is_real(self) -> bool:
@@ -75,38 +92,12 @@ def remedy_for(node: str) -> str:
     return f"remove it (ringrift-p2p nodes remove {node})"
 
 
-@lru_cache(maxsize=MEMBERS_MAX)  # deciders call it for every member in every pass
-def is_guest(node: str) -> bool:
-    """Whether a node joined with its own token: it computes, and never votes."""
-    return GUEST.fullmatch(node) is not None
-
-
-def is_invited(node: str) -> bool:
-    """Whether a guest joined with a token that a person created; otherwise it is on a machine that the cluster rents.
-
-    Versions before this rule gave both any names: their guests count as rented.
-    """
-    return is_guest(node) and node.startswith(INVITED)
-
-
-def is_invitation(member: Member) -> bool:
-    """Whether a guest has yet to join; its session is the unix second at which its invitation ends."""
-    return is_guest(member.node) and member.session < SESSION_LEAST
-
-
-def nodes_in(members: Mapping[str, Member]) -> dict[str, Member]:
-    """The members that are nodes, without invitations."""
-    return {name: member for name, member in members.items() if not is_invitation(member)}
-
-
 def join(members: dict[str, Member], member: Member) -> dict[str, Member]:
     """Add a node, or a new session of a member, which keeps its draining flag.
 
     The new session must have the member's public key, so that no other node can take over its name.
     """
     known = members.get(member.node)
-    if known is None and len(members) >= MEMBERS_MAX:
-        raise CommandRefused(RefusalCode.TOO_MANY_MEMBERS, limit=MEMBERS_MAX)
     if known is not None and known.session >= member.session:
         raise CommandRefused(RefusalCode.STALE_SESSION, node=member.node, current=known.session, given=member.session)
     if known is not None and known.public_key not in {"", member.public_key}:

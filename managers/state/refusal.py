@@ -59,6 +59,7 @@ class RefusalCode(StrEnum):
     NOT_A_MEMBER = auto()
     STALE_SESSION = auto()
     WRONG_SESSION = auto()
+    NAME_IN_USE = auto()
     WRONG_KEY = auto()
     NODE_DRAINING = auto()
     VOTER_CANNOT_LEAVE = auto()

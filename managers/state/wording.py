@@ -58,6 +58,7 @@ REFUSALS: Mapping[RefusalCode, str] = {
     RefusalCode.NOT_A_MEMBER: "{node} is not a member of the cluster",
     RefusalCode.STALE_SESSION: "{node} has begun session {current}; {given} is not newer",
     RefusalCode.WRONG_SESSION: "{node} is in session {current}, not {given}",
+    RefusalCode.NAME_IN_USE: "the name {name} is already in use",
     RefusalCode.WRONG_KEY: (
         "the folder of {node} has another key: restore its identity/node.key from a copy, or use another folder under"
         " another name; {node} is the node with the key {key}"

@@ -3,11 +3,9 @@
 from aiohttp import web
 
 from managers.deciders.audit_schedule import AuditRequest
-from managers.state.members import is_guest
-from p2p.api.guard import SENDER
 from p2p.exchange.audits.guest_shards import LISTED_MAX, ShardListing
 from p2p.exchange.exchange import Exchange
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_answer, number_of
 
 TIME_MAX = 10**12
@@ -24,12 +22,10 @@ def audits_handlers(exchange: Exchange) -> Handlers:
         refs = await exchange.guest_shards.list_local(request.query.get("game"), after)
         return json_answer(ShardListing(refs=tuple(refs[:LISTED_MAX])))
 
-    async def hand_over(request: web.Request) -> web.Response:
-        _refuse_guest(request)
+    async def hand_over(_request: web.Request) -> web.Response:
         return json_answer(ShardListing(refs=tuple((await exchange.replicator.hand_over())[:LISTED_MAX])))
 
     async def audit(request: web.Request) -> web.Response:
-        _refuse_guest(request)
         return json_answer(await exchange.auditor.audit(await body_of(request, AuditRequest)))
 
     return {
@@ -38,8 +34,3 @@ def audits_handlers(exchange: Exchange) -> Handlers:
         "POST /cluster/handover": hand_over,
         "POST /cluster/audits": audit,
     }
-
-
-def _refuse_guest(request: web.Request) -> None:
-    if is_guest(request[SENDER]):
-        raise RequestError("only the cluster's own nodes may send this request", 403, code="not_allowed")

@@ -15,7 +15,6 @@ from dataclasses import dataclass, field, replace
 from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Middleware
 
-from managers.state.members import is_guest
 from p2p.api.routes import Route, methods_at, route_of, shape
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.connection_limits import admitted
@@ -244,7 +243,7 @@ async def _by_envelope(gate: Gate, request: web.Request, route: Route, header: s
     found = gate.verifier.check(call, header, now=gate.wall(), epoch=epoch)
     if isinstance(found, Refusal):
         raise RequestRefused(found, CHALLENGE if found.status == 401 else None)
-    if not route.guests and is_guest(found.node_id):
+    if not route.guests and found.is_guest:
         raise _refused("not_allowed", 403, f"guests may not {request.method} {route.pattern}")
     request[SENDER] = found.node_id
     return Grant(found.principal, gate.verifier.validity(found.node_id))

@@ -30,7 +30,8 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
             raise RequestError(f"another process is running as {node}, with a copy of its data folder", 409, code=TWIN)
         if known:
             membership.hear_report(node, report, at)
-        word, is_asked = trim_summary(membership.summary(state, at), node, len(state.members)), GAUGES in request.query
+        word = trim_summary(membership.summary(state, at), node, len(state.members), is_guest=state.is_guest(node))
+        is_asked = GAUGES in request.query
         answer = HeartbeatAnswer(epoch=state.epoch, wall=clocks.wall(), known=known, word=word, reads_gauges=is_asked)
         left_out = None if is_asked else {"word": {"jobs": {"__all__": {"gauge"}}}}
         return serialized_answer(answer.model_dump_json(exclude=left_out))

@@ -21,7 +21,6 @@ from managers.runtime.finding import CANONICAL
 from managers.runtime.health import WELL
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
-from managers.state.members import is_invitation
 from p2p.api.request_metrics import NOTHING, RequestCounts
 
 GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 3, 4))
@@ -139,7 +138,7 @@ class NodeCollector:
     def _of_machines(self) -> Iterator[Metric]:
         """What this node knows of all members."""
         status, idle = self._status, idle_machines(self._status)
-        members = [it for it in self._state.members.values() if not is_invitation(it)]
+        members = self._state.members.values()
         alive = {status.node_id, *status.alive_peers}
         silent = ((it.node, it.node not in alive and not it.draining) for it in members)
         yield gauge("node_silent", "Whether a node has unexpectedly stopped responding.", "host", silent)

@@ -362,11 +362,11 @@ ROUTES = (
           Ref),
     get("/cluster/shards", "the recent shards of an audited guest, for trainers and auditors", ShardListing, NODES,
         (Query("game", "only of this game"), Query("after", "only those made since this unix time", number=True))),
-    Route("POST", "/cluster/handover", NODES, "have an audited guest's shards copied and counted before it leaves; "
-          "lists those that still wait. Not for guests", ShardListing),
+    without_guests(Route("POST", "/cluster/handover", NODES, "have an audited guest's shards copied and counted before "
+                         "it leaves; lists those that still wait", ShardListing)),
     get("/cluster/audit-policy", "which guests are audited, and whose games are withdrawn", AuditPolicy, NODES),
-    Route("POST", "/cluster/audits", NODES, "check a sample of a guest's games. Not for guests", AuditResult,
-          AuditRequest),
+    without_guests(Route("POST", "/cluster/audits", NODES, "check a sample of a guest's games", AuditResult,
+                         AuditRequest)),
     Route("POST", "/cluster/runs/{job}", NODES, "copy the saved state of the caller's current or latest training run",
           None, RunRef),
     get("/cluster/runs/{job}", "this node's newest copy of a training run, for another node to resume from",

@@ -8,6 +8,7 @@ To revoke a token, remove its node (members_api.py).
 
 from aiohttp import web
 
+from managers.state.commands import AddViewToken
 from p2p.api.node_facade import NodeFacade
 from p2p.membership.admission import contacts_in
 from p2p.membership.invitation import TokenForm, TokenRow, TokensAnswer, invitations, invite
@@ -31,7 +32,8 @@ def token_handlers(leader: NodeFacade) -> Handlers:
             result = await leader.local.write(record)
             if not result.accepted:
                 raise RequestError(f"no token was created: {result.reason}", 409)
-            rows.append(TokenRow(node=record.node, until=float(record.session), token=token, look=form.look))
+            name = record.name if isinstance(record, AddViewToken) else record.node
+            rows.append(TokenRow(node=name, until=float(record.expires_at), token=token, look=form.look))
         return json_answer(TokensAnswer(tokens=tuple(rows)))
 
     async def show(_request: web.Request) -> web.Response:

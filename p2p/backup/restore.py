@@ -65,8 +65,8 @@ def for_new_cluster(state: ClusterState, cluster_id: str) -> ClusterState:
 
     The seq leaps ahead, so that old results and orders are never taken for new ones.
     """
-    alone = state.model_copy(update={"voters": (), "roles": {}, "answered": {}})
-    for number, node in enumerate(state.members, 1):
+    alone = state.model_copy(update={"voters": (), "roles": {}, "admin_token": None, "answered": {}})
+    for number, node in enumerate((*state.members, *state.invitations, *state.view_tokens), 1):
         alone, _ = apply(alone, Command(client=CLIENT, sequence=number, at=alone.now, body=Leave(node=node)))
     learners = {game: _in_one_row(learner, state.cluster_id) for game, learner in alone.learners.items()}
     leap = {"cluster_id": cluster_id, "learners": learners, "answered": {}, "seq": alone.seq + SEQ_LEAP}

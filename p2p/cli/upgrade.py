@@ -85,7 +85,6 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
 
 
 def _read_stored_status(settings: "Settings") -> "UpgradeStatus":
-    from managers.state.members import nodes_in
     from managers.state.schema import SCHEMA_NEWEST
     from p2p.cli.loop import answer_of
     from p2p.membership.upgrade_status import build_upgrade_status
@@ -95,7 +94,7 @@ def _read_stored_status(settings: "Settings") -> "UpgradeStatus":
         async with opened_state(settings) as consensus:
             state = consensus.state
         # The node with the log founded the cluster, so it is the first member. Any others follow it.
-        members = enumerate(nodes_in(state.members))
+        members = enumerate(state.members)
         supported = {node: None if index else SCHEMA_NEWEST for index, node in members}
         return build_upgrade_status(state.schema_version, supported)
 

@@ -15,7 +15,6 @@ from managers.deciders.trust import Trust
 from managers.files.ref import KINDS, Ref
 from managers.files.scanned_folder import SCAN_S
 from managers.runtime.every import periodic
-from managers.state.members import is_guest
 from p2p.exchange.audits.guest_handover import GuestHandover
 from p2p.exchange.download import FetchError
 from p2p.exchange.net_eviction import unneeded_nets
@@ -109,8 +108,8 @@ class Handover:
 
     def _expected(self, node: str, ref: Ref) -> bool:
         """Whether a node has a reason to hold a file: a guest only nets of the cluster, and results if it may judge."""
-        if not is_guest(node) or ref.kind == "shard":
+        if not self._node.state.is_guest(node) or ref.kind == "shard":
             return True
         if ref.kind == "net":
             return ref.sha256 in self._node.state.learner(ref.game).nets
-        return not Trust.of(self._node.settings).refusal(node, "gauntlet")
+        return not Trust.of(self._node.settings).refusal(self._node.state.origin(node), "gauntlet")

@@ -17,7 +17,6 @@ from managers.cluster.size import is_large
 from managers.jobs.distillation import NAME as DISTILLATION
 from managers.jobs.job_manager import OWN
 from managers.state.jobs import Job
-from managers.state.members import is_guest
 from managers.state.ports import LaunchError
 from managers.state.tasks import TrainingTask, nets_of
 from p2p.exchange.audits.guest_shards import GuestShards
@@ -110,7 +109,7 @@ class ExchangeInputs:
         await self._refresh(others := alive.nodes - alive.audited - {alive.me})
         listed = self._files.peers.holders_by_digest("shard", job.game, among=others)
         # Those that only unaudited guests hold have not been read yet.
-        read = {sha256: found for sha256, found in listed.items() if not is_guest(found[0][0])}
+        read = {sha256: found for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
         read = {sha256: found for sha256, found in read.items() if found[0][1].guest not in self._files.withdrawn}
         if job.id.startswith(DISTILLATION):  # it runs on an own node, and would download the whole window
             return read

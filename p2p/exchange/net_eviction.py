@@ -6,7 +6,6 @@ Nets that the state does not know are never chosen, because a person may have pu
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from managers.deciders.net_traffic import is_rented
 from managers.deciders.promotion_controller import passed_nets
 from managers.deciders.trust import maker_of
 from managers.state.cluster_state import ClusterState
@@ -27,7 +26,7 @@ def choose_evicted_nets(
 
     `quota_bytes` is `exchange.nets_gb`; `shortage_bytes` is positive when the disk is nearly full.
     """
-    if not is_rented(node):
+    if not state.is_rented(node):
         unneeded = unneeded_nets(state)
         spare = [net for net in held if net in unneeded]
         return spare if shortage_bytes > 0 else _take(spare, held, sum(held[net] for net in spare) - quota_bytes)

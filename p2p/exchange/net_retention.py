@@ -10,7 +10,6 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from managers.deciders.net_traffic import is_rented
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic
 from p2p.exchange.net_eviction import choose_evicted_nets
@@ -48,7 +47,7 @@ class NetRetention:
         chosen = choose_evicted_nets(node.state, node.name, held, quota, lacking_bytes(node))
         if deleted := sum(map(self._registry.remove, chosen)):
             logger.info("NET_RETENTION: deleted %d old nets that are no longer needed", deleted)
-        if is_rented(node.name) and lacking_bytes(node) > (SPARE_GB - LAST_RESORT_GB) * GB:
+        if node.state.is_rented(node.name) and lacking_bytes(node) > (SPARE_GB - LAST_RESORT_GB) * GB:
             deleted += self._delete_rivals()
         return deleted
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Iterable
 
-from managers.deciders.net_traffic import is_rented
 from managers.state.cluster_state import ClusterState
 
 PLAYERS_MAX = 3
@@ -12,7 +11,7 @@ def rented_sources(state: ClusterState, game: str, likely: Iterable[str | None],
     """The living rented machines among the `likely` holders, then those with the oldest jobs of the configuration."""
 
     def usable(nodes: Iterable[str | None]) -> list[str]:
-        return [node for node in dict.fromkeys(nodes) if node is not None and node in alive and is_rented(node)]
+        return [node for node in dict.fromkeys(nodes) if node is not None and node in alive and state.is_rented(node)]
 
     players = usable(job.node for job in state.jobs.active.values() if job.game == game and job.started_at is not None)
     return usable([*likely, *players[:PLAYERS_MAX]])

@@ -5,14 +5,13 @@ import logging
 from collections.abc import Callable, Iterable
 
 from managers.cluster.size import is_large
-from managers.deciders.net_traffic import is_rented
 from managers.deciders.trust import maker_of
 from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
 from managers.files.ref import Ref
 from managers.files.shard_table import ShardTable
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER, is_guest, is_invitation
+from managers.state.members import LEADER
 from p2p.exchange.audits.policy import AuditPolicySync
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import FetchError
@@ -46,18 +45,26 @@ class NodeFiles:
         self.catalogue = Catalogue(node.folder, self.table, monotonic, lambda: not self.policy.is_audited(node.name))
         self._requested: RequestedSelfplay | None = None
         self.peers = PeerManifests(
-            calls, self.others, node.membership.files_of, lambda: champions_of(node.state), self.withdrawn.take
+            calls,
+            self.others,
+            self._is_guest,
+            node.membership.files_of,
+            lambda: champions_of(node.state),
+            self.withdrawn.take,
         )
         self.speed = SendSpeed()
         self.plans = SpreadPlans(node.name, calls, lambda: node.state, self.speed)
         self.fetcher = Fetcher(calls, self.catalogue, admit, plans=self.plans)
         self.pace = RateLimiter(node.settings.exchange.bandwidth_mbit * MBIT_BYTES)  # of copies in the background
 
+    def _is_guest(self, node: str) -> bool:
+        return self.node.state.is_guest(node)
+
     def alive(self) -> LivingNodes:
         """Return this node and all members that are alive."""
         node = self.node
         members, silent = node.state.members, node.silent
-        others = (it.node for it in members.values() if it.node not in silent and not is_invitation(it))
+        others = (it.node for it in members.values() if it.node not in silent)
         nodes = frozenset(others) | {node.name}
         # Nodes that tell everybody of their files by gossip are of an older version, and copy as in a small cluster.
         on_ring = (it for it in nodes if not node.membership.files_of(it)) if is_large(node.state) else ()
@@ -65,9 +72,9 @@ class NodeFiles:
         return LivingNodes(
             node.name,
             nodes,
-            spot=frozenset(it.node for it in known if it.spot or is_guest(it.node)),
+            spot=frozenset(it.node for it in known if it.spot or it.is_guest),
             draining=frozenset(it.node for it in known if it.draining),
-            guests=frozenset(filter(is_guest, nodes)),
+            guests=frozenset(filter(node.state.is_known_guest, nodes)),
             on_ring=frozenset(on_ring),
             audited=frozenset(filter(self.policy.is_audited, nodes)),
         )
@@ -87,7 +94,7 @@ class NodeFiles:
             return
         state, others = self.node.state, self.others()
         likely = [holder or maker_of(state, game, sha256), leader_of(state), *self.peers.holders(sha256)]
-        if is_rented(likely[0] or self.node.name) and (rented := rented_sources(state, game, likely, others)):
+        if state.is_rented(likely[0] or self.node.name) and (rented := rented_sources(state, game, likely, others)):
             try:
                 await self.fetcher.fetch(sha256, "net", game, rented)
             except FetchError as error:

@@ -20,7 +20,6 @@ from pydantic import ValidationError
 
 from managers.cluster.net_reports import AwaitedNet
 from managers.files.ref import Kind, Ref
-from managers.state.members import is_guest
 from p2p.exchange.refs import PAGE_MAX, ManifestPage, Withdrawal, root_of
 from p2p.net.node_calls import CallError, NodeCalls
 
@@ -87,6 +86,7 @@ class PeerManifests:
         self,
         calls: NodeCalls,
         others: Callable[[], Collection[str]],
+        is_guest: Callable[[str], bool],
         digest_of: Callable[[str], str] = lambda _: "",
         champions: Callable[[], Mapping[str, str]] = dict,
         on_withdrawn: Callable[[Mapping[str, Withdrawal]], None] = lambda _withdrawn: None,
@@ -100,6 +100,7 @@ class PeerManifests:
         self._on_withdrawn = on_withdrawn
         self._calls = calls
         self._others = others
+        self._is_guest = is_guest
         self._manifests: dict[str, PeerManifest] = {}
         self._silent: dict[str, PeerManifest] = {}  # the last manifests of silent nodes
         self._digest_of = digest_of
@@ -133,7 +134,7 @@ class PeerManifests:
             del self._silent[next(iter(self._silent))]
         self._digests = {node: it for node, it in self._digests.items() if node in others}
         self._misfits = {node: it for node, it in self._misfits.items() if node in others}
-        self._alike = {bounds: {it for it in others if _bounds(it) is bounds} for bounds in (OWN, OF_GUESTS)}
+        self._alike = {bounds: {it for it in others if self._bounds(it) is bounds} for bounds in (OWN, OF_GUESTS)}
         asked = others if nodes is None else others.intersection(nodes)
         self._unused |= dict.fromkeys(asked, 0)
         async with asyncio.TaskGroup() as group:
@@ -189,7 +190,7 @@ class PeerManifests:
 
     def _refs(self, among: Collection[str] | None = None) -> Iterator[tuple[str, Ref]]:
         manifests = tuple(self._manifests.items())  # a copy, since other threads may ask, too
-        for node, known in sorted(manifests, key=lambda it: is_guest(it[0])):
+        for node, known in sorted(manifests, key=lambda it: self._is_guest(it[0])):
             for ref in known.refs.values() if among is None or node in among else ():
                 yield node, ref
 
@@ -207,7 +208,7 @@ class PeerManifests:
         self._skipped[node], self._digests[node] = 0, digest
         async with self._slots:
             try:
-                async with asyncio.timeout(_bounds(node).list_s):
+                async with asyncio.timeout(self._bounds(node).list_s):
                     found = await self._changed(node, known) or await self._reread(node, known)
             except CallError as error:
                 logger.info("cannot fetch the manifest of %s: %s", node, error)
@@ -223,7 +224,7 @@ class PeerManifests:
 
     def _files_max(self, node: str) -> int:
         """How many files of a node are remembered."""
-        bounds = _bounds(node)
+        bounds = self._bounds(node)
         alike = self._alike.get(bounds, set()) - {node}
         known = _files_in(it for name, it in self._manifests.items() if name in alike)
         return min(bounds.files_max, max(bounds.all_max - known, bounds.all_max // (len(alike) + 1)))
@@ -265,13 +266,12 @@ class PeerManifests:
     async def _page(self, node: str, path: str) -> ManifestPage:
         content = await self._calls.ask(node, "GET", path, timeout_s=ASK_S, bytes_max=PAGE_BYTES_MAX)
         page = await asyncio.to_thread(ManifestPage.model_validate_json, content)
-        if page.withdrawn and not is_guest(node):
+        if page.withdrawn and not self._is_guest(node):
             await asyncio.to_thread(self._on_withdrawn, page.withdrawn)
         return page
 
-
-def _bounds(node: str) -> ListBounds:
-    return OF_GUESTS if is_guest(node) else OWN
+    def _bounds(self, node: str) -> ListBounds:
+        return OF_GUESTS if self._is_guest(node) else OWN
 
 
 def _files_in(manifests: Iterable[PeerManifest]) -> int:

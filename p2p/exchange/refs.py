@@ -14,8 +14,8 @@ from pydantic import AfterValidator, Field
 from managers.cluster.net_reports import AwaitedNet
 from managers.files.ref import SIZE_MAX, PeerMessage, Ref
 from managers.state.line import Line
-from managers.state.members import is_guest
 from managers.state.record import Digest, Game, Time
+from managers.state.tokens import GUEST_NAME
 from ringrift_core.blob import CHUNK_BYTES
 
 NET_CHUNK_BYTES = 1 << 17  # chunks of nets: small, because each node passes them on to the next
@@ -41,11 +41,11 @@ class Withdrawal(PeerMessage):
     why: Line = ""
 
 
-def _of_guests(known: dict[str, Withdrawal]) -> dict[str, Withdrawal]:
-    return {guest: it for guest, it in known.items() if is_guest(guest)}
+def _drop_invalid_names(known: dict[str, Withdrawal]) -> dict[str, Withdrawal]:
+    return {guest: it for guest, it in known.items() if GUEST_NAME.fullmatch(guest)}
 
 
-Withdrawals = Annotated[dict[str, Withdrawal], Field(max_length=WITHDRAWALS_MAX), AfterValidator(_of_guests)]
+Withdrawals = Annotated[dict[str, Withdrawal], Field(max_length=WITHDRAWALS_MAX), AfterValidator(_drop_invalid_names)]
 
 
 class ManifestPage(PeerMessage):

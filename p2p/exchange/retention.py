@@ -14,7 +14,6 @@ from managers.files.guest_shard_rules import window_start
 from managers.files.ref import Ref
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic
-from managers.state.members import is_guest
 from p2p.exchange.node_files import NodeFiles
 from ringrift_core.training.window_size import window_rows
 
@@ -45,7 +44,7 @@ class Retention:
             return
         mine = await self._files.table.refs()
         listed = self._files.peers.holders_by_digest("shard")
-        elsewhere = {sha256 for sha256, found in listed.items() if not is_guest(found[0][0])}
+        elsewhere = {sha256 for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
         chosen, missing = list[Ref](), lacking + FREED_GB * GB
         rows_made = {game: self._node.state.learner(game).total.rows for game in {it.game for it in mine}}
         for ref in unneeded(mine, elsewhere, rows_made):

@@ -9,7 +9,7 @@ import asyncio
 import logging
 from dataclasses import replace
 
-from managers.deciders.net_traffic import is_rented, run_copy_interval_s
+from managers.deciders.net_traffic import run_copy_interval_s
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.jobs import Job
@@ -106,7 +106,7 @@ class RunCopies:
     async def _is_due(self, job: Job) -> bool:
         """Whether the budget allows a copy; most runs of large nets on rented machines end before their first one."""
         node = self._node
-        if job.id in self._next_at or not is_rented(node.name):
+        if job.id in self._next_at or not node.state.is_rented(node.name):
             return asyncio.get_running_loop().time() >= self._next_at.get(job.id, 0.0)
         try:
             size_bytes = await asyncio.to_thread(copied_bytes, node.folder.run(job.id))

@@ -23,7 +23,6 @@ from managers.files.ref import Ref
 from managers.files.token_bucket import TokenBucket
 from managers.runtime.finding import Finding
 from managers.state.learners import DataCount
-from managers.state.members import is_guest
 from p2p.exchange.download import FetchError, Throttle, unpaced
 from p2p.exchange.download_installer import local_path
 from p2p.exchange.node_files import NodeFiles
@@ -102,7 +101,7 @@ class ShardSource:
     def _maker_of(self, places: Sequence[tuple[str, Ref]]) -> str | None:
         """The guest that made a shard, if one did."""
         node, ref = places[0]  # guests come last
-        own = node if ref.own and is_guest(node) else None
+        own = node if ref.own and self._node.state.is_guest(node) else None
         return ref.guest or own or self._files.table.guests.maker_of(ref.game, ref.stem)
 
     async def fetch(self, ref: Ref, holders: Holders, guests: Collection[str], throttle: Throttle = unpaced) -> Path:

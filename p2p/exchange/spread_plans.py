@@ -12,7 +12,6 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.deciders.net_traffic import is_rented
 from managers.files.ref import PeerMessage
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
@@ -56,7 +55,7 @@ class SpreadPlans:
 
     def parent(self, sha256: str, node: str, form: ParentForm) -> ParentAnswer:
         """Answer a node."""
-        key = sha256, is_rented(node)
+        key = sha256, self._state().is_rented(node)
         plan = self._plans.setdefault(key, Spread(form.chunks))
         self._plans.move_to_end(key)
         while len(self._plans) > PLANS_MAX:

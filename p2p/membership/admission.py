@@ -17,7 +17,7 @@ from managers.cluster.versions import PROTOCOL, PROTOCOL_OLDEST
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
-from managers.state.members import MEMBERS_MAX, Member, is_guest
+from managers.state.members import MEMBERS_MAX, Member
 from managers.state.record import Address, ClusterId, Count, PublicKey, StateRecord, Text
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.bootstrap import CONTACTS_MAX, LIFE_BYTES, Card, Contact, NodeName
@@ -71,7 +71,7 @@ class Admitted(StateRecord):
     version: Count
     session: Count
     voters: tuple[NodeName, ...]
-    members: Annotated[tuple[MemberCard, ...], Field(max_length=MEMBERS_LISTED_MAX)]  # voters first; not all of many
+    members: Annotated[tuple[MemberCard, ...], Field(max_length=MEMBERS_LISTED_MAX)]  # voters first; no guests
     wall: float
     remarks: tuple[Text, ...] = ()
 
@@ -197,7 +197,7 @@ class Admission:
         state = self._node.state
         known = state.members.get(record.node)
         if known is None:
-            if len(state.members) >= MEMBERS_MAX:
+            if state.names_in_use >= MEMBERS_MAX:
                 return Refusal("too_many_members", 503, f"the cluster already has the maximum of {MEMBERS_MAX} members")
             return None
         if known.public_key not in {"", record.public_key}:
@@ -236,13 +236,15 @@ def contacts_in(state: ClusterState) -> tuple[Contact, ...]:
 
 def _asked_first(state: ClusterState) -> tuple[str, ...]:
     """The nodes that should be asked first: the voters, else the leader, else all that are not guests."""
-    others = (node for node in state.members if not is_guest(node))  # guests must not see the cluster token
+    others = (node for node in state.members if not state.is_guest(node))  # guests must not see the cluster token
     return state.acting_voters or tuple(others)
 
 
 def _cards(state: ClusterState) -> list[MemberCard]:
     first = _asked_first(state)
-    names = [*first, *(node for node in state.members if node not in first)][:MEMBERS_LISTED_MAX]
+    names = [*first, *(node for node in state.members if node not in first and not state.is_guest(node))][
+        :MEMBERS_LISTED_MAX
+    ]
     members: Mapping[str, Member] = state.members
     return [
         MemberCard(

@@ -26,7 +26,7 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.runtime.steady_clock import boot_time
 from managers.state.cluster_state import ClusterState
-from managers.state.members import Member, nodes_in
+from managers.state.members import Member
 from managers.state.ports import StateSource
 from p2p.gossip.events import (
     Changed,
@@ -117,7 +117,7 @@ class GossipService:
     @property
     def remarks(self) -> tuple[str, ...]:
         """What a person should know."""
-        is_cut_off = self.is_cut_off and len(nodes_in(self._source.state.members)) > PAIR
+        is_cut_off = self.is_cut_off and len(self._source.state.members) > PAIR
         return tuple(it for it in (self.remark, CUT_OFF if is_cut_off else "") if it)
 
     # ---- the service ----

@@ -1,9 +1,7 @@
 """Invitations: guest machines join with their own token, without the cluster token.
 
-An invitation is the record of a member that has not joined yet: the leader generates a name and a key and adds them to
-the members. The token holds both, and addresses of the cluster. Anyone who has it can use the key for calls like any
-member, so it is good for one node. The session of the record is the second at which the invitation expires; real
-sessions are counted in milliseconds, so the first one of the guest is higher.
+The leader generates a name and a key and adds them to the invitations in the state. The token holds both, and addresses
+of the cluster. Anyone who has it can use the key for calls like any member, so it is good for one node.
 """
 
 import secrets
@@ -15,9 +13,11 @@ from pydantic import Field, ValidationError
 
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Join
-from managers.state.members import INVITED, is_invitation, is_invited
+from managers.state.codec import new_guest_name
+from managers.state.commands import Invite
+from managers.state.members import Origin
 from managers.state.record import ClusterId, Name, PublicKey, StateRecord, Text, Time
+from managers.state.tokens import GuestOrigin
 from p2p.membership.adoption import FACT
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact, NodeName
 from p2p.membership.kept import CONTACTS
@@ -26,12 +26,10 @@ from p2p.net.node_key import FOLDER, KEY_BYTES, NAME, NodeKey, decode_base64url,
 from p2p.net.pin_file import save_pins
 from p2p.net.private_file import make_private_folder, write_new_private
 from p2p.net.view_token import HEAD as VIEW_HEAD
-from p2p.net.view_token import is_view_token
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import prepare_folder
 
 HEAD = "rr1."  # of a token
-NAME_BYTES = 4  # random ones (managers/state/members.py: GUEST)
 FOR_S_MAX = 365 * 86_400.0
 USES_MAX = 100
 
@@ -76,16 +74,15 @@ def collect_pins(state: ClusterState, contacts: Iterable[Contact]) -> dict[str, 
 
 def invite(
     state: ClusterState, contacts: Iterable[Contact], until: float, *, rented: bool = False, tls: bool = False
-) -> tuple[Join, str]:
-    """Make a token that can be used until a time (unix seconds); the command that adds its member, and its text.
+) -> tuple[Invite, str]:
+    """Make a token that can be used until a time (unix seconds); the command that adds it, and its text.
 
-    The name shows whether it is for a machine that the cluster rents. With `tls` the token pins the keys of the
+    `rented`: it is for a machine that the cluster rents. With `tls` the token pins the keys of the
     contacts, and its node uses TLS without a configured certificate.
     """
     contacts = tuple(contacts)
-    private, name = secrets.token_bytes(KEY_BYTES), INVITED + secrets.token_hex(NAME_BYTES - 1)
-    while rented and is_invited(name):
-        name = f"guest.{secrets.token_hex(NAME_BYTES)}"
+    origin: GuestOrigin = Origin.RENTED if rented else Origin.INVITED
+    private, name = secrets.token_bytes(KEY_BYTES), new_guest_name(state, origin)
     content = Invitation(
         cluster_id=state.cluster_id or "",
         node=name,
@@ -93,14 +90,14 @@ def invite(
         contacts=contacts,
         pins=collect_pins(state, contacts) if tls else None,
     )
-    record = Join(node=name, session=int(until), cores=0, public_key=NodeKey(private).text, spot=True)
+    record = Invite(node=name, origin=origin, public_key=NodeKey(private).text, expires_at=int(until))
     return record, HEAD + encode_base64url(content.model_dump_json(exclude_none=True).encode())
 
 
 def invitations(state: ClusterState) -> TokensAnswer:
     """The tokens that can be used."""
-    guests = (it for it in state.members.values() if is_invitation(it))
-    rows = (TokenRow(node=it.node, until=float(it.session), look=is_view_token(it)) for it in guests)
+    tokens = sorted((state.invitations | state.view_tokens).items(), key=lambda item: item[1].created_at)
+    rows = (TokenRow(node=name, until=token.expires_at, look=name in state.view_tokens) for name, token in tokens)
     return TokensAnswer(tokens=tuple(rows))
 
 

@@ -16,8 +16,8 @@ from typing import Protocol
 from aiohttp import web
 
 from managers.runtime.task_group import leave_group
+from managers.state.codec import is_listed_as_guest
 from managers.state.commands import Join
-from managers.state.members import is_guest
 from managers.state.ports import BusyError
 from managers.state.record import StateRecord
 from p2p.membership.admission import TEMPORARY, Admitted, JoinForm, sealed
@@ -344,7 +344,8 @@ class JoinService:
 def _contacts_of(admitted: Admitted, asked: Contact) -> tuple[Contact, ...]:
     """The contacts for later requests, voters first; that of the admitting member has the address that worked."""
     found = {asked.node: asked}
-    for member in (it for it in admitted.members if not is_guest(it.node)):  # guests must not see the cluster token
+    # Earlier releases also list guests, which must not see the cluster token.
+    for member in (card for card in admitted.members if not is_listed_as_guest(card.node)):
         for address in member.addresses[:1]:
             found.setdefault(member.node, Contact(node=member.node, address=address))
     votes = {member.node for member in admitted.members if member.voter}

@@ -14,8 +14,9 @@ from pydantic import Field
 from managers.deciders.voter_policy import is_able
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Drain, Leave, SetVoters
-from managers.state.members import Member, is_guest
+from managers.state.members import Member
 from managers.state.record import Name, StateRecord, Text
+from managers.state.tokens import PendingGuest
 from p2p.consensus.following import Calls
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefused
@@ -101,13 +102,13 @@ class MemberOrders:
 
         `with_results` also withdraws the games of a guest, which may have left before.
         """
-        if with_results:
+        if with_results and node not in self._local.state.view_tokens:
             return await self._remove_with_results(node)
-        member = self._member(node)
-        self._refuse_last_voter(node)
         state = self._local.state
+        is_draining = node not in state.view_tokens and self._member(node).draining
+        self._refuse_last_voter(node)
         if node in {*state.voters, *self._view.voting}:
-            if not member.draining:
+            if not is_draining:
                 await self._do(Drain(node=node))  # VoterPolicy gives its place to another node then
             elif node in state.voters and not self._substitutes(state):
                 await self._do(SetVoters(voters=self._others(node)))
@@ -121,9 +122,9 @@ class MemberOrders:
         state = self._local.state
         if not any(node in learner.data for learner in state.learners.values()):
             self._member(node)
-        if not is_guest(node):
+        if not state.is_known_guest(node):
             raise RequestError(f"{node} is not a guest: only the games of guests can be deleted", 409, code="no_guest")
-        if node in state.members:
+        if state.find_node(node) is not None:
             await self._do(Leave(node=node))
         await asyncio.to_thread(self._exchange.withdrawn.add, node, "it was removed manually, with its results")
         text = f"{node} was removed; all nodes will delete its games within a few minutes"
@@ -131,11 +132,13 @@ class MemberOrders:
 
     # ---- parts ----
 
-    def _member(self, node: str) -> Member:
-        members = self._local.state.members
-        if node in members:
-            return members[node]
-        near = get_close_matches(node, members, n=1, cutoff=0.5)
+    def _member(self, node: str) -> Member | PendingGuest:
+        state = self._local.state
+        if (record := state.find_node(node)) is not None:
+            return record
+        near = get_close_matches(
+            node, {*state.members, *state.invitations, *state.view_tokens} - {node}, n=1, cutoff=0.5
+        )
         advice = f"; did you mean {near[0]}?" if near else ""
         raise RequestError(f"unknown node {node}{advice}", 404)
 

@@ -48,7 +48,7 @@ class MembershipWatch:
 
     async def check(self, state: ClusterState, trouble: str) -> MembershipStatus:
         """Whether this node is still a member; `trouble` is why the state cannot be written, "" when it can."""
-        is_member = self._node in state.members
+        is_member = state.find_node(self._node) is not None
         if is_member and (not trouble or self._connected_at is None):
             self._connected_at = self._wall()
         if self._connected_at is None or (is_member and not (trouble and await self._is_unknown(state))):

@@ -15,7 +15,7 @@ from typing import Annotated, Protocol
 
 from pydantic import Field
 
-from managers.state.members import Member, is_guest
+from managers.state.members import Member
 from managers.state.ports import BusyError
 from managers.state.record import Address, PublicKey, StateRecord
 from p2p.membership.budget import Rate, SiteBudget
@@ -134,7 +134,7 @@ async def is_at(dialling: Dialling, member: Member, address: str) -> bool:
     try:
         return proves(member.public_key, form, await dialling.prove(address, form, member.public_key))
     except RingriftError as error:
-        return getattr(error, "code", "") in SIGNS_NOTHING and not is_guest(member.node)
+        return getattr(error, "code", "") in SIGNS_NOTHING and not member.is_guest
 
 
 async def reached_by(questions: Iterable[Awaitable[Reached]]) -> tuple[str, ...] | None:

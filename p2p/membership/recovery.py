@@ -164,7 +164,13 @@ def recover(found: Recoverable, at: datetime) -> Recovered:
 
 def _found(place: Path, found: Recoverable, cluster_id: str) -> None:
     """Write the log of a new cluster whose only voter is this node."""
-    new = {"cluster_id": cluster_id, "voters": (found.node,), "roles": {}, "seq": found.state.seq + SEQ_LEAP}
+    new: dict[str, object] = {
+        "cluster_id": cluster_id,
+        "voters": (found.node,),
+        "roles": {},
+        "admin_token": None,
+        "seq": found.state.seq + SEQ_LEAP,
+    }
     store = RaftStore(DiskFiles(place))
     store.open()
     try:

@@ -6,7 +6,7 @@ from managers.deciders.voter_policy import leader_of
 from managers.runtime.finding import Finding
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import COUNTED_MAX
-from managers.state.members import MEMBERS_MAX, nodes_in, remedy_for
+from managers.state.members import MEMBERS_MAX, remedy_for
 from managers.state.untrue import untrue_records
 
 NEAR = 0.9  # share of a limit at which a warning is shown
@@ -18,7 +18,7 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
     `copies` are nodes that do not vote and have a copy of the state, `peers` the addresses of others that this node was
     given.
     """
-    leader, members = leader_of(state), nodes_in(state.members)
+    leader, members = leader_of(state), state.members
     if leader is None or leader.node != node or (len(members) == 1 and not peers):
         return
     voters = [members[it] for it in state.voters if it in members] or [leader]
@@ -45,7 +45,7 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
 
 def near_limits(state: ClusterState) -> Iterator[Finding]:
     """What the state will soon have no room for."""
-    if (count := len(state.members)) > NEAR * MEMBERS_MAX:
+    if (count := state.names_in_use) > NEAR * MEMBERS_MAX:
         text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
         yield Finding("members", text, advice="remove nodes that no longer exist (ringrift-p2p nodes remove)")
     for game, learner in state.learners.items():

@@ -13,7 +13,6 @@ from pydantic import ValidationError
 
 from managers.local_node import LocalNode
 from managers.state.commands import Finalize
-from managers.state.members import nodes_in
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.following import Calls
 from p2p.membership.upgrade_status import (
@@ -89,7 +88,7 @@ class ClusterUpgrade:
 
     def _known_support(self, since: float) -> dict[str, int | None]:
         state = self._local.state
-        supported = {node: self._support.supported(state, node, since) for node in nodes_in(state.members)}
+        supported = {node: self._support.supported(state, node, since) for node in state.members}
         return supported | {self._local.name: SCHEMA_NEWEST}
 
     async def _probe_all(self, nodes: Iterable[str]) -> None:

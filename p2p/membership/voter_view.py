@@ -11,7 +11,7 @@ from pydantic import ValidationError
 
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.line import one_line
-from managers.state.members import LEADER, Member, nodes_in
+from managers.state.members import LEADER, Member
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import Calls, FollowingConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
@@ -129,7 +129,7 @@ class VoterView:
 
     def _waits_for(self) -> str:
         """What the choice of voters waits for, and which members cannot vote because no other node can dial them."""
-        waits, members = self._node.status.voters_wait, nodes_in(self._seat.state.members).values()
+        waits, members = self._node.status.voters_wait, self._seat.state.members.values()
         unreachable = ", ".join(it.node for it in members if not it.addresses)
         if not (waits and unreachable and len(members) > 1):
             return waits

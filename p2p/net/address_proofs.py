@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from random import Random  # noqa: TID251 - as a type
 
-from managers.state.members import Member, is_guest
+from managers.state.members import Member
 from managers.state.ports import StateSource
 
 TRIES_MAX = 8  # of a member that fail in a row: as many as it can name addresses
@@ -97,7 +97,7 @@ class AddressProofs:
         key = member.node, member.public_key, address
         if key not in self._places:
             count = len(self._source.state.members)
-            crowd_s = CROWD_S * count if is_guest(member.node) and count > SMALL else 0.0
+            crowd_s = CROWD_S * count if member.is_guest and count > SMALL else 0.0
             self._places[key] = _Place(again_at=self._monotonic() + crowd_s * self._rng.random())
         self._places.move_to_end(key)
         while len(self._places) > PLACES_MAX:

@@ -15,7 +15,7 @@ from managers.state.bounds import OUT_OF_BOUNDS, excess_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command
 from managers.state.learners import DataCount
-from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, SESSION_LEAST, is_guest
+from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, Origin
 from p2p.net.refusal import Refusal
 
 ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
@@ -26,12 +26,12 @@ COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
 Right = Callable[[Any, str, ClusterState], bool]
 
 
-def _about_itself(body: asked.YieldRole, node: str, _: ClusterState) -> bool:
+def _about_itself(body: asked.YieldRole | asked.RevokeAdminToken, node: str, _: ClusterState) -> bool:
     return body.node == node
 
 
-def _made_there(body: asked.CountData, node: str, _: ClusterState) -> bool:
-    return body.node == node or (not is_guest(node) and is_guest(body.node))
+def _made_there(body: asked.CountData, node: str, state: ClusterState) -> bool:
+    return body.node == node or (not state.is_guest(node) and state.is_known_guest(body.node))
 
 
 def _refuse_guest_count(body: asked.CountData, state: ClusterState, now: float, *, may_count: bool) -> Refusal | None:
@@ -47,28 +47,31 @@ def _refuse_guest_count(body: asked.CountData, state: ClusterState, now: float, 
     return None
 
 
-def _to_work(body: asked.TakeRole, node: str, _: ClusterState) -> bool:
+def _to_work(body: asked.TakeRole, node: str, state: ClusterState) -> bool:
     """A guest gets no say in what is spent or stored; a term would override the lease of another node."""
-    return body.role in ROLES and body.node == node and not body.term and not is_guest(node)
+    return body.role in ROLES and body.node == node and not body.term and not state.is_guest(node)
 
 
-def _rents_with(guest: str, node: str, state: ClusterState) -> bool:
-    """Whether a node rents machines for the cluster, and another one may be on such a machine."""
+def _is_renting(_: asked.Body, node: str, state: ClusterState) -> bool:
     role = state.roles.get(RENTER)
-    return role is not None and role.node == node and role.until > state.now and is_guest(guest)
+    return role is not None and role.node == node and role.until > state.now
 
 
-def _about_its_guest(body: asked.Drain, node: str, state: ClusterState) -> bool:
-    return _rents_with(body.node, node, state)
+def _about_its_guest(body: asked.Drain | asked.Leave, node: str, state: ClusterState) -> bool:
+    return _is_renting(body, node, state) and state.is_known_guest(body.node)
 
 
 def _itself_or_its_guest(body: asked.Leave, node: str, state: ClusterState) -> bool:
-    return body.node == node or _rents_with(body.node, node, state)
+    return body.node == node or _about_its_guest(body, node, state)
 
 
-def _itself_or_an_invitation(body: asked.Join, node: str, state: ClusterState) -> bool:
-    is_invitation = body.session < SESSION_LEAST and not body.raft_address
-    return body.node == node or (is_invitation and _rents_with(body.node, node, state))
+def _joins_itself(body: asked.Join, node: str, state: ClusterState) -> bool:
+    """A guest may be removed before its `join` is applied, and then gets the origin that it has claimed."""
+    return body.node == node and body.origin is (Origin.INVITED if state.is_guest(node) else Origin.OWN)
+
+
+def _is_latest_renter(_: asked.ConfirmRentals, node: str, state: ClusterState) -> bool:
+    return RENTER in state.roles and state.roles[RENTER].node == node
 
 
 def _about_its_job(
@@ -79,7 +82,10 @@ def _about_its_job(
 
 
 RIGHTS: Mapping[type, Right] = {
-    asked.Join: _itself_or_an_invitation,
+    asked.Join: _joins_itself,
+    asked.Invite: _is_renting,
+    asked.ConfirmRentals: _is_latest_renter,
+    asked.RevokeAdminToken: _about_itself,
     asked.Leave: _itself_or_its_guest,
     asked.Drain: _about_its_guest,
     asked.TakeRole: _to_work,
@@ -118,7 +124,7 @@ def refusal_of(
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
     if (
         isinstance(command.body, asked.CountData)
-        and is_guest(node)
+        and state.is_guest(node)
         and (refusal := _refuse_guest_count(command.body, state, clock, may_count=may_count))
     ):
         return refusal

@@ -43,6 +43,7 @@ class MemberIdentity(NamedTuple):
 
     public: bytes  # 32, its Ed25519 key
     principal: Principal
+    is_guest: bool = False
 
 
 class KnownKeys(Protocol):
@@ -81,6 +82,7 @@ class Sender:
 
     node_id: str
     principal: Principal
+    is_guest: bool = False
 
 
 class Envelope(BaseModel):
@@ -197,7 +199,7 @@ class Verifier:
         if not verify(known.public, signed_bytes(call, envelope), decode_base64url(envelope.signature)):
             return Refusal("bad_signature", 401, "the signature does not match this call and its sender")
         refusal = self._misdirected(envelope, epoch) or self._nonces[classify_request(call.target)].take(envelope, now)
-        return refusal or Sender(envelope.sender, known.principal)
+        return refusal or Sender(envelope.sender, known.principal, known.is_guest)
 
     def _misdirected(self, envelope: Envelope, epoch: int) -> Refusal | None:
         if envelope.cluster != self._cluster_id:

@@ -16,13 +16,15 @@ class MemberKeys:
         self._own = own
 
     def known(self, node_id: str) -> MemberIdentity | None:
-        """A member with a key; None for anybody else."""
+        """A member or an invited guest with a key; None for anybody else."""
         state = self._state()
-        member = state.members.get(node_id)
+        member = state.find_node(node_id)
         if member is None or node_id == self._own or not member.public_key:
             return None
         return MemberIdentity(
-            decode_base64url(member.public_key), Principal.VOTER if votes(state, node_id) else Principal.WORKER
+            decode_base64url(member.public_key),
+            Principal.VOTER if votes(state, node_id) else Principal.WORKER,
+            state.is_guest(node_id),
         )
 
 

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Container, Iterable
 from dataclasses import dataclass, field
 
-from managers.state.members import Member, is_guest, is_invited
+from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError
 from p2p.net.errors import RequestError
 from p2p.net.lanes import Lane
@@ -37,22 +37,22 @@ KEEPALIVE_TRIES = 3
 Pace = Callable[[int], Awaitable[None]]
 
 
-def relays_of(node: str, members: Iterable[Member]) -> list[str]:
+def relays_of(node: str, state: ClusterState) -> list[str]:
     """The members that may relay calls to a node, in the order in which it parks there and others ask them.
 
     Every member computes the same order (rendezvous hashing), so there is no need to announce where a node parks.
     Machines of strangers are left out.
     """
-    dialled = (it.node for it in members if it.addresses and it.node != node and not is_guest(it.node))
+    dialled = (it.node for it in state.members.values() if it.addresses and it.node != node and not it.is_guest)
     return _rank(node, dialled)
 
 
-def find_rented_relays(node: str, members: Iterable[Member]) -> list[str]:
+def find_rented_relays(node: str, state: ClusterState) -> list[str]:
     """The rented machines that may relay calls to a guest, so that its files bypass the owner; none for own nodes."""
-    if not is_guest(node):
+    if not state.is_known_guest(node):
         return []
-    others = (member.node for member in members if member.addresses and member.node != node)
-    return _rank(node, (name for name in others if is_guest(name) and not is_invited(name)))
+    rented = (member for member in state.members.values() if member.is_rented)
+    return _rank(node, (member.node for member in rented if member.addresses and member.node != node))
 
 
 def _rank(node: str, relays: Iterable[str]) -> list[str]:

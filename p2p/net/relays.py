@@ -7,13 +7,13 @@ and hold no secret, and what is sent through the connection afterwards is encryp
 import asyncio
 import socket
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Self
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import wait_for_beat
-from managers.state.members import Member, is_guest
+from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError, StateSource
 from p2p.net.connection_limits import first_byte
 from p2p.net.errors import RequestError
@@ -33,7 +33,7 @@ RANK_CHECK_S = 15.0  # between two checks that callers still try the relay of a 
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "tcp"}
 
 Serve = Callable[[socket.socket, str], None]  # takes a connection, and the name of its relay
-FindRelays = Callable[[str, Iterable[Member]], list[str]]
+FindRelays = Callable[[str, ClusterState], list[str]]
 
 
 class Relays:
@@ -82,6 +82,7 @@ class Relays:
         """
         relays = [*self._candidates(relays_of, node, lane), *self._candidates(find_rented_relays, node, lane)]
         good, prefers_rented = self._good.get((node, lane)), lane is Lane.FILE
+        is_guest = self._source.state.is_guest
         relays.sort(key=lambda relay: (relay != self._node and is_guest(relay) != prefers_rented, relay != good))
         for relay in relays:
             try:
@@ -102,13 +103,13 @@ class Relays:
             tasks.create_task(self._close_removed())
             for _ in range(PARKED_AT * PARKED_EACH):
                 tasks.create_task(self._keep_parked(relays_of, is_needed))
-                if is_guest(self._node):
+                if self._source.state.is_guest(self._node):
                     tasks.create_task(self._keep_parked(find_rented_relays, is_needed))
 
     async def _close_removed(self) -> None:
         while True:
             await wait_for_beat(LOOK_S)
-            self.relay.keep(self._source.state.members)
+            self.relay.keep({*self._source.state.members, *self._source.state.invitations})
 
     async def _keep_parked(self, find: FindRelays, is_needed: Callable[[], bool]) -> None:
         """Keep one connection parked, at the first relay that takes it."""
@@ -152,7 +153,7 @@ class Relays:
             self.parked -= 1
 
     def _candidates(self, find: FindRelays, node: str, lane: Lane) -> list[str]:
-        now, relays = asyncio.get_running_loop().time(), find(node, self._source.state.members.values())
+        now, relays = asyncio.get_running_loop().time(), find(node, self._source.state)
         return [relay for relay in relays if self._refused.get((relay, lane), now) <= now][:TRIED_MAX]
 
     async def _ask(self, relay: str, path: str, lane: Lane = Lane.CONTROL) -> socket.socket:

@@ -16,7 +16,6 @@ from managers.log.log_files import DiskFiles
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.machine import StateMachine
-from managers.state.members import is_guest
 from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.following import FollowingConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, Voter
@@ -123,15 +122,15 @@ class ClusterLink:
 
     def find_pin(self, node: str) -> KeyPin | None:
         """The pin for calls to a node: for guests, and for all nodes if this one has joined with pins."""
-        if self.basics.tls is None or (self.basics.pins is None and not is_guest(node)):
+        if self.basics.tls is None or (self.basics.pins is None and not self.state.is_guest(node)):
             return None
-        member = self.state.members.get(node)
+        member = self.state.find_node(node)
         public_key = (self.basics.pins or {}).get(node) if member is None else member.public_key
         return KeyPin(public_key) if public_key else None
 
     def find_key_pin(self, public_key: str) -> KeyPin | None:
         """The same for the member with a public key."""
-        members = self.state.members.values()
+        members = (self.state.members | self.state.invitations).values()
         return next((self.find_pin(member.node) for member in members if member.public_key == public_key), None)
 
     # ---- addresses ----

@@ -21,6 +21,7 @@ from managers.runtime.gpu_probe import own_probe
 from managers.runtime.resource_watch import ResourceWatch
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import Join
+from managers.state.members import Origin
 from p2p.api.access import Access
 from p2p.api.cluster_reach_api import cluster_reach_handlers
 from p2p.api.request_metrics import RequestMetrics
@@ -130,7 +131,7 @@ async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> Entry:
     return entry
 
 
-async def own_record(basics: NodeBasics, session: int) -> OwnRecord:
+async def own_record(basics: NodeBasics, session: int, *, is_known_guest: bool = False) -> OwnRecord:
     """What this node says of itself in a session; its addresses are those at which others have reached it."""
     node = basics.settings.node
     addresses = published(node, await kept_reached(basics.kept))
@@ -142,6 +143,7 @@ async def own_record(basics: NodeBasics, session: int) -> OwnRecord:
         spot=node.spot or basics.is_guest,
         protocol=PRESENT.protocol,
         rules=PRESENT.rules,
+        origin=Origin.INVITED if basics.is_guest or is_known_guest else Origin.OWN,
     )
 
 

@@ -111,7 +111,7 @@ class NodeServer:
             services = await self._services(gate, metrics)
             parts = ServerParts(
                 self.handlers(gate, metrics), self._access, gate, metrics, self._streams, link.take_voter, link.relays,
-                members=lambda: len(link.state.members),
+                members=lambda: link.state.names_in_use,
             )  # fmt: skip
             async with (
                 self._forwarder,

@@ -148,7 +148,9 @@ async def working(link: ClusterLink, duty: frozenset[str], paths: PathWatch | No
     basics = link.basics
     settings, folder, consensus = basics.settings, basics.folder, link.consensus
     name, state, clock = settings.node.node_id, consensus.state, SteadyClock(at_least=consensus.state.now)
-    own = await own_record(basics, session_after(state.members, name, clock()))
+    own = await own_record(
+        basics, session_after(state.members, name, clock()), is_known_guest=state.is_known_guest(name)
+    )
     link.journal.begin(state.seq)
     live = LiveSettings(settings, consensus, prefer_local=duty != EVERYTHING)
     async with (

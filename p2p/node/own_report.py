@@ -10,7 +10,6 @@ from managers.cluster.size import is_large
 from managers.pipeline import Pipeline
 from managers.runtime.health import health_of
 from managers.state.jobs import Job
-from managers.state.members import nodes_in
 from managers.state.ports import Report
 from p2p.exchange.exchange import Exchange
 from p2p.gossip.member import ADDRESSES_MAX, Description, Health, Reach
@@ -71,7 +70,7 @@ class OwnReport:
 
     def is_calm(self) -> bool:
         """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
-        members, observed = nodes_in(self._node.state.members), self._node.membership.gossip.observations()
+        members, observed = self._node.state.members, self._node.membership.gossip.observations()
         return not self._node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
 
     def wakes(self, wake: Callable[[], None]) -> None:

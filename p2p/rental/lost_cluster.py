@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from managers.local_node import LocalNode
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.members import is_guest
 from p2p.rental.order import LOST_MINUTES
 from p2p.rental.own_machine import end, provider_of
 
@@ -67,7 +66,7 @@ class LostCluster:
     async def check(self) -> None:
         """Shut down the machine if it is time; after a failure the next check tries again."""
         observed = self._node.membership.gossip.observations()  # empty if gossip is off
-        gossip = any(it.is_heard and not is_guest(node) for node, it in observed.items())
+        gossip = any(it.is_heard and not self._node.state.is_guest(node) for node, it in observed.items())
         hears = gossip or not self._node.consensus.write_problem
         self._loneliness.update(self._monotonic(), hears=hears)
         if self._loneliness.seconds < self._limit_s:

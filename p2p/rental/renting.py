@@ -35,6 +35,7 @@ from p2p.rental.ledger_file import BYTES_MAX, LedgerFile
 from p2p.rental.order import machine_order
 from p2p.rental.own_cluster import ORDER_S, OwnCluster
 from p2p.rental.own_package import Package, own_package
+from p2p.rental.rental_confirmation import confirm_rentals
 from p2p.rental.renter import Renter, poll_interval_s
 from p2p.rental.traffic_poller import TrafficPoller
 from ringrift_core.errors import StorageError
@@ -98,7 +99,7 @@ class Renting:
         """The services under their public names; none without keys."""
         look_s = poll_interval_s(self._settings)
         services = (
-            Service(name="RENTER", run=self._every(min(ROLE_S, look_s), self.keep_role), progress_s=STEP_S),
+            Service(name="RENTER", run=self._every(min(ROLE_S, look_s), self._run_renter), progress_s=STEP_S),
             Service(
                 name="AUTO_SCALING",
                 run=self._every(self._settings.check_seconds, self._check),
@@ -120,6 +121,10 @@ class Renting:
                 self._wakes.discard(wake)
 
         return run
+
+    async def _run_renter(self) -> None:
+        await self.keep_role()
+        await confirm_rentals(self._node, self.ledger, self._keys)
 
     async def _check(self) -> None:
         if self.renter is not None:

@@ -9,7 +9,6 @@ import pytest
 
 from managers.files.ref import Ref
 from managers.state.commands import CountData
-from managers.state.members import is_guest
 from p2p.exchange import replicas
 from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_keeper import REFUSED_PASSES
@@ -215,4 +214,4 @@ def lying(listed: Callable[..., Holders], *which: str, **_among: object) -> Hold
 
 
 def is_listed_last(place: tuple[str, Ref]) -> bool:
-    return is_guest(place[0])
+    return place[0] in {GUEST, OTHER}

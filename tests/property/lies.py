@@ -20,7 +20,7 @@ from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
-from managers.state.members import RENTER
+from managers.state.members import RENTER, Origin
 from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import JobOutcome, PartOutcome, TrainingOutcome
 from p2p.membership.event_spread import SharedEvent
@@ -179,7 +179,9 @@ class Member:
             case 1 | 2:
                 return asked.TakeRole(role=RENTER, node=self.name, session=self.session, lease_s=60.0)
             case 3:
-                return asked.Join(node=GUEST, session=int(self._leader.at) + 60, cores=1)
+                return asked.Invite(
+                    node=GUEST, origin=Origin.RENTED, public_key="", expires_at=int(self._leader.at) + 60
+                )
             case 4:
                 return asked.Drain(node=GUEST)
             case 5:

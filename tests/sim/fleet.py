@@ -19,7 +19,8 @@ from managers.rental.life_cycle import RoleGrant, taken_over
 from managers.rental.provider import MachineOrder
 from managers.rental.traffic import GB, INSTALL_GB, READING_S, TrafficReading
 from managers.rental.view_builder import Observations, build_cluster_view
-from managers.state.commands import Body, Drain, Join, Leave
+from managers.state.commands import Body, Drain, Invite, Leave
+from managers.state.members import Origin
 from p2p.exchange.net_retention import ENDED_RUNS_BYTES
 from p2p.rental.renter import LOOK_S, Renter
 from tests.clouds.account import Account
@@ -86,7 +87,9 @@ class Fleet:
 
     async def invite(self, for_s: float) -> tuple[str, str]:
         node = f"guest.{self.rng.randrange(1 << 28, 1 << 32):08x}"
-        await self._write(Join(node=node, session=int(self.sim.now() + for_s), cores=0, spot=True))
+        await self._write(
+            Invite(node=node, origin=Origin.RENTED, public_key="", expires_at=int(self.sim.now() + for_s))
+        )
         return node, f"token of {node}"
 
     async def drain(self, node: str) -> bool:

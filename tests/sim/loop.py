@@ -39,7 +39,6 @@ from managers.state.cluster_state import ClusterState, Result, TransitionKind
 from managers.state.commands import AddNet, Body, Cancel, Command, HaltAll, Promote, ResumeAll, decode, encode
 from managers.state.learners import NetStatus
 from managers.state.machine import StateMachine
-from managers.state.members import is_guest
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.exchange.replicas import LivingNodes
 from tests.sim.leader_load import LeaderLoad
@@ -180,7 +179,7 @@ class Loop(Timeline):
         nodes = frozenset(name for name, node in self.nodes.items() if node.joined and name in members) - set(silent)
         nodes, draining = nodes | {self.owner.name}, frozenset(name for name in nodes if members[name].draining)
         if (nodes, draining) != (before.nodes, before.draining):
-            guests = frozenset(filter(is_guest, nodes))
+            guests = frozenset(filter(self.state.is_known_guest, nodes))
             audited = frozenset(name for name in guests if self.nodes[name].is_audited)
             on_ring = nodes if is_large(self.state) else frozenset()
             self.living = LivingNodes(self.owner.name, nodes, guests, draining, guests, on_ring, audited)

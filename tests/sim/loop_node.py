@@ -23,10 +23,11 @@ from managers.state.cluster_state import Result
 from managers.state.commands import Complete, CountData, Fail, Join, Qualify, Start
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.learners import DataCount
-from managers.state.members import is_guest
+from managers.state.members import Origin
 from managers.state.tasks import CanaryTask, GauntletTask, JobOutcome, TrainingOutcome, TrainingTask, nets_of
 from p2p.exchange.retention import SPARE_GB
 from ringrift_core.selfplay.spool import PACK_S
+from tests.commanded import named_origin
 from tests.sim.machines import AnyMachines, mean_sims
 from tests.sim.resources import Link, Volume
 from tests.sim.selfplay import Output
@@ -109,14 +110,18 @@ class FakeNode:
         self.session += 1
         self.up, self.joined = True, False
         self._counter, self._report, settings = self._client("COUNTER"), None, self.sim.settings
-        self.is_audited = trust.is_audited(self.name, trust.Trust.of(settings).trained_by)
+        self.is_audited = trust.is_audited(self.sim.state, self.name, trust.Trust.of(settings).trained_by)
         self.grants = GpuGrants(lambda count: slots_per_device(self.cores, count, settings), lambda: self.sim.t)
         self.grants.devices = lambda: tuple(map(Gpu, range(self.gpus)))
         join = Join(
             node=self.name, session=self.session, cores=self.cores, gpus=self.gpus, memory_bytes=self.memory_bytes,
-            spot=is_guest(self.name),
+            spot=self.is_guest, origin=Origin.INVITED if self.is_guest else Origin.OWN,
         )  # fmt: skip
         self._client("JOIN").propose(join, self._joined)
+
+    @property
+    def is_guest(self) -> bool:
+        return named_origin(self.name) is not Origin.OWN
 
     def machine(self) -> NodeCapacity:
         """What the dispatcher reads of its heartbeats."""
@@ -305,7 +310,7 @@ class FakeNode:
         outcome = self._outcome(job)
         if job.kind == "training":
             self.sim.nets.store(self, outcome.candidate, outcome.size_bytes, self.sim.t)
-        elif job.kind == "gauntlet" and is_guest(self.name):
+        elif job.kind == "gauntlet" and self.is_guest:
             self.sim.verification.verify_gauntlet(job.task, outcome)
         attempt.client.propose(Complete(job=job.id, fence=job.fence, outcome=outcome), answered)
 
@@ -396,7 +401,7 @@ class FakeNode:
         sim = self.sim
         if session != self.session or not self.up:
             return
-        sim.after((PACK_S if is_guest(self.name) else SHARD_S) * sim.plan.coarseness, lambda: self._tick(session))
+        sim.after((PACK_S if self.is_guest else SHARD_S) * sim.plan.coarseness, lambda: self._tick(session))
         if not sim.plan.wakes:
             self.reconcile()
         self._write_shards()

@@ -8,7 +8,7 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING
 
-from managers.deciders.net_traffic import installs_champions, is_rented, run_copy_interval_s, transfer_bytes
+from managers.deciders.net_traffic import installs_champions, run_copy_interval_s, transfer_bytes
 from p2p.exchange.net_eviction import choose_evicted_nets
 from p2p.exchange.refs import NET_CHUNK_BYTES
 from p2p.exchange.retention import GB
@@ -78,10 +78,10 @@ class Nets:
     def _choose_sender(self, node: "FakeNode", net: str, size_bytes: int) -> "FakeNode":
         """Rented machines form a chain among themselves; the owner sends only what none of them has."""
         sim, holders = self._sim, self._arrives_t[net]
-        source = next((name for name in holders if is_rented(name) and sim.nodes[name].reachable), None)
+        source = next((name for name in holders if sim.state.is_rented(name) and sim.nodes[name].reachable), None)
         if source is None:
             return sim.owner
-        if not is_rented(node.name):
+        if not sim.state.is_rented(node.name):
             return sim.nodes[source]
         plan = self._plans.setdefault(net, Spread(ceil(size_bytes / NET_CHUNK_BYTES)))
         parent = plan.parent(node.name, [source])
@@ -94,7 +94,7 @@ class Nets:
             if not node.up:
                 continue
             state, held = sim.state, self.held[name]
-            if is_rented(name):  # only its own jobs matter, and finding them among all is slow
+            if sim.state.is_rented(name):  # only its own jobs matter, and finding them among all is slow
                 own = state.jobs.model_copy(update={"active": {job.id: job for job in jobs.get(name, ())}})
                 state = state.model_copy(update={"jobs": own})
             for net in choose_evicted_nets(state, name, held, quota_bytes, node.missing_bytes):

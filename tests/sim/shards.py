@@ -13,7 +13,6 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from managers.files.guest_shard_rules import window_start
-from managers.state.members import is_guest
 from managers.state.tasks import TrainingTask
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
 from p2p.exchange.job_inputs import AT_ONCE
@@ -98,7 +97,7 @@ class Shards:
         if node.is_audited and sim.t >= self._archive_t:
             self._archive_t = sim.t + max(shard.size_bytes, ARCHIVE_FILE_BYTES) / ARCHIVE_BYTES_S
             self._copy(shard, sim.owner, "archive")
-        if is_guest(node.name) and not node.is_audited:
+        if node.is_guest and not node.is_audited:
             sim.verification.verify_first(shard)
         else:
             node.announce(shard)

@@ -2,11 +2,12 @@
 
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body
-from managers.state.schema1 import canary_players, job_causes, net_archs, refusals, training
+from managers.state.schema1 import canary_players, job_causes, members, net_archs, refusals, training
 
 
 def upgrade_command(body: Body, state: ClusterState) -> Body:
     """What a command of version 1 means in `state`, which may have any schema."""
+    body = members.upgrade_command(body)
     body = job_causes.upgrade_command(body)
     body = net_archs.upgrade_command(body, state)
     return training.upgrade_command(body)
@@ -14,6 +15,7 @@ def upgrade_command(body: Body, state: ClusterState) -> Body:
 
 def downgrade_command(body: Body, state: ClusterState) -> Body:  # noqa: ARG001
     """A command as version 1 encodes it; what version 1 cannot express is left in place."""
+    body = members.downgrade_command(body)
     body = job_causes.downgrade_command(body)
     body = net_archs.downgrade_command(body)
     return training.downgrade_command(body)
@@ -31,6 +33,7 @@ def downgrade_result(result: Result) -> Result:
 
 def upgrade_state(state: ClusterState) -> ClusterState:
     """A parsed snapshot of schema 1, with typed fields."""
+    state = members.upgrade_state(state)
     state = training.upgrade_state(state)
     state = job_causes.upgrade_state(state)
     state = net_archs.upgrade_state(state)
@@ -40,6 +43,7 @@ def upgrade_state(state: ClusterState) -> ClusterState:
 
 def downgrade_state(state: ClusterState) -> ClusterState:
     """A state as schema 1 encodes it, with all newer fields at their defaults."""
+    state = members.downgrade_state(state)
     state = training.downgrade_state(state)
     state = job_causes.downgrade_state(state)
     state = net_archs.downgrade_state(state)

@@ -12,12 +12,12 @@ from math import inf
 
 from pydantic import Field, ValidationError
 
-from managers.deciders.trust import Origin, Trust, is_audited
+from managers.deciders.trust import Trust, is_audited
 from managers.files.ref import PeerMessage
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic
 from managers.runtime.finding import Finding
-from managers.state.members import LEADER, is_guest, nodes_in
+from managers.state.members import LEADER, Origin
 from p2p.exchange.refs import Withdrawals
 from p2p.exchange.withdrawn_guests import BYTES_MAX, WithdrawnGuests
 from p2p.net.node_calls import CallError, NodeCalls
@@ -77,11 +77,11 @@ class AuditPolicySync:
 
     def is_audited(self, node: str) -> bool:
         """Whether a node is an audited guest."""
-        return is_audited(node, self.audited_from)
+        return is_audited(self._node.state, node, self.audited_from)
 
     def is_suspended(self, node: str) -> bool:
         """Whether a guest would be audited by this node's settings, but is not: it may have counted games itself."""
-        return is_audited(node, self._trust.trained_by) and not self.is_audited(node)
+        return is_audited(self._node.state, node, self._trust.trained_by) and not self.is_audited(node)
 
     def may_count(self, node: str) -> bool:
         """Whether a guest may report its own count of games."""
@@ -102,7 +102,7 @@ class AuditPolicySync:
         """Adopt the leader's policy now; the last one stays if the leader does not respond."""
         state = self._node.state
         leader = state.roles.get(LEADER)
-        if leader is None or leader.node == self._node.name or not any(map(is_guest, nodes_in(state.members))):
+        if leader is None or leader.node == self._node.name or not any(map(state.is_guest, state.members)):
             return
         if leader.seq == self._outdated_epoch:
             return
@@ -120,9 +120,9 @@ class AuditPolicySync:
     async def _probe_members(self) -> None:
         """Find out which of the nodes that may train run an earlier release, if a guest is among them."""
         absent, now = {self._node.name, *self._node.silent}, self._node.clock()
-        trainers = [it for it in nodes_in(self._node.state.members).values()
-                    if it.node not in absent and not self._trust.refusal(it.node, "training")]  # fmt: skip
-        sessions = [(it.node, it.session) for it in trainers] if any(is_guest(it.node) for it in trainers) else []
+        trainers = [it for it in self._node.state.members.values()
+                    if it.node not in absent and not self._trust.refusal(it.origin, "training")]  # fmt: skip
+        sessions = [(it.node, it.session) for it in trainers] if any(it.is_guest for it in trainers) else []
         self._probe_at = {key: self._probe_at.get(key, now) for key in sessions}
         self._outdated.intersection_update(sessions)
         due = [key for key, at in self._probe_at.items() if at <= now]

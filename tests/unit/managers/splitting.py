@@ -4,7 +4,7 @@ from managers.cluster.versions import PROTOCOL
 from managers.deciders.gauntlet_parts import AheadChunk
 from managers.state.commands import Enqueue, Join
 from managers.state.tasks import GauntletTask, PartOutcome, PartTask
-from tests.commanded import A, Commanded
+from tests.commanded import A, Commanded, named_origin
 
 PLAYED = PartOutcome(sha256="d" * 64, games=64)
 
@@ -26,7 +26,7 @@ class Splitting(Commanded):
         return task
 
     def member(self, name: str, cores: int = 1, protocol: int = PROTOCOL) -> None:
-        self.do(Join(node=name, session=1, cores=cores, protocol=protocol))
+        self.do(Join(node=name, session=1, cores=cores, protocol=protocol, origin=named_origin(name)))
 
     def part_task(self, first: int = 25, row: int = 0) -> PartTask:
         return PartTask(gauntlet=self.gauntlet().id, of=self.task, row=row, first=first, last=first + 32)

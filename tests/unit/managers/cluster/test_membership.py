@@ -131,9 +131,11 @@ def test_summaries_for_guests_take_little_of_the_leaders_uplink_at_any_size():
     guests = [f"guest.aa{number:06x}" for number in range(256)]
     jobs = {f"job{number}": JobProgress(progress="x" * 200) for number in range(100)}
     whole = summary_of(dict.fromkeys(guests, 100 / 3), dict.fromkeys(guests, "x" * 999), jobs)
-    assert trim_summary(whole, "own", 1000) == trim_summary(whole, guests[0], 12) == whole
+    assert (
+        trim_summary(whole, "own", 1000, is_guest=False) == trim_summary(whole, guests[0], 12, is_guest=True) == whole
+    )
     for members in (13, 100, 1000):
-        trimmed = trim_summary(whole, guests[-1], members)
+        trimmed = trim_summary(whole, guests[-1], members, is_guest=True)
         assert guests[-1] in trimmed.silent_s.keys() & trimmed.unfit.keys()
         assert 8 * len(trimmed.model_dump_json()) * members / 7.5 < 2e6
 

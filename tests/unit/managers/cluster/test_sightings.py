@@ -7,7 +7,7 @@ from managers.cluster.sightings import NodeReport, RunningJob, Seen, Sightings, 
 from managers.cluster.versions import PRESENT
 from managers.deciders.room import NodeCapacity
 from managers.report.cluster_rows import node_rows
-from managers.state.commands import Join
+from managers.state.commands import Invite, Join
 from tests.commanded import Commanded
 from tests.unit.managers.splitting import Splitting, ahead
 
@@ -94,7 +94,7 @@ def test_rows_show_what_was_heard():
 
 
 def test_a_guest_that_has_not_come_yet_has_no_row():
-    guest = Join(node="guest.0123abcd", session=2_000_000_000, cores=0, spot=True)
+    guest = Invite(node="guest.0123abcd", origin="invited", public_key="", expires_at=2_000_000_000)
     cluster = members(Join(node="me", session=1, cores=1), guest)
     assert [row.node_id for row in node_rows(cluster.state, "me", {"guest.0123abcd": "silent"}, PRESENT)] == ["me"]
 

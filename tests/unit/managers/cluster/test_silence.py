@@ -67,7 +67,7 @@ def test_a_node_that_is_cut_off_counts_no_silence_unless_there_are_only_two(clus
     pair = Commanded("a")
     pair.join("a")
     pair.join("b")
-    pair.do(make_view_token(until=2e9)[0])  # a member of the state, and no node
+    pair.do(make_view_token(until=2e9)[0])
     assert looked(pair, Heard("a", is_cut_off=True), 0, 100).longer_than(1.0, pair.state, 100.0) == {"b": 100.0}
 
 

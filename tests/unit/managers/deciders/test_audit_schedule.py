@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from managers.deciders.audit_schedule import INTERVAL_S, OVERDUE_S, OWN_DUTY, AuditResult, AuditSchedule
-from managers.state.members import SESSION_LEAST
+from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.selfplay.suspicion import Comparison
 from tests.commanded import Commanded, selfplay
 
@@ -20,7 +20,7 @@ class Fleet:
         self.audits, self.stopped, self.now = [], set(), self.cluster.now
         self.cluster.join()
         for guest in sorted(self.guests):
-            self.cluster.join(guest, session=SESSION_LEAST, gpus=1)
+            self.cluster.join(guest, session=CLOCK_SESSION_MIN, gpus=1)
             self.cluster.running(self.cluster.queued(selfplay()), guest)
 
     def run(self, seconds, result, took_s=5):

@@ -10,7 +10,7 @@ from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_machines import RUN_S
 from managers.state.commands import Cancel, Leave
-from managers.state.members import SESSION_LEAST
+from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import GAME, OTHER_GAME, Commanded, selfplay, training
 from tests.game_settings import settings_of
@@ -21,7 +21,7 @@ SETTINGS = settings_of(*map(str, CONFIG_KEYS))
 def rent(cluster: Commanded, machines: int, cores: int = 16) -> list[str]:
     nodes = [f"guest.10{cluster.state.seq + number:06x}" for number in range(machines)]
     for node in nodes:
-        cluster.join(node, cores, gpus=1, session=SESSION_LEAST)
+        cluster.join(node, cores, gpus=1, session=CLOCK_SESSION_MIN)
     return nodes
 
 

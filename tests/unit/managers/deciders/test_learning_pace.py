@@ -4,10 +4,10 @@ import pytest
 
 from managers.deciders.learning_pace import BEGIN_S, CONTEST_S, NET_S, RUN_S, LearningPace, RunSize
 from managers.state.commands import Complete
-from managers.state.members import INVITED, SESSION_LEAST
+from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.tasks import SelfplayTask, TrainingOutcome, TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
-from tests.commanded import GAME, OTHER_GAME, A, Commanded
+from tests.commanded import GAME, INVITED_PREFIX, OTHER_GAME, A, Commanded
 from tests.game_settings import settings_of
 
 
@@ -103,11 +103,11 @@ def test_a_slow_net_is_trained_on_several_gpus_where_the_cluster_has_many(cluste
 
 
 @pytest.mark.parametrize(
-    ("prefix", "gpus", "batch"), [("guest.10", [200], 256), (INVITED, [8] * 5, 256), ("guest.10", [8] * 5, 2048)]
+    ("prefix", "gpus", "batch"), [("guest.10", [200], 256), (INVITED_PREFIX, [8] * 5, 256), ("guest.10", [8] * 5, 2048)]
 )
 def test_plausible_gpus_of_guests_that_may_train_enlarge_the_batch(cluster: Learning, prefix, gpus, batch):
     for number, count in enumerate(gpus):
-        cluster.join(f"{prefix}{number:06x}", gpus=count, session=SESSION_LEAST)
+        cluster.join(f"{prefix}{number:06x}", gpus=count, session=CLOCK_SESSION_MIN)
     cluster.run(rows=500_000, between_s=600, took_s=100 + BEGIN_S, samples=256_000)
     cluster.counted(10**6, 10**9)
     assert pace().run_size(cluster.state, GAME).batch == batch
@@ -194,14 +194,14 @@ def test_with_rented_machines_searches_deepen_until_new_rows_fit_into_the_window
     for _ in range(2):
         cluster.run(rows=20_000_000, between_s=300, took_s=200, samples=40_000_000)
     assert pace().sims(cluster.state, GAME) == 16
-    cluster.join("guest.10000000", session=SESSION_LEAST)
+    cluster.join("guest.10000000", session=CLOCK_SESSION_MIN)
     assert pace().sims(cluster.state, GAME) == 64
 
 
 def test_with_rented_machines_large_nets_are_made_less_often(cluster: Learning):
     cluster.run(rows=500_000, between_s=100, took_s=100, samples=256_000, size="huge")
     assert pace().next_run_at(cluster.state, GAME) < cluster.now
-    cluster.join("guest.10000000", session=SESSION_LEAST)
+    cluster.join("guest.10000000", session=CLOCK_SESSION_MIN)
     assert pace().next_run_at(cluster.state, GAME) > cluster.now + 200
 
 

@@ -45,8 +45,9 @@ def test_a_limit_of_0_forgets_nobody():
 
 def test_an_invitation_ends_when_it_says_and_a_guest_that_has_come_stays():
     cluster, names = Commanded("a"), ("guest.00000001", "guest.00000002", "guest.00000003")
-    for name, until in zip(names, (cluster.now - 1, cluster.now + 1, 1000 * cluster.now + 1e12), strict=True):
-        cluster.do(Join(node=name, session=int(until), cores=0, spot=True))
+    for name, for_s in zip(names, (-1, 1, -1), strict=True):
+        cluster.invite(name, for_s)
+    cluster.join(names[2])
     silent_s = dict.fromkeys(names[:2], 1e9)
     assert MemberPolicy(SETTINGS).decide(cluster.state, cluster.now, silent_s).bodies == (Leave(node=names[0]),)
 

@@ -7,7 +7,7 @@ from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.job_memory import GAMES_BYTES
 from managers.deciders.queue_populator import TEAM_WAIT_S, QueuePopulator
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.state.members import SESSION_LEAST
+from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import Commanded, selfplay, training
 from tests.game_settings import settings_of
@@ -68,7 +68,7 @@ def test_each_rented_machine_plays_one_of_many_games_and_trains_at_most_one():
     settings, cluster = settings_of(*map(str, CONFIG_KEYS)), Commanded("guest.10000000")
     scheduler = SelfplayScheduler(settings)
     for number in range(24):
-        cluster.join(f"guest.10{number:06x}", 16, gpus=1, session=SESSION_LEAST)
+        cluster.join(f"guest.10{number:06x}", 16, gpus=1, session=CLOCK_SESSION_MIN)
     for decider in (QueuePopulator(settings, scheduler), Dispatcher(settings, scheduler)):
         cluster.follow(decider.decide(cluster.state, cluster.now))
     played = [job.game for (job,) in cluster.state.jobs.by_node().values()]

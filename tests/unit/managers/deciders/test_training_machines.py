@@ -5,9 +5,9 @@ import pytest
 from config.loading import load
 from managers.deciders.training_machines import concurrent_runs, helpers_for, machines_for
 from managers.state.commands import Drain
-from managers.state.members import INVITED, SESSION_LEAST
+from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import OTHER_GAME, A, Commanded, training, training_outcome
+from tests.commanded import INVITED_PREFIX, OTHER_GAME, A, Commanded, training, training_outcome
 from tests.game_settings import settings_of
 
 
@@ -35,9 +35,9 @@ def test_a_long_run_gets_a_fifth_of_the_gpus_unless_a_person_has_chosen(gpus, ba
 
 
 def test_only_free_nodes_that_are_trusted_with_training_help():
-    cluster, invited = Commanded("a"), INVITED.ljust(len("guest.") + 8, "1")
+    cluster, invited = Commanded("a"), INVITED_PREFIX.ljust(len("guest.") + 8, "1")
     for node, gpus in {"a": 8, "one": 1, "four": 4, "cpu": 0, "busy": 8, "leaving": 8, invited: 2}.items():
-        cluster.join(node, gpus=gpus, session=SESSION_LEAST)
+        cluster.join(node, gpus=gpus, session=CLOCK_SESSION_MIN)
     cluster.do(Drain(node="leaving"))
     cluster.running(cluster.queued(training(OTHER_GAME)), "busy")
     cluster.running(name := cluster.queued(training().model_copy(update={"batch": 4096})))
@@ -55,7 +55,7 @@ def test_only_free_nodes_that_are_trusted_with_training_help():
         ("guest.10", [1] * 10, {}, 5),
         ("guest.10", [1] * 99, {}, 12),
         ("guest.10", [200], {}, 4),
-        (INVITED, [1] * 24, {}, 1),
+        (INVITED_PREFIX, [1] * 24, {}, 1),
         ("guest.10", [1] * 24, {"max_concurrent_jobs": 1}, 1),
         ("own.10", [0], {"max_concurrent_jobs": 3}, 3),
     ],
@@ -63,7 +63,7 @@ def test_only_free_nodes_that_are_trusted_with_training_help():
 def test_half_of_the_gpus_may_train_different_games_unless_a_limit_is_set(prefix, gpus, training_settings, runs):
     cluster = Commanded("a")
     for number, count in enumerate(gpus):
-        cluster.join(f"{prefix}{number:06x}", gpus=count, session=SESSION_LEAST)
+        cluster.join(f"{prefix}{number:06x}", gpus=count, session=CLOCK_SESSION_MIN)
     assert concurrent_runs(cluster.state, settings_of(*map(str, CONFIG_KEYS), training=training_settings)) == runs
 
 
@@ -78,6 +78,6 @@ def test_rented_helpers_are_limited_by_their_traffic(prefix, machines):
         cluster.queued(training()), training_outcome(A).model_copy(update={"size_bytes": 196_000_000, "arch": "huge"})
     )
     for number in range(100):
-        cluster.join(f"{prefix}{number:06x}", gpus=1, session=SESSION_LEAST)
+        cluster.join(f"{prefix}{number:06x}", gpus=1, session=CLOCK_SESSION_MIN)
     job = cluster.job(cluster.queued(training(parent=A)))
     assert machines_for(cluster.state, settings_of(), job, 9999) == machines

@@ -36,9 +36,8 @@ def gauntlet_of_a_net_made_by(cluster: Commanded, node: str) -> str:
     return cluster.gauntlet().id
 
 
-def test_the_name_of_a_guest_shows_whether_its_machine_is_rented():
-    """On every node, because the name is all that others know of a guest."""
-    state = Commanded("a").state.model_copy(update={"cluster_id": "c" * 32})
+def test_in_schema_1_the_name_of_a_guest_shows_whether_its_machine_is_rented():
+    state = Commanded("a", schema=1).state.model_copy(update={"cluster_id": "c" * 32})
     people = {invite(state, (), until=1e9)[0].node[:8] for _ in range(300)}
     rented = {invite(state, (), until=1e9, rented=True)[0].node[:8] for _ in range(300)}
     assert people == {"guest.00"}

@@ -143,7 +143,7 @@ def test_a_node_whose_raft_is_switched_off_founds_no_group():
 
 def test_who_joined_with_a_token_of_its_own_never_votes():
     cluster = cluster_of("ab")
-    cluster.do(Join(node="guest.0123abcd", session=1, cores=0, raft_address="guest:8771"))
+    cluster.do(Join(node="guest.0123abcd", origin="rented", session=1, cores=0, raft_address="guest:8771"))
     assert wanted(cluster) == ""
     cluster.do(Join(node="guest.example", session=1, cores=0, raft_address="guest:8771"))
     assert choose(cluster.state, {}, set()) == ("a", "b", "guest.example")

@@ -6,7 +6,8 @@ from managers.deciders.decision import Decision
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.shadow_tournament import ShadowTournament
-from managers.state.commands import Complete, Enqueue, Fail
+from managers.state.commands import Complete, Enqueue, Fail, TakeRole
+from managers.state.members import RENTER
 from managers.state.tasks import CanaryTask
 from tests.commanded import GAME, A, B, Commanded, canary_outcome
 from tests.game_settings import settings_of
@@ -93,6 +94,7 @@ def test_games_that_end_at_the_same_time_keep_their_own_players():
 @pytest.mark.parametrize(("schema", "player"), [(1, "no longer known"), (2, RENTED)])
 def test_games_whose_job_is_forgotten_confirm_nothing(schema, player):
     cluster = reigning(RENTED, schema=schema)
+    cluster.do(TakeRole(role=RENTER, node=cluster.node, session=1, lease_s=400.0))
     plays(cluster, RENTED, LOST)
     cluster.state = cluster.state.model_copy(update={"jobs": type(cluster.state.jobs)()})
     cluster.state = cluster.machine.load(cluster.machine.dump(cluster.state))

@@ -117,7 +117,9 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
     own = counter_of(settings.model_copy(update={"node": node}), folder)
     cluster.join("guest.ffffffff")
     cluster.do(CountData(game=GAME, node="guest.ffffffff", count=DataCount(games=1)))
-    assert [len(own.decide(Commanded("a").state).bodies) for _ in range(3)] == [1, 0, 0]
+    uncounted = Commanded(guest)
+    uncounted.join()
+    assert [len(own.decide(uncounted.state).bodies) for _ in range(3)] == [1, 0, 0]
 
 
 @pytest.mark.parametrize(("members", "is_paced"), [(data_counter.UNPACED_MAX, False), (200, True)])

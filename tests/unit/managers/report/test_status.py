@@ -326,7 +326,7 @@ def test_gpus_are_told_as_they_are_up_to_a_bound():
 def test_games_of_a_withdrawn_guest_leave_the_totals():
     loop, guest = alone(), "guest.00123456"
     loop.counted(40, 400)
-    loop.do(Join(node=guest, session=1, cores=1))
+    loop.do(Join(node=guest, origin="invited", session=1, cores=1))
     loop.do(CountData(game=GAME, node=guest, count=DataCount(games=7, rows=70)))
     (before,), (after,) = (status_of(sight(loop, withdrawn=frozenset(it))).games for it in ((), (guest,)))
     assert (before.games, before.rows, after.games, after.rows) == (47, 470, 40, 400)

@@ -39,6 +39,8 @@ BODY = asked.CountData(game=GAME, node="n1", count=DataCount(games=1))
 COMMAND = encode(Command(client="a", sequence=1, at=5.0, body=BODY))
 # the fields of these that the records of a full state leave as they are, and why
 NEVER_OTHER = {
+    # only upgraded clusters have these (test_identity.py)
+    *(("ClusterState", name) for name in ("unconfirmed_rentals", "schema1_members", "schema1_roles")),
     ("ClusterState", "form"),  # there is one
     ("Result", "transitions"),  # happened once, are not kept
     ("Result", "reason"),  # the state stores the code
@@ -97,6 +99,14 @@ def _join_fully(cluster: Commanded) -> None:
         rules="0a1b",
     )
     cluster.do(body)
+    cluster.invite("guest.00000001")
+    cluster.do(asked.Drain(node="guest.00000001"))
+    cluster.do(asked.AddViewToken(name="guest.00000002", digest="A" * 43, expires_at=2_000_000))
+    cluster.do(asked.SetAdminToken(digest=digest(1), node="n1", session=3))
+    cluster.join("guest.10000003")
+    cluster.join("guest.10000004")
+    cluster.do(asked.CountData(game=GAME, node="guest.10000004", count={"games": 1}))
+    cluster.do(asked.Leave(node="guest.10000004"))
 
 
 def _train_everything(cluster: Commanded, net: str) -> None:

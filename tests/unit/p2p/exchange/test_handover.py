@@ -31,6 +31,8 @@ class Files:
         self.broken: set[str] = set()
         self.fetched: list[str] = []
         self.cluster = Commanded("a")
+        for name in sorted({"a", *alive.nodes}):
+            self.cluster.join(name)
         node = StandIn(self.cluster, "b", settings=Settings())
         parts = SimpleNamespace(node=node, catalogue=self, peers=self, fetcher=self, alive=lambda: self.alive)
         parts.policy, parts.table = SimpleNamespace(is_audited=lambda _: False), SimpleNamespace(rejected={})
@@ -113,7 +115,6 @@ def test_what_only_one_node_has_is_found():
 def test_a_guest_hands_over_only_what_its_jobs_can_have_made(guest: str, copied: str):
     alive = LivingNodes("b", frozenset({"b", guest}), spot=frozenset({guest}), guests=frozenset({guest}))
     files = Files(alive, **{guest: [ref("1"), ref("2"), ref("3", "match"), ref("4", "gauntlet")]})
-    files.cluster.join()
     files.cluster.trained("1" * 64)
     assert files.only_at(guest) == copied
     assert files.looks() == copied

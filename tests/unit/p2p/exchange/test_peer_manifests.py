@@ -117,7 +117,7 @@ def test_a_list_that_does_not_fit_its_root_is_not_taken_for_whole():
     files = [ref(1), ref(2)]
 
     async def run(shown: list[Ref]) -> PeerManifest:
-        peers = PeerManifests(None, tuple)  # type: ignore[arg-type]
+        peers = PeerManifests(None, tuple, is_guest)  # type: ignore[arg-type]
 
         async def answer(_node: str, path: str) -> ManifestPage:
             return page(files, [] if "unless" in path else shown)
@@ -130,6 +130,12 @@ def test_a_list_that_does_not_fit_its_root_is_not_taken_for_whole():
 
 
 GUEST = "guest.0123abcd"
+
+
+def is_guest(node: str) -> bool:
+    return node.startswith("guest.")
+
+
 FEW = ListBounds(files_max=2 * PAGE_MAX, all_max=3 * PAGE_MAX, list_s=5.0)
 
 
@@ -155,7 +161,7 @@ class Endless:
 def test_of_a_list_without_end_so_much_is_remembered_and_the_log_names_the_member(monkeypatch, caplog):
     monkeypatch.setattr(peer_manifests, "OF_GUESTS", FEW)
     others = [GUEST]
-    peers = PeerManifests(None, lambda: others)  # type: ignore[arg-type]
+    peers = PeerManifests(None, lambda: others, is_guest)  # type: ignore[arg-type]
     endless = Endless(peers)
 
     async def refresh() -> int:
@@ -170,7 +176,7 @@ def test_of_a_list_without_end_so_much_is_remembered_and_the_log_names_the_membe
 
 
 def test_a_list_that_never_fits_its_root_is_seldom_read_whole():
-    peers = PeerManifests(None, lambda: [GUEST])  # type: ignore[arg-type]
+    peers = PeerManifests(None, lambda: [GUEST], is_guest)  # type: ignore[arg-type]
     whole = []
 
     async def answer(_node: str, path: str) -> ManifestPage:
@@ -185,7 +191,7 @@ def test_a_list_that_never_fits_its_root_is_seldom_read_whole():
 
 def test_a_slow_list_of_a_guest_does_not_delay_the_others(monkeypatch):
     monkeypatch.setattr(peer_manifests, "OF_GUESTS", replace(FEW, list_s=0.01))
-    peers = PeerManifests(None, lambda: [GUEST, "n1"])  # type: ignore[arg-type]
+    peers = PeerManifests(None, lambda: [GUEST, "n1"], is_guest)  # type: ignore[arg-type]
 
     async def answer(node: str, _path: str) -> ManifestPage:
         if node == GUEST:

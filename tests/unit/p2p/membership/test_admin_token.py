@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from managers.state.commands import Found, Join, Leave
 from p2p.membership.admin_token import AdminToken
-from p2p.net.cluster_tokens import ClusterTokens, admin_role
+from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import Credentials, Token
 from p2p.net.principals import Principal
 from tests.commanded import Commanded
@@ -47,7 +47,7 @@ def test_a_single_node_and_a_cluster_without_tokens_obey_everybody():
         await alone.check("a", OLD)
         await without.check("a", None)
         for cluster in (alone, without):
-            assert admin_role(cluster.state) is None
+            assert cluster.state.admin_token is None
             assert await cluster.obeys("a", None, None, OTHER) == [True, True]
 
     asyncio.run(run())
@@ -57,7 +57,7 @@ def test_a_leader_without_the_token_obeys_only_with_it():
     async def run() -> None:
         cluster = Cluster("a", "b", "c")
         await cluster.check("b", OTHER)
-        assert admin_role(cluster.state) is None, "b does not lead"
+        assert cluster.state.admin_token is None, "b does not lead"
         await cluster.check("a", OLD)
         cluster.leader = "b"
         await cluster.check("b", OTHER)
@@ -85,7 +85,7 @@ def test_the_token_changes_with_the_node_that_has_set_it():
         await cluster.check("a", NEW)
         assert await cluster.obeys("b", NEW, OLD, NEW) == [False, True]
         await cluster.check("b", NEW)
-        role = admin_role(cluster.state)
+        role = cluster.state.admin_token
         assert role is not None
         assert role.node == "b", "the leader holds it if it has the token"
 

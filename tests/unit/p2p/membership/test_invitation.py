@@ -33,7 +33,7 @@ def test_a_token_is_good_for_one_member(tmp_path: Path):
     assert (facts[NAME_FACT], facts[CONTACTS]) == (record.node, [CONTACT.model_dump()])
     assert node_key(tmp_path).text == record.public_key
 
-    cluster.do(record.model_copy(update={"session": 1_700_000_000_000, "cores": 4}))
+    cluster.join(record.node, public_key=record.public_key)
     assert invitations(cluster.state).tokens == ()
     with pytest.raises(RingriftError, match="has already used this folder"):
         accept(tmp_path, token)

@@ -51,7 +51,7 @@ def with_lies() -> Commanded:
 def test_the_leader_says_what_endangers_the_state_and_what_to_do(
     cluster: Commanded, copies: str, peers: tuple[str, ...], found: list[str]
 ):
-    cluster.do(make_view_token(until=2e9)[0])  # a member of the state, and no node
+    cluster.do(make_view_token(until=2e9)[0])
     texts = [it.sentence for it in state_dangers(cluster.state, "a", {*copies}, peers)]
     assert len(texts) == len(found)
     for text, part in zip(texts, found, strict=True):

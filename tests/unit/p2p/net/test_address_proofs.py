@@ -10,12 +10,13 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.state.members import SESSION_LEAST, Member
+from managers.state.members import CLOCK_SESSION_MIN, Member
 from p2p.api.cluster_reach_api import cluster_reach_handlers
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.reach import ReachTrials, is_at
 from p2p.net.address_proofs import PAUSE_MAX_S, TRIES_MAX, AddressProofs
 from p2p.net.node_calls import Caller, NodeCalls, Unreachable
+from tests.commanded import named_origin
 from tests.mesh_nodes import CLUSTER, WALL, Mesh, key_of
 
 GUEST = "guest.0123abcd"
@@ -26,7 +27,7 @@ class World:
     """A member's addresses in virtual time, and each question that was sent."""
 
     def __init__(self, node: str = "b", others: int = 2) -> None:
-        self.now, self.session, self.node = 0.0, SESSION_LEAST, node
+        self.now, self.session, self.node = 0.0, CLOCK_SESSION_MIN, node
         self.right: set[str] = set()
         self.asked: list[tuple[float, str]] = []
         self.others = {f"n{number}": self.member(f"n{number}") for number in range(others)}
@@ -44,6 +45,7 @@ class World:
             gpus=0,
             memory_bytes=0,
             joined_at=0.0,
+            origin=named_origin(node),
             public_key=key_of(node).text,
         )
 

@@ -12,6 +12,7 @@ from managers.state.commands import (
     Drain,
     Fail,
     HaltAll,
+    Invite,
     Join,
     Leave,
     Qualify,
@@ -31,11 +32,18 @@ NOW = 1000.0
 COUNT = DataCount(games=1, rows=1, evaluations=1)
 
 
+def joined() -> Commanded:
+    cluster = Commanded()
+    for node in ("w", "o", GUEST):
+        cluster.join(node)
+    return cluster
+
+
 def refused(
     body: Body, cluster: Commanded | None = None, *, client: str = "w/1/X", at: float = NOW, epoch: int | None = None
 ) -> str:
     command = Command(client=client, sequence=1, at=at, epoch=epoch, body=body)
-    state = (cluster or Commanded()).state
+    state = (cluster or joined()).state
     found = refusal_of(command, "w", state, clock=NOW, wall=NOW + 5)
     return "" if found is None else found.code
 
@@ -96,20 +104,19 @@ def test_what_is_decided_for_all_is_not_for_a_worker(body: Body):
 
 
 GUEST = "guest.0123abcd"
-INVITATION = Join(node=GUEST, session=2000, cores=0, spot=True)
+INVITATION = Invite(node=GUEST, origin="rented", public_key="", expires_at=2000)
 
 
 def test_the_node_that_rents_invites_drains_and_removes_guests():
-    cluster = Commanded()
-    cluster.join("w")
+    cluster = joined()
     orders = (INVITATION, Drain(node=GUEST), Leave(node=GUEST))
     assert {refused(body, cluster) for body in orders} == {"not_allowed"}
     role = TakeRole(role=RENTER, node="w", session=1, lease_s=60.0)
     assert refused(role, cluster) == ""
     cluster.do(role)
     assert {refused(body, cluster) for body in orders} == {""}
-    started = INVITATION.model_copy(update={"session": 1_790_000_000_000})
-    voter = INVITATION.model_copy(update={"raft_address": "h:1"})
+    started = Join(node=GUEST, session=1_790_000_000_000, cores=0, spot=True)
+    voter = Join(node=GUEST, session=2000, cores=0, spot=True, raft_address="h:1")
     others = (Drain(node="o"), Leave(node="o"), Join(node="o", session=2000, cores=0), started, voter)
     assert {refused(body, cluster) for body in others} == {"not_allowed"}
     cluster.now += 61
@@ -123,7 +130,7 @@ def test_the_node_that_rents_invites_drains_and_removes_guests():
 def test_nobody_takes_the_role_for_another_or_by_a_term_and_no_guest_rents(client: str, changes: dict[str, object]):
     role = TakeRole(role=RENTER, node="w", session=1, lease_s=60.0).model_copy(update=changes)
     command = Command(client=client, sequence=1, at=NOW, body=role)
-    found = refusal_of(command, client.partition("/")[0], Commanded().state, clock=NOW, wall=NOW)
+    found = refusal_of(command, client.partition("/")[0], joined().state, clock=NOW, wall=NOW)
     assert found is not None
     assert found.code == "not_allowed"
 
@@ -143,7 +150,7 @@ def test_a_command_far_from_the_voters_clock_is_refused_with_the_machines_time()
     found = refusal_of(
         Command(client="w/1/X", sequence=1, at=1e10, body=Leave(node="w")),
         "w",
-        Commanded().state,
+        joined().state,
         clock=NOW,
         wall=NOW + 5,
     )
@@ -163,7 +170,7 @@ def test_the_games_of_a_guest_are_counted_by_others():
     guest = "guest.0123abcd"
     body = CountData(game=GAME, node=guest, count=COUNT)
     command = Command(client=f"{guest}/1/X", sequence=1, at=NOW, body=body)
-    found = refusal_of(command, guest, Commanded().state, clock=NOW, wall=NOW)
+    found = refusal_of(command, guest, joined().state, clock=NOW, wall=NOW)
     assert found is not None
     assert found.code == "not_allowed"
     assert refused(body) == ""
@@ -192,7 +199,5 @@ def test_an_audited_guest_counts_its_own_games_at_a_plausible_rate(whose, rows, 
 def test_what_no_real_node_writes_is_refused_as_for_good():
     """Another status would make the node ask again for ever."""
     body = Join(node="w", session=1, cores=1 << 60)
-    found = refusal_of(
-        Command(client="w/1/X", sequence=1, at=NOW, body=body), "w", Commanded().state, clock=NOW, wall=NOW
-    )
+    found = refusal_of(Command(client="w/1/X", sequence=1, at=NOW, body=body), "w", joined().state, clock=NOW, wall=NOW)
     assert found == Refusal("out_of_bounds", 403, "body.cores is beyond 4,096, which is implausible")

@@ -12,7 +12,7 @@ from aiohttp.test_utils import TestServer
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.state.commands import Found, Join
-from managers.state.members import SESSION_LEAST
+from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.ports import BusyError
 from p2p.api.routes import ROUTES
 from p2p.net import relays
@@ -120,9 +120,11 @@ def test_files_of_a_guest_without_an_address_bypass_the_owner(monkeypatch: pytes
     async def run() -> None:
         net = Net()
         net.join(RENTED, INVITED)
-        net.cluster.do(Join(node=HIDDEN, session=SESSION_LEAST, cores=1, public_key=key_of(HIDDEN).text))
-        assert find_rented_relays(HIDDEN, net.state.members.values()) == [RENTED]
-        assert find_rented_relays("l", net.state.members.values()) == []
+        net.cluster.do(
+            Join(node=HIDDEN, origin="rented", session=CLOCK_SESSION_MIN, cores=1, public_key=key_of(HIDDEN).text)
+        )
+        assert find_rented_relays(HIDDEN, net.state) == [RENTED]
+        assert find_rented_relays("l", net.state) == []
         async with AsyncExitStack() as stack:
             names = ("a", RENTED, INVITED, HIDDEN)
             owner, rented, caller, _ = [await stack.enter_async_context(net.node(name, HANDLERS)) for name in names]

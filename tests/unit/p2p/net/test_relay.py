@@ -222,7 +222,7 @@ def test_a_websocket_works_through_a_relay():
 def test_a_relay_that_is_gone_or_of_an_older_version_is_passed_by():
     async def run() -> None:
         net = Net()
-        first, second = relays_of("l", net.state.members.values())
+        first, second = relays_of("l", net.state)
         async with net.node(second, HANDLERS) as other, net.node("l", HANDLERS):
             async with net.node(first, HANDLERS, relays_too=False) as old:
                 await until(lambda: other.parked("l") == PARKED_EACH)
@@ -421,9 +421,8 @@ def test_a_relay_reads_no_faster_than_the_other_end():
 
 def test_every_member_computes_the_same_relays_and_each_node_has_others():
     net = Net()
-    members = net.state.members.values()
-    assert sorted(relays_of("l", members)) == ["a", "b"]
-    assert relays_of("a", members) == ["b"]
+    assert sorted(relays_of("l", net.state)) == ["a", "b"]
+    assert relays_of("a", net.state) == ["b"]
     net.join("guest.0123abcd")
-    assert sorted(relays_of("l", net.state.members.values())) == ["a", "b"]  # no machine of a stranger
-    assert {relays_of(f"node-{number}", members)[0] for number in range(20)} == {"a", "b"}
+    assert sorted(relays_of("l", net.state)) == ["a", "b"]  # no machine of a stranger
+    assert {relays_of(f"node-{number}", net.state)[0] for number in range(20)} == {"a", "b"}

@@ -4,7 +4,6 @@ import asyncio
 import json
 
 from managers.state.commands import Leave
-from managers.state.members import is_invitation
 from p2p.api.routes import ROUTES
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.connection_places import ConnectionLimits
@@ -33,12 +32,12 @@ def test_the_state_knows_a_token_without_its_secret():
         f"{token}a",
         f"{HEAD}{name}.",
         f"{HEAD}{name}.\ud800",
-        record.public_key,
+        record.digest,
         f"{HEAD}\ud800",
     ):
         assert not may_view(cluster.state, wrong, cluster.now), wrong
     assert token not in cluster.state.model_dump_json()
-    assert is_invitation(cluster.state.members[record.node]), "voters of earlier versions forget it in time"
+    assert record.name not in cluster.state.members
 
 
 def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
@@ -59,7 +58,7 @@ def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
             reader, writer = await asyncio.open_connection("127.0.0.1", node.port)
             writer.write(f"GET /status HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n".encode())
             assert (await reader.readline()).startswith(b"HTTP/1.1 200")
-            cluster.do(Leave(node=record.node))
+            cluster.do(Leave(node=record.name))
             assert (await node.ask("GET", "/status", FAR | bearer(token))).code == "wrong_token"
             assert (await node.ask("GET", "/status", FAR | session)).code == "session_over"
             async with asyncio.timeout(60):

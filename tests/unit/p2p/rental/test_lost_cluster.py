@@ -7,6 +7,7 @@ import pytest
 
 from managers.cluster.observation import Observation
 from p2p.rental.lost_cluster import LOOK_S, LostCluster, lost_cluster_services
+from tests.commanded import Commanded
 
 VAST = {"CONTAINER_ID": "7", "CONTAINER_API_KEY": "key", "RENTAL_LOST_MINUTES": "30"}
 OWNERS, RENTED = "gpu-1", "guest.0123abcd"
@@ -21,7 +22,10 @@ class Machine:
         self.write_problem = "no voter has responded"
         self.faults = [*faults]
         self.done: list[str] = []
-        node = SimpleNamespace(membership=SimpleNamespace(gossip=self), consensus=self)
+        cluster = Commanded()
+        cluster.join(OWNERS)
+        cluster.join(RENTED)
+        node = SimpleNamespace(state=cluster.state, membership=SimpleNamespace(gossip=self), consensus=self)
         self.guard = LostCluster(VAST, node, self.hand_over, lambda: self.now, self.end)
 
     def observations(self):

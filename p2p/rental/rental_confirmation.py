@@ -1,0 +1,47 @@
+"""Compares the guests that an upgraded cluster only presumes to be rented with the renter's ledger.
+
+The result can be stored once the upgrade is finalized. Until then it takes effect only while the renter leads.
+"""
+
+import logging
+from collections.abc import Collection
+
+from managers.deciders.trust import Trust
+from managers.local_node import LocalNode
+from managers.rental.ledger import Ledger
+from managers.state.commands import ConfirmRentals
+from managers.state.members import RENTER, Origin
+from managers.state.schema import FINALIZE_COMMAND
+from ringrift_core.errors import StorageError
+
+logger = logging.getLogger(__name__)
+
+
+async def confirm_rentals(node: LocalNode, ledger: Ledger, providers: Collection[str]) -> None:
+    """Take the rights of a rented machine from guests that are not in the ledger, if this node has rented last."""
+    state, role = node.state, node.state.roles.get(RENTER)
+    if not state.unconfirmed_rentals or role is None or role.node != node.name:
+        _bar_guests(node, frozenset())
+        return
+    unconfirmed = frozenset(state.unconfirmed_rentals)
+    confirmed = unconfirmed & {rental.node for rental in ledger.rentals.values()}
+    _bar_guests(node, unconfirmed - confirmed)
+    # A ledger that was copied or lost has all machines only after the providers have listed them.
+    is_listed = all(ledger.account(name).listed_at >= ledger.trusted_from for name in providers)
+    is_complete = confirmed == unconfirmed or (is_listed and ledger.grant == role.seq)
+    if is_complete and state.schema_version >= ConfirmRentals.SINCE:
+        try:
+            await node.write(ConfirmRentals(nodes=tuple(sorted(confirmed))))
+        except StorageError as error:
+            logger.warning("cannot record which guests are rented, and will try again: %s", error)
+
+
+def _bar_guests(node: LocalNode, guests: frozenset[str]) -> None:
+    trust, reliance = Trust.of(node.settings), node.membership.reliance
+    if trust.trained_by is trust.judged_by is Origin.INVITED:
+        guests = frozenset()
+    for guest in sorted(guests - reliance.not_rented - node.silent.keys()):
+        logger.warning(
+            "%s counts as rented but is not in the ledger; after `%s` it is an invited guest", guest, FINALIZE_COMMAND
+        )
+    reliance.not_rented = guests
