@@ -59,9 +59,12 @@ class VersionNumbers:
         registered = {net for net, number in self.registered.items() if number == version}
         generation = {net for net, number in self.generations.items() if number == version}
         restorable = generation & self._former_champions()
-        is_deleted = not registered and 0 < version < max(self.registered.values(), default=0)
-        if restorable and is_deleted and self._numbering is not Numbering.GENERATION:
-            text = f"version {version} of {self._learner.game} may also mean a net that this node has deleted"
+        was_assigned = 0 < version < max(self.registered.values(), default=0)
+        may_be_registry_number = was_assigned if self._numbering is None else self._numbering is Numbering.REGISTRY
+        if restorable and not registered and may_be_registry_number:
+            text = (
+                f"version {version} of {self._learner.game} may also mean a net that this node has deleted or never had"
+            )
             raise self._ambiguous(text, restorable)
         generation = restorable or generation
         if self._numbering is None:

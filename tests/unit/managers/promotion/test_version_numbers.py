@@ -88,6 +88,13 @@ def test_the_number_of_a_deleted_net_does_not_pass_to_another(tmp_path, nets):
         asked(tmp_path, nets, scenario, GENERATIONS)
 
 
+def test_a_folder_of_0_2_never_reads_a_number_as_a_generation(tmp_path, nets):
+    """The number may come from another node's registry."""
+    upgrade_from_0_2(tmp_path)
+    with pytest.raises(RulesError, match="choose one by its digest"):
+        roll_back(tmp_path, nets[2:], GENERATIONS[2:], to_version=4)
+
+
 def test_stored_rollbacks_keep_their_numbers_and_show_which_numbering_the_folder_had(tmp_path, nets):
     path = NodeFolder(tmp_path).rollback_history
 
