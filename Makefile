@@ -12,7 +12,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools bench learn soak upgrade hosts night night-sim fmt clean
+.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak upgrade hosts night night-sim fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -103,6 +103,10 @@ upgrade: $(VENV)/dev.stamp kernels  ## upgrades from 0.3.0 with real nodes: roll
 	rm -rf $(OUT)/finalize
 	$(BIN)/python -m tests.soak.upgrade $(OUT)/finalize --back --released 5dec6b3d
 	$(BIN)/python -m tests.soak.finalize $(OUT)/finalize
+
+settings-soak: $(VENV)/dev.stamp  ## five nodes with different local settings, 20 leader kills; measures how fast a change spreads
+	rm -rf $(OUT)/settings
+	$(BIN)/python -m tests.soak.settings_elections $(OUT)/settings
 
 hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small internet of their own; some hours
 	$(BIN)/ringrift warmup

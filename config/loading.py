@@ -75,6 +75,12 @@ def load(
     return Loaded(settings, MappingProxyType(sources), remarks)
 
 
+def read_entries(file: Path) -> dict[str, Entry]:
+    """The entries of a settings file over those of its profile, by path; ConfigError. Values are not validated."""
+    entries = _named(_leaves(_file(file), ""))
+    return _profile(entries.get("profile")) | entries
+
+
 def parse_override(text: str) -> tuple[str, Plain]:
     """Split a string such as `training.steps=1500` into path and YAML value; ConfigError when it has another form."""
     path, equals, value = text.partition("=")

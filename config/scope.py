@@ -93,7 +93,7 @@ def cluster_keys() -> tuple[str, ...]:
 
 def explicit_cluster_values(settings: Settings) -> dict[str, Plain]:
     """The cluster-wide values that any source has set, including a profile, even if they equal the default."""
-    values = dict(_flatten(settings.model_dump(mode="json", exclude_unset=True), ""))
+    values = dict(flatten(settings.model_dump(mode="json", exclude_unset=True), ""))
     return {key: _to_plain(values[key]) for key in cluster_keys() if key in values}
 
 
@@ -102,7 +102,7 @@ def apply_cluster_values(local: Settings, values: Mapping[str, object]) -> Setti
 
     ConfigError if a key is unknown or per node, or a value is invalid.
     """
-    return _merge(local, _validate(values), "")
+    return _merge(local, validate_cluster_values(values), "")
 
 
 def split_usable(values: Mapping[str, object]) -> tuple[dict[str, object], dict[str, str]]:
@@ -123,13 +123,14 @@ def split_usable(values: Mapping[str, object]) -> tuple[dict[str, object], dict[
 
 def _find_error(values: Mapping[str, object]) -> str | None:
     try:
-        _validate(values)
+        validate_cluster_values(values)
     except ConfigError as error:
         return str(error).removeprefix(f"{CLUSTER_SOURCE}: ")
     return None
 
 
-def _validate(values: Mapping[str, object]) -> Settings:
+def validate_cluster_values(values: Mapping[str, object]) -> Settings:
+    """The default settings with these cluster-wide values; errors as for `apply_cluster_values`."""
     for key in values:
         if get_scope(key) is Scope.NODE:
             raise ConfigError(f"{key} is a per-node setting; set it in that node's file or flags, and restart the node")
@@ -153,10 +154,11 @@ def _merge(local: SectionT, cluster: SectionT, prefix: str) -> SectionT:
     return local.model_construct(explicit, **fields)
 
 
-def _flatten(tree: Mapping[str, object], prefix: str) -> Iterator[tuple[str, object]]:
+def flatten(tree: Mapping[str, object], prefix: str) -> Iterator[tuple[str, object]]:
+    """The values in nested sections, by dotted key."""
     for name, value in tree.items():
         if isinstance(value, dict):
-            yield from _flatten(value, f"{prefix}{name}.")
+            yield from flatten(value, f"{prefix}{name}.")
         else:
             yield f"{prefix}{name}", value
 

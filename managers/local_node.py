@@ -58,6 +58,7 @@ class LocalStatus:
     silent_s: Mapping[str, float] = field(default_factory=dict)  # by silent member; set while leading
     voters_wait: str = ""  # set while leading: what a change of voters waits for
     dangers: tuple[Finding, ...] = ()  # what endangers the state of the cluster
+    settings_conflicts: tuple[Finding, ...] = ()  # local settings that differ from those in force
     better_leader: str | None = None  # set while leading: the voter that should lead in this node's place
     probed: Mapping[str, str] = field(default_factory=dict)  # set while leading: what silent nodes do when asked
     gpu_efficiency: GpuEfficiency | None = None  # set while leading

@@ -124,6 +124,7 @@ class Pipeline:
         settings, consensus, clock = node.live_settings, node.consensus, node.clock
         self.node, self.files, self.duty = node, files, duty
         self.consensus, self.router, self.journal = consensus, node.router, node.router.journal  # documented names
+        self.start_hooks: list[Look] = []  # awaited before any service runs, if this node leads from the start
         self._wakes: set[asyncio.Event] = set()
         self._was_member = False
         self._write_problem = ""  # why the latest decision could not be written
@@ -165,6 +166,8 @@ class Pipeline:
         self.consensus.on_snapshot(self._on_snapshot)
         if self.consensus.leader_term is not None:  # leads already, as in a cluster of one: joins without waiting
             await self._join_and_lead()
+            for hook in self.start_hooks:
+                await hook()
         await self._stack.enter_async_context(self._work)
         self._stack.push_async_callback(self._give_back)  # runs after the supervisor has stopped
         await self._stack.enter_async_context(self.supervisor)

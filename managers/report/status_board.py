@@ -194,7 +194,12 @@ class StatusBoard:
             clock_apart_s=self._node.clock.machine_ahead_s if isinstance(self._node.clock, SteadyClock) else 0.0,
             services=services,
             waits=self._node.waits,
-            findings=(*pipeline.findings, *self._dangers, *schemas.findings(self.state, at)),
+            findings=(
+                *pipeline.findings,
+                *self._dangers,
+                *self._node.status.settings_conflicts,
+                *schemas.findings(self.state, at),
+            ),
             resources=self._node.machine.resources,
             work=work_of(pipeline),
             games_per_h={game: rate.per_h(now) for game, rate in self._rates.items()},

@@ -5,6 +5,7 @@ from pydantic.dataclasses import dataclass
 from managers.state.line import Line
 
 CANONICAL = frozenset({"repaired", "damaged", "missing", "failed"})  # kinds of what is wrong with canonical files
+SETTINGS = "settings_conflict"  # the kind for local settings that differ from those in force
 FINE = frozenset({"installed", "awaited"})  # of what happens to them as it should
 
 

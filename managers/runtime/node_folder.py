@@ -68,6 +68,11 @@ class NodeFolder:
         return self.root / "data" / "fetched"
 
     @property
+    def started_settings(self) -> Path:
+        """The cluster-wide settings with which this node last started."""
+        return self.root / "data" / "started-settings.json"
+
+    @property
     def rental(self) -> Path:
         """What the cluster has rented, if this node has a key for it."""
         return self.root / "data" / "rental.json"

@@ -36,8 +36,8 @@ def cluster_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Hand
         return await made(lambda: EloAnswer(games=found))
 
     async def config(_request: web.Request) -> web.Response:
-        settings = source.settings.model_dump(mode="json")
-        return await made(lambda: ConfigAnswer(settings=settings, provenance=dict(source.provenance)))
+        settings, provenance = source.settings.model_dump(mode="json"), dict(source.provenance)
+        return await made(lambda: ConfigAnswer(settings=settings, provenance=provenance))
 
     return {"GET /elo": elo, "GET /config": config}
 

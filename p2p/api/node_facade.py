@@ -13,6 +13,7 @@ from managers.report.status import JobActivity, work_of
 from managers.report.status_board import StatusBoard
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState, Result
+from p2p.api.setting_sources import describe_sources
 
 SETTLE_S = 0.05  # after a service was started, before its state is reported
 SERVICE_S = 30.0  # for a service, and those that need it, to stop
@@ -25,7 +26,7 @@ class NodeFacade:
         self._pipeline = pipeline
         self.local = local = pipeline.node  # what it knows now of machines and jobs; writes orders to the state
         self.board = board  # its status and health
-        self.provenance = provenance  # where each setting comes from, by path
+        self._local_sources = provenance
         self.folder, self.clock = local.folder, local.clock
         self.journal, self.registry = pipeline.journal, local.installer.registry
         self.intake, self.promotion, self.rollback = pipeline.intake, pipeline.promotion, pipeline.rollback
@@ -34,6 +35,11 @@ class NodeFacade:
     def settings(self) -> Settings:
         """The effective settings now."""
         return self.local.settings
+
+    @property
+    def provenance(self) -> Mapping[str, str]:
+        """Where each effective setting comes from, by path."""
+        return describe_sources(self.state.settings, self.settings, self.local.live_settings.local, self._local_sources)
 
     @property
     def state(self) -> ClusterState:

@@ -24,7 +24,7 @@ from managers.report.curves import Curves
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import Status
 from managers.state.commands import Command
-from p2p.api import answers, forms
+from p2p.api import answers, forms, settings_records
 from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.consensus.following import Proposed
@@ -272,6 +272,10 @@ ROUTES = (
     # ratings and the node itself
     get("/elo", "ratings", answers.EloAnswer, queries=GAME),
     without_guests(get("/config", "settings, and where each of them was set", answers.ConfigAnswer, READERS)),
+    without_guests(get("/config/cluster", "the cluster-wide settings, their revision, and this node's local values",
+                       settings_records.ClusterConfig)),
+    without_guests(get("/config/history", "the latest revisions of the cluster-wide settings",
+                       settings_records.ConfigHistory)),
     get("/openapi.json", "all routes, as OpenAPI 3.1", answers.OpenApiAnswer),
     get("/", "redirects browsers to the dashboard", None, EVERYBODY),
     get("/dashboard", "the dashboard, a page for browsers", None, EVERYBODY),
@@ -317,6 +321,12 @@ ROUTES = (
     post("/admin/sync", "fetch this node's missing files from other nodes now: `games`, `models` or `all`",
          forms.SyncForm, answers.SyncAnswer, forwarded=False),
     get("/admin/state", "the replicated state as it is stored, for backups; not for other programs", None, WATCHERS),
+    post("/admin/config", "set and unset cluster-wide settings in one step; an invalid value changes nothing",
+         settings_records.ConfigRequest, settings_records.ConfigResult),
+    post("/admin/config/undo", "revert one revision of the cluster-wide settings",
+         settings_records.UndoRequest, settings_records.ConfigResult),
+    post("/admin/config/games", "add, pause, resume or remove a game",
+         settings_records.GameRequest, settings_records.ConfigResult),
     post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.OrderAnswer),
     post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.OrderAnswer),
     get("/upgrade", "the cluster's state schema, and which members support the newest one", UpgradeStatus),

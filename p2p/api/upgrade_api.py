@@ -6,7 +6,7 @@ GET  /cluster/schema            the newest schema that this node supports
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 
 from aiohttp import web
@@ -23,7 +23,9 @@ FINALIZE = "POST /admin/upgrade/finalize"
 LEADER_S = PROBE_S + 1.0
 
 
-def upgrade_handlers(upgrade: ClusterUpgrade, via_leader: Callable[[Handler], Handler]) -> Handlers:
+def upgrade_handlers(
+    upgrade: ClusterUpgrade, via_leader: Callable[[Handler], Handler], seed_settings: Callable[[], Awaitable[None]]
+) -> Handlers:
     """The handlers for users, by route; `via_leader` makes a handler forward its requests to the leader."""
 
     async def own_status(_request: web.Request) -> web.Response:
@@ -40,7 +42,9 @@ def upgrade_handlers(upgrade: ClusterUpgrade, via_leader: Callable[[Handler], Ha
 
     async def finalize(request: web.Request) -> web.Response:
         body = await body_of(request, FinalizeRequest)
-        return json_answer(await upgrade.finalize(ignore_offline=body.ignore_offline))
+        result = await upgrade.finalize(ignore_offline=body.ignore_offline)
+        await seed_settings()  # so that no election after this response can change them
+        return json_answer(result)
 
     return {"GET /upgrade": status, FINALIZE: finalize}
 

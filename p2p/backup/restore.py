@@ -38,6 +38,7 @@ class Restored:
     copied: int  # files
     damaged: tuple[str, ...]  # what was left out, and why
     games: tuple[str, ...]  # that the old cluster has learned
+    has_settings: bool = False  # whether the backup includes the cluster's settings, and so its list of games
 
 
 def restore(backup: Path, folder: NodeFolder) -> Restored:
@@ -57,7 +58,7 @@ def restore(backup: Path, folder: NodeFolder) -> Restored:
     new = for_new_cluster(state, secrets.token_hex(ID_BYTES))
     _write_log(folder, StateMachine().dump(new))
     games = sorted(game for game, it in new.learners.items() if it.nets or it.total.games)
-    return Restored(new.cluster_id, copied, tuple(damaged), tuple(games))
+    return Restored(new.cluster_id, copied, tuple(damaged), tuple(games), new.settings is not None)
 
 
 def for_new_cluster(state: ClusterState, cluster_id: str) -> ClusterState:

@@ -67,7 +67,7 @@ def restore(
         typer.echo(json.dumps(asdict(done)))
     else:
         typer.echo(f"copied {done.copied} files; this folder now holds the cluster {done.cluster_id}")
-        games = ["--game", ",".join(done.games)] if done.games else []
+        games = ["--game", ",".join(done.games)] if done.games and not done.has_settings else []
         typer.echo(f"start it: {shlex.join(['ringrift-p2p', '--data-dir', str(folder.root), *games])}")
 
 

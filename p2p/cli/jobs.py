@@ -1,12 +1,12 @@
 """The commands `ringrift-p2p jobs`: list the jobs or show one, read what it prints, cancel it."""
 
 import time
-from typing import Annotated, Any
+from typing import Annotated
 from urllib.parse import quote, urlencode
 
 import typer
-from typer.core import TyperGroup
 
+from p2p.cli.argument_group import ArgumentGroup
 from p2p.cli.node_questions import console
 from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, as_object, choose_node, read
 from p2p.net.node_errors import NodeUnreachable
@@ -15,18 +15,7 @@ POLL_S = 1.0
 PATIENCE_S = 60.0  # how long --follow waits for a node that is not responding, such as during a restart
 
 
-class JobsGroup(TyperGroup):
-    """A group that also takes the id of a job in place of a command: `jobs ID` shows the job."""
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - typer has a Context of its own inside
-        """Give the group no id if a command follows, and otherwise all arguments."""
-        if args and args[0] in self.commands:
-            return super().parse_args(ctx, ["", *args])
-        ctx.allow_interspersed_args = True
-        return super().parse_args(ctx, args)
-
-
-jobs = typer.Typer(cls=JobsGroup, invoke_without_command=True)
+jobs = typer.Typer(cls=ArgumentGroup, invoke_without_command=True)
 JobArgument = Annotated[str | None, typer.Argument(metavar="ID", help="Show this job, with the reason for its state.")]
 IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Id of the job, as ringrift-p2p jobs shows it.")]
 

@@ -1,7 +1,7 @@
-"""The commands `ringrift-p2p status`, `nodes`, `models` and `config`, which ask a running node."""
+"""The commands `ringrift-p2p status`, `nodes` and `models`, which ask a running node."""
 
 import time
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
@@ -12,7 +12,6 @@ from p2p.cli.options import GameOption
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
 
-    from p2p.api.answers import ConfigAnswer
 
 NO_TERMINAL_WIDTH = 140  # columns
 WATCH_S = 1.0  # between two requests; a node updates its status once a second
@@ -21,7 +20,6 @@ WatchOption = Annotated[bool, typer.Option("--watch", help="Refresh the display 
 GrowOption = Annotated[
     str | None, typer.Option(metavar="SIZE", help="Grow the net for --game to this size, such as micro, and train it.")
 ]
-PathArgument = Annotated[str | None, typer.Argument(metavar="PATH", help="A setting, or a section, such as training.")]
 
 
 def status(
@@ -85,38 +83,6 @@ def models(
         console().print(models_table(row for row in rows if game in {None, row.game}))
 
 
-def config(
-    path: PathArgument = None, url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False
-) -> None:
-    """Show the settings that a node uses: value, source and meaning."""
-    if path is not None and as_json:
-        raise typer.BadParameter("--json prints all settings; omit the name of the setting or section")
-    content = answer(choose_node(url, data_dir), "/config")
-    if as_json:
-        typer.echo(content)
-    else:
-        from p2p.api.answers import ConfigAnswer
-
-        typer.echo("\n".join(setting_lines(read(ConfigAnswer, content), path)))
-
-
-def setting_lines(found: "ConfigAnswer", path: str | None) -> list[str]:
-    """Format the settings at or below a path, a line each; ConfigError if there are none."""
-    from config.catalog import catalog, unknown
-    from p2p.cli.node_view import value_text
-
-    lines = []
-    for name, value in _leaves(found.settings, "", found.provenance.keys()):
-        if path is None or name == path or name.startswith(f"{path}."):
-            known = catalog().get(name)
-            meaning = "unknown to this version" if known is None else known.meaning
-            source = value_text(found.provenance.get(name, "default"))
-            lines.append(f"{value_text(name)}: {value_text(value)} ({source}): {meaning}")
-    if path is not None and not lines:
-        raise unknown(path)
-    return lines
-
-
 def status_view(content: bytes) -> "RenderableType":
     """Render the status of a node, what matters most first; RingriftError if another version wrote it."""
     from rich.console import Group
@@ -159,13 +125,3 @@ def show_live(
             show_all(lambda content: live.update(view(content), refresh=True))
     except KeyboardInterrupt:
         return
-
-
-def _leaves(tree: Mapping[str, object], prefix: str, named: Set[str]) -> Iterator[tuple[str, object]]:
-    """Flatten nested sections into settings by path; `named` are paths of settings, whose values may be objects."""
-    for name, value in tree.items():
-        path = f"{prefix}{name}"
-        if isinstance(value, dict) and path not in named:
-            yield from _leaves(value, f"{path}.", named)
-        else:
-            yield path, value

@@ -7,6 +7,7 @@ findings = run_checks(facts)
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 
+from config.changes import explicit_values
 from config.environment import ConfigError
 from config.schema import Settings
 from managers.jobs.slurm_job import why_unusable
@@ -43,6 +44,7 @@ def collect_facts(
     if running is not None and running.pid is not None and works:
         settings = node_probe.with_running_settings(settings, folder, running.pid)
     listening = node_probe.listening_found(settings).model_copy(update={"now": works})
+    folder_facts = machine_probe.folder_found(folder, held=held)
     return DoctorFacts(
         settings=sources,
         clock=ClockFacts(synchronised=machine_probe.synchronised(), ahead_of_node_s=apart_s),
@@ -57,12 +59,13 @@ def collect_facts(
         ports=node_probe.ports_found(settings, None if running is None else running.pid),
         tokens=node_probe.tokens_found(settings, environment),
         running=running,
-        folder=machine_probe.folder_found(folder, held=held),
+        folder=folder_facts,
         peers=peers_found(
             settings.node.peers if peers is None else peers,
             now_s,
             tls=_trust(settings, listening),
             token=_cluster_token(settings, environment),
+            explicit=None if held or folder_facts.used else explicit_values(settings),
         ),
     )
 
@@ -84,6 +87,7 @@ def run_checks(facts: DoctorFacts) -> tuple[CheckResult, ...]:
     """Run all checks; returns the findings in the order in which a person should solve them."""
     return (
         node_checks.check_settings(facts.settings),
+        *node_checks.check_settings_conflicts(facts.running, facts.peers),
         machine_checks.check_python(facts.learner),
         machine_checks.check_torch(facts.learner),
         machine_checks.check_kernels(facts.learner),

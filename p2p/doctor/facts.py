@@ -133,6 +133,7 @@ class RunningFacts(Fact):
     gpus: dict[str, tuple[str, ...]] = {}  # a line per GPU, by node; other nodes only if this one leads
     gpu_findings: tuple[str, ...] = ()
     upgrade: str = ""  # the next step of an upgrade that is not finalized
+    settings_conflicts: dict[str, str] = {}  # what to do, by description
     trouble: str = ""  # why it is not responding
 
 
@@ -161,6 +162,7 @@ class PeerFacts(Fact):
     trouble: str = ""
     cluster: str = ""  # id of its cluster, or of the one it has adopted; "": unknown
     loss: PacketLoss | None = None  # of large packets on the path to it
+    settings_conflict: str = ""  # explicit values of a new node here that differ from those in force there
 
 
 class DoctorFacts(Fact):

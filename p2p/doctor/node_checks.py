@@ -15,6 +15,7 @@ from p2p.doctor.facts import (
 )
 from p2p.doctor.finding import CheckResult, Level, fail, ok, warn
 from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S
+from p2p.node.settings_conflicts import IGNORED_ADVICE
 
 LOOPBACK = frozenset({"localhost", "127.0.0.1", "::1"})
 TOKEN_CHARS_MIN = 16
@@ -29,6 +30,14 @@ def check_settings(facts: SettingsFacts) -> CheckResult:
     if facts.remarks:
         return warn("settings", "; ".join(facts.remarks), "fix or remove the ignored settings")
     return ok("settings", "readable")
+
+
+def check_settings_conflicts(running: RunningFacts | None, peers: Sequence[PeerFacts]) -> list[CheckResult]:
+    """Local settings that differ from the cluster's, on running nodes or on one that is about to join."""
+    conflicts = {} if running is None else dict(running.settings_conflicts)
+    if peer := next((peer for peer in peers if peer.settings_conflict), None):
+        conflicts[f"the settings here differ from those at {peer.address}: {peer.settings_conflict}"] = IGNORED_ADVICE
+    return [warn("cluster settings", text, advice) for text, advice in conflicts.items()]
 
 
 def check_port(facts: PortFacts) -> CheckResult:

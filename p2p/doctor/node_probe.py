@@ -18,6 +18,7 @@ from config.schema import Settings
 from managers.log.log_files import LOCK
 from managers.report.gpu_findings import gpu_words
 from managers.report.status_records import Status
+from managers.runtime.finding import SETTINGS
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningFacts, TokenFacts
 from p2p.net.node_client import NotRunning, fetch
@@ -72,6 +73,11 @@ def running_found(folder: Path) -> tuple[RunningFacts, float | None]:
             "cluster": str(status.get("cluster_id") or ""),
             "waits": str(status.get("waits_for") or ""),
             "upgrade": _describe_upgrade(folder, status.get("schema_version")),
+            "settings_conflicts": {
+                str(finding.get("text")): str(finding.get("advice"))
+                for finding in _list(status.get("findings"))
+                if isinstance(finding, dict) and finding.get("what") == SETTINGS
+            },
             **gpu_use(status),
         }
     )

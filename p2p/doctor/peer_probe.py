@@ -9,12 +9,14 @@ from email.utils import parsedate_to_datetime
 import aiohttp
 from pydantic import ValidationError
 
+from config.changes import Values, describe_differences, find_ignored
 from managers.state.line import one_line
 from p2p.doctor.facts import PeerFacts
 from p2p.membership.bootstrap import Card
 from p2p.net.http_client import HttpClient
 from p2p.net.node_errors import fault_in, why_no_connection
 from p2p.net.path_probe import PathProbe
+from p2p.node.settings_conflicts import parse_config
 
 TOGETHER_MAX = 16  # peers that are asked at once
 PEERS_MAX = 256
@@ -31,18 +33,23 @@ def peers_found(
     *,
     tls: ssl.SSLContext | None = None,
     token: str | None = None,
+    explicit: Values | None = None,
 ) -> tuple[PeerFacts, ...]:
     """Collect facts about the nodes at some addresses; `now_s` is the clock of this machine, in unix seconds.
 
     `tls`: for requests over https; None: plain HTTP. Nodes need the cluster `token` to say which cluster they are in,
-    except on loopback.
+    except on loopback. `explicit`: cluster-wide values of a new node, to compare with the peers'.
     """
     several = tuple(dict.fromkeys(addresses))[:PEERS_MAX]
-    return asyncio.run(_all(several, now_s, tls, token))
+    return asyncio.run(_all(several, now_s, tls, token, explicit))
 
 
 async def _all(
-    addresses: Sequence[str], now_s: Callable[[], float], tls: ssl.SSLContext | None, token: str | None
+    addresses: Sequence[str],
+    now_s: Callable[[], float],
+    tls: ssl.SSLContext | None,
+    token: str | None,
+    explicit: Values | None,
 ) -> tuple[PeerFacts, ...]:
     places = asyncio.Semaphore(TOGETHER_MAX)
 
@@ -55,7 +62,8 @@ async def _all(
             if not facts.health:
                 return facts
             cluster = await cluster_found(http, address, token)
-            return facts.model_copy(update={"cluster": cluster})
+            conflict = await compare_settings(http, address, token, explicit) if explicit else ""
+            return facts.model_copy(update={"cluster": cluster, "settings_conflict": conflict})
 
     async with HttpClient(tls) as http:
         return tuple(await asyncio.gather(*(one(http, address) for address in addresses)))
@@ -103,6 +111,20 @@ async def cluster_found(http: HttpClient, address: str, token: str | None) -> st
     except (TimeoutError, aiohttp.ClientError, OSError, ValidationError):
         return ""
     return card.cluster_id or ("" if card.adopted is None else card.adopted.cluster_id)
+
+
+async def compare_settings(http: HttpClient, address: str, token: str | None, explicit: Values) -> str:
+    """Describe the explicit values that differ from a node's effective ones; "" if none do, or it does not tell."""
+    headers = {} if token is None else {"Authorization": f"Bearer {token}"}
+    content = b""
+    try:
+        async with await http.send("GET", address, "/config", limits=LIMITS, headers=headers) as response:
+            while chunk := await response.content.read(ANSWER_BYTES_MAX - len(content)):
+                content += chunk
+        in_force = parse_config(content).with_defaults
+    except (TimeoutError, aiohttp.ClientError, OSError, ValidationError):
+        return ""
+    return one_line(describe_differences(find_ignored(explicit, in_force), in_force, "cluster"))
 
 
 def _health(content: bytes) -> str:

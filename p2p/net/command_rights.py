@@ -2,6 +2,7 @@
 
 A node may send commands about itself and about jobs that it was given, under client names that begin with its own name.
 Audited guests count their own games, up to a plausible rate; those of others are counted by the nodes that read them.
+Trusted members may change the cluster-wide settings with which they restart, if the result is valid.
 The node that rents machines may also invite, drain and remove guests. Commands with an epoch are decisions of the
 leader and are refused, as are implausible values (managers/state/bounds.py). These limits also hold
 for a voter that proposes through another voter.
@@ -10,12 +11,15 @@ for a voter that proposes through another voter.
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from config.changes import Patch, validate_patch
+from config.environment import ConfigError
 from managers.state import commands as asked
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command
 from managers.state.learners import DataCount
 from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, Origin
+from managers.state.settings import ChangeSource, ClusterSettings
 from p2p.net.refusal import Refusal
 
 ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
@@ -81,6 +85,22 @@ def _about_its_job(
     return job is not None and job.node == node
 
 
+def _its_own_restart(body: asked.ChangeSettings, node: str, state: ClusterState) -> bool:
+    """Seeds and admin requests are written by the leader."""
+    is_restart = body.source is ChangeSource.RESTART and body.by == node
+    return is_restart and state.settings is not None and not state.is_guest(node)
+
+
+def _refuse_settings(body: asked.ChangeSettings, settings: ClusterSettings) -> Refusal | None:
+    if body.expected > settings.revision:  # it could apply to values that were not validated with it
+        return _not_allowed(f"the settings have no revision {body.expected}")
+    try:
+        validate_patch(settings.values, Patch(body.values, body.unset))
+    except ConfigError as error:
+        return Refusal(OUT_OF_BOUNDS, 403, f"invalid settings: {error}")
+    return None
+
+
 RIGHTS: Mapping[type, Right] = {
     asked.Join: _joins_itself,
     asked.Invite: _is_renting,
@@ -96,6 +116,7 @@ RIGHTS: Mapping[type, Right] = {
     asked.Fail: _about_its_job,
     asked.Release: _about_its_job,
     asked.Qualify: _about_its_job,
+    asked.ChangeSettings: _its_own_restart,
 }
 
 
@@ -122,11 +143,12 @@ def refusal_of(
         return _not_allowed(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
     if excess := excess_of(command):
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
-    if (
-        isinstance(command.body, asked.CountData)
-        and state.is_guest(node)
-        and (refusal := _refuse_guest_count(command.body, state, clock, may_count=may_count))
-    ):
+    refusal = None
+    if isinstance(command.body, asked.CountData) and state.is_guest(node):
+        refusal = _refuse_guest_count(command.body, state, clock, may_count=may_count)
+    elif isinstance(command.body, asked.ChangeSettings):
+        refusal = _refuse_settings(command.body, state.settings or ClusterSettings())
+    if refusal is not None:
         return refusal
     apart_s = command.at - clock
     if abs(apart_s) > APART_MAX_S:

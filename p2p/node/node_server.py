@@ -52,6 +52,7 @@ from p2p.api.run_copies_api import run_copies_handlers
 from p2p.api.run_helper_api import run_helper_handlers
 from p2p.api.server import ServerParts, listening
 from p2p.api.session_api import session_handlers
+from p2p.api.settings_api import SettingsApi
 from p2p.api.spread_api import spread_handlers
 from p2p.api.status_api import status_handlers
 from p2p.api.sync_api import sync_handlers
@@ -169,6 +170,7 @@ class NodeServer:
             **promotion_handlers(facade),
             **distribution_handlers(facade),
             **training_handlers(facade),
+            **SettingsApi(facade, node.settings_sync).handlers,
             **token_handlers(facade),
             **advice_handlers(facade, self._forwarder.wrap, machines.rows),
             **PlayApi(facade, self.play, games).handlers,
@@ -176,7 +178,7 @@ class NodeServer:
             **games.handlers,
             **LearningApi(self.play, games).handlers,
             **member_handlers(node.orders, node.life),
-            **upgrade_handlers(node.upgrade, self._forwarder.wrap),
+            **upgrade_handlers(node.upgrade, self._forwarder.wrap, node.settings_sync.reconcile),
             **sync_handlers(node.exchange),
             **costs_handlers(node.renting, elsewhere),
             **session_handlers(gate, secrets.token_bytes),

@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 
+from config.changes import explicit_values
 from config.environment import process_environment
 from config.schema import Settings
 from managers.deciders.trust import is_vouched
@@ -75,6 +76,8 @@ from p2p.node.joining import ID_BYTES, Arrive, linked, own_record
 from p2p.node.member_life import MemberLife
 from p2p.node.own_report import OwnReport
 from p2p.node.path_watch import PathWatch
+from p2p.node.settings_conflicts import SettingsConflicts
+from p2p.node.settings_sync import SettingsSync
 from p2p.node.voter_checks import VoterChecks
 from p2p.node.voter_sync import VoterSync
 from p2p.rental.keys import keys_of
@@ -226,6 +229,11 @@ class Node:
         self._kept_contacts: tuple[Contact, ...] = ()
         self._stored_schema = basics.last_schema
 
+        # cluster-wide settings: what this start changes, and which local values differ
+        self.settings_sync = _build_settings_sync(local, link, duty)
+        self._settings_conflicts = SettingsConflicts(local, self.settings_sync, link.file_calls, time.monotonic)
+        pipeline.start_hooks.append(self.settings_sync.reconcile)
+
         # rented machines and backups
         keys = keys_of(process_environment()) if duty == EVERYTHING else {}
         self.renting = Renting(local, self.orders, keys, calls, exchange.withdrawn)
@@ -255,6 +263,8 @@ class Node:
             *([gossip] if self.local.settings.node.swim_enabled else []),
             Service(name="EVENT_SPREAD", run=self.event_spread.run),
             self.life.service,
+            self.settings_sync.service,
+            self._settings_conflicts.service,
             *self.exchange.services,
             *self.renting.services,
             *lost_cluster_services(process_environment(), self.local, self.life.hand_over),
@@ -306,6 +316,16 @@ class Node:
             await self.state_check.look()
 
         await every(LOOK_S, look, timeout_s=LOOK_TIMEOUT_S, beat=beat)
+
+
+def _build_settings_sync(local: LocalNode, link: ClusterLink, duty: frozenset[str]) -> SettingsSync:
+    """Guests never write settings, and neither does a node that runs only for one command."""
+    return SettingsSync(
+        local,
+        explicit_values(link.basics.settings),
+        lambda: isinstance(link.consensus.engine, LocalConsensus),
+        may_write=duty == EVERYTHING and not link.basics.is_guest,
+    )
 
 
 def expected(group: BaseExceptionGroup[BaseException]) -> RingriftError | None:

@@ -49,6 +49,8 @@ class PlainCluster:
         self.roles: dict[str, Plain] = {}
         self.voters: list[str] = []
         self.halted: Plain | None = None
+        self.revision = 0
+        self.settings: Plain = {}
         self.answers: dict[str, tuple[int, tuple[bool, int, str | None]]] = {}
 
     def ask(self, command: asked.Command | None) -> tuple[bool, int, str | None]:
@@ -394,6 +396,13 @@ class PlainCluster:
         self.crown(learner, body.to, kind="rollback", evidence=None)
         tally(learner, f"rollback.{body.trigger}")
 
+    def change_settings(self, body: asked.ChangeSettings) -> None:
+        need(body.expected == self.revision)
+        self.revision += 1
+        for key in body.unset:
+            self.settings.pop(key, None)
+        self.settings.update(body.values)
+
     def hold_rollbacks(self, body: asked.HoldRollbacks) -> None:
         learner = self.learners[body.game]
         need(learner["held"] != body.reason)
@@ -458,6 +467,7 @@ def view_of_plain(cluster: PlainCluster) -> Plain:
     return {
         "seq": cluster.seq, "now": cluster.now, "halt": cluster.halted, "learners": learners,
         "cluster": cluster.cluster_id,
+        "settings": (cluster.revision, cluster.settings) if cluster.revision else None,
         "active": list(cluster.active.items()), "finished": list(cluster.finished.items()),
         "members": cluster.members, "roles": cluster.roles, "voters": cluster.voters,
         "answers": [(client, number, *answer) for client, (number, answer) in cluster.answers.items()],
@@ -474,6 +484,7 @@ def view_of(state: ClusterState) -> Plain:
     return {
         "seq": state.seq, "now": state.now, "halt": state.halt and plain(state.halt), "learners": learners,
         "cluster": state.cluster_id,
+        "settings": state.settings and (state.settings.revision, state.settings.values),
         "active": list(jobs["active"].items()), "finished": list(jobs["finished"].items()),
         "members": {name: plain(it) for name, it in state.members.items()},
         "roles": {name: plain(it) for name, it in state.roles.items()}, "voters": list(state.voters),

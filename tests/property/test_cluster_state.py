@@ -405,6 +405,16 @@ class Commands(RuleBasedStateMachine):
         )
         self.ask(dice.one(bodies))
 
+    @rule(seed=seeds)
+    def change_settings(self, seed: int) -> None:
+        if self.state.schema_version < 2:
+            return
+        dice, revision = self.roll(seed), self.state.settings.revision if self.state.settings else 0
+        expected, values = dice.one((revision, revision, 0, revision + 1)), {dice.one("abc"): dice.one((1, "x", None))}
+        self.ask(
+            asked.ChangeSettings(expected=expected, values=values, unset=(dice.one("abc"),), by="me", source="set")
+        )
+
     # ---- what a network does ----
 
     @rule(seed=seeds)

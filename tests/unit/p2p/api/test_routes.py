@@ -25,6 +25,7 @@ ANYBODY = (
     ("POST", "/cluster/proof"),
 )
 VIEWERS = (
+    "/config/cluster", "/config/history",
     "/status", "/metrics", "/events", "/jobs", "/jobs/17", "/models", f"/models/{'a' * 64}", "/nodes", "/elo",
     "/openapi.json", "/advice", "/jobs/17/log", "/jobs/17/curve", "/games", "/games/live", "/games/live/1",
     "/games/1", "/costs", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
@@ -43,6 +44,7 @@ WATCHERS = (
     "/admin/tokens", "/admin/sync", "/admin/state",
 )  # fmt: skip
 ADMINS = (
+    "/admin/config", "/admin/config/undo", "/admin/config/games",
     "/admin/promote", "/admin/distribute-model", "/admin/rollback", "/admin/halt", "/admin/resume", "/admin/sync",
     "/admin/daemons/sync/restart", "/events", "/admin/rollback/hex8_2p/baseline", "/admin/tokens",
     "/admin/nodes/n/drain", "/admin/nodes/n/pause", "/admin/nodes/n/resume", "/admin/nodes/n/remove",

@@ -6,6 +6,7 @@ from managers.state.commands import (
     Assign,
     Body,
     Cancel,
+    ChangeSettings,
     Command,
     Complete,
     CountData,
@@ -201,3 +202,25 @@ def test_what_no_real_node_writes_is_refused_as_for_good():
     body = Join(node="w", session=1, cores=1 << 60)
     found = refusal_of(Command(client="w/1/X", sequence=1, at=NOW, body=body), "w", joined().state, clock=NOW, wall=NOW)
     assert found == Refusal("out_of_bounds", 403, "body.cores is beyond 4,096, which is implausible")
+
+
+@pytest.mark.parametrize(
+    ("node", "changes", "code"),
+    [
+        ("w", {}, None),
+        ("guest.0123abcd", {}, "not_allowed"),
+        ("w", {"by": "v"}, "not_allowed"),
+        ("w", {"source": "set"}, "not_allowed"),
+        ("w", {"expected": 2}, "not_allowed"),
+        ("w", {"values": {"notify.url": "http://127.0.0.1:9/"}}, "out_of_bounds"),
+        ("w", {"values": {"selfplay.heuristic_share": 0.6}}, "out_of_bounds"),
+    ],
+)
+def test_only_a_trusted_member_changes_settings_and_only_to_valid_ones(node, changes, code):
+    cluster = Commanded()
+    cluster.join(node)
+    cluster.do(ChangeSettings(expected=0, values={"selfplay.previous_share": 0.6}, by="a", source="seed"))
+    body = ChangeSettings(**{"expected": 1, "values": {"seed": 2}, "by": node, "source": "restart", **changes})
+    command = Command(client=f"{node}/1/X", sequence=1, at=NOW, body=body)
+    refusal = refusal_of(command, node, cluster.state, clock=NOW, wall=NOW)
+    assert (refusal and refusal.code) == code

@@ -1,0 +1,28 @@
+"""Tells where the effective value of each setting comes from: a source on this node, or a revision of the cluster."""
+
+from collections.abc import Mapping
+
+from config.catalog import yaml_text
+from config.changes import cluster_values, explicit_values
+from config.loading import DEFAULT
+from config.schema import Settings
+from config.scope import MACHINE_OVERRIDES
+from managers.state.settings import ClusterSettings
+
+
+def describe_sources(
+    cluster: ClusterSettings | None, effective: Settings, local: Settings, local_sources: Mapping[str, str]
+) -> Mapping[str, str]:
+    """The source of each setting, by key. A value that this node was started with keeps its flag, variable or file."""
+    if cluster is None:
+        return local_sources
+    sources, explicit = dict(local_sources), explicit_values(local)
+    for key, value in cluster_values(effective).items():
+        origin = cluster.origins.get(key)
+        if origin is None or cluster.values[key] != value:  # this release cannot use the cluster's value
+            sources[key] = DEFAULT
+        elif not origin.source.is_node or (key, value) not in explicit.items():
+            sources[key] = f"cluster revision {origin.revision}: {origin.source} by {origin.by}"
+        if key in MACHINE_OVERRIDES and explicit.get(key, value) != value:
+            sources[key] += f"; jobs on this node use {yaml_text(explicit[key])} from {local_sources[key]}"
+    return sources

@@ -1,0 +1,182 @@
+"""Handlers that show and change the cluster-wide settings.
+
+GET  /config/cluster
+GET  /config/history
+POST /admin/config         {"set": {"training.steps": 1500}, "unset": ["seed"]}
+POST /admin/config/undo    {"undo": 7}
+POST /admin/config/games   {"action": "pause", "game": "hex8_2p"}
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import Protocol
+
+from aiohttp import web
+
+from config.catalog import catalog
+from config.changes import Patch, Values, cluster_values, effective_values, explicit_values, parse_patch, validate_patch
+from config.environment import ConfigError
+from config.loading import DEFAULT
+from config.schema import Settings
+from managers.deciders.settings_changes import drop_redundant, plan_game_change, plan_undo
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import ChangeSettings
+from managers.state.schema import NotFinalizedError, require_schema
+from managers.state.settings import ChangeSource, ClusterSettings
+from p2p.api import settings_records as records
+from p2p.api.admin_api import ADMIN
+from p2p.api.forwarding import FORWARDED_BY
+from p2p.api.guard import PRINCIPAL
+from p2p.api.node_facade import NodeFacade
+from p2p.net.errors import RequestError, body_of
+from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.principals import Principal
+from ringrift_core.game.config_key import ConfigKey
+
+CONFLICT = "revision_conflict"
+
+Plan = Callable[[ClusterSettings], Patch]
+
+
+class LocalValues(Protocol):
+    """The cluster-wide values with which this node was started (p2p/node/settings_sync.py)."""
+
+    explicit: Values
+    ignored: Values | None
+
+
+class SettingsApi:
+    """The handlers of one node."""
+
+    def __init__(self, node: NodeFacade, local_values: LocalValues) -> None:
+        self._node, self._local_values = node, local_values
+        self._write_lock = asyncio.Lock()  # concurrent requests build on each other instead of conflicting
+
+    @property
+    def handlers(self) -> Handlers:
+        """The handlers, by route."""
+        return {
+            "GET /config/cluster": self._show,
+            "GET /config/history": self._history,
+            "POST /admin/config": self._change,
+            "POST /admin/config/undo": self._undo,
+            "POST /admin/config/games": self._change_games,
+        }
+
+    async def _show(self, request: web.Request) -> web.Response:
+        try:
+            revision, reason = _require_settings(self._node.state).revision, ""
+        except (NotFinalizedError, RequestError) as error:
+            revision, reason = 0, str(error)
+        ignored, sources = self._local_values.ignored, self._node.provenance
+        if request[PRINCIPAL] is Principal.VIEWER:  # sources name files on this machine
+            sources = dict.fromkeys(explicit_values(self._node.settings), "set")
+        return json_answer(
+            records.ClusterConfig(
+                revision=revision,
+                writable=not reason,
+                reason=reason,
+                settings=_describe_settings(self._node.settings, sources),
+                local=dict(self._local_values.explicit),
+                ignored=None if ignored is None else tuple(ignored),
+            )
+        )
+
+    async def _history(self, _request: web.Request) -> web.Response:
+        entries = (
+            records.HistoryEntry(
+                **dict(revision.origin),
+                at=revision.at,
+                reason=revision.reason,
+                changes=_list_changes(revision.before, revision.after),
+            )
+            for revision in reversed((self._node.state.settings or ClusterSettings()).history)
+        )
+        return json_answer(records.ConfigHistory(revisions=tuple(entries)))
+
+    async def _change(self, request: web.Request) -> web.Response:
+        body = await body_of(request, records.ConfigRequest)
+        return await self._write(
+            request, body, lambda settings: parse_patch(settings.values, body.set, body.unset, prune=body.prune)
+        )
+
+    async def _undo(self, request: web.Request) -> web.Response:
+        body = await body_of(request, records.UndoRequest)
+        number = _require_settings(self._node.state).revision if body.undo is None else body.undo
+        body = body.model_copy(update={"reason": body.reason or f"reverts revision {number}"})
+        return await self._write(request, body, lambda settings: plan_undo(settings, number), ChangeSource.UNDO)
+
+    async def _change_games(self, request: web.Request) -> web.Response:
+        body = await body_of(request, records.GameRequest)
+        game = str(ConfigKey.parse_typed(body.game))
+        return await self._write(request, body, lambda _: plan_game_change(self._node.settings, body.action, game))
+
+    async def _write(
+        self, request: web.Request, body: records.WriteRequest, plan: Plan, source: ChangeSource = ChangeSource.SET
+    ) -> web.Response:
+        async with self._write_lock:
+            settings = _require_settings(self._node.state)
+            if body.revision not in {None, settings.revision}:
+                text = f"the settings are at revision {settings.revision}, not {body.revision}; review them and retry"
+                raise RequestError(text, 409, code=CONFLICT)
+            try:
+                patch = drop_redundant(settings, validate_patch(settings.values, plan(settings)))
+            except ConfigError as error:
+                raise RequestError(str(error)) from None
+            changed = patch != Patch() and not body.dry_run
+            if changed:
+                command = ChangeSettings(
+                    expected=settings.revision,
+                    values=dict(patch.values),
+                    unset=patch.unset,
+                    by=self._author(request),
+                    source=source,
+                    reason=body.reason,
+                )
+                result = await self._node.local.write(command)
+                if not result.accepted:
+                    raise RequestError(f"nothing was changed: {result.reason}; try again", 409, code=CONFLICT)
+        changes = _list_changes(settings.select((*patch.values, *patch.unset)), patch.values)
+        revision = settings.revision + changed
+        return json_answer(
+            records.ConfigResult(changed=changed, revision=revision, dry_run=body.dry_run, changes=changes)
+        )
+
+    def _author(self, request: web.Request) -> str:
+        """All admins share one token, so the history names the node that received the request."""
+        node = request.headers.get(FORWARDED_BY)
+        return f"{ADMIN} at {node if node in self._node.state.members else self._node.local.name}"
+
+
+def _require_settings(state: ClusterState) -> ClusterSettings:
+    require_schema(state, ClusterSettings.SINCE, "changing the settings of a running cluster")
+    if state.settings is None:
+        raise RequestError("the leader has not stored the cluster's initial settings yet; try again", 503)
+    return state.settings
+
+
+def _describe_settings(settings: Settings, provenance: Mapping[str, str]) -> tuple[records.ClusterSetting, ...]:
+    values, explicit, defaults = cluster_values(settings), explicit_values(settings), effective_values({})
+    return tuple(
+        records.ClusterSetting(
+            key=key,
+            value=values[key],
+            default=defaults[key],
+            is_set=key in explicit,
+            source=provenance.get(key, DEFAULT),
+            allowed=setting.allowed,
+            meaning=setting.meaning,
+            types=tuple(sorted(setting.types)),
+            choices=setting.choices,
+        )
+        for key, setting in catalog().items()
+        if key in values
+    )
+
+
+def _list_changes(before: Values, after: Values) -> tuple[records.SettingChange, ...]:
+    old, new = effective_values(before), effective_values(after)
+    return tuple(
+        records.SettingChange(key=key, before=old.get(key), after=new.get(key), is_set=key in after)
+        for key in sorted({*before, *after})
+    )

@@ -1,0 +1,151 @@
+"""SettingsConflicts: names local settings that differ from those in force, for `/advice` and the doctor.
+
+Each node reports its own, and the leader those of all trusted members. Local settings change only at a restart, so the
+leader fetches them once per session. Before finalization the leader's settings are in force; then a voter's defaults
+count too, because they would take effect after an election.
+"""
+
+import asyncio
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from pydantic import TypeAdapter, ValidationError
+
+from config.changes import (
+    Values,
+    cluster_values,
+    describe_differences,
+    find_differences,
+    find_ignored,
+    flatten_cluster_values,
+)
+from config.loading import DEFAULT
+from managers.local_node import LocalNode
+from managers.report.words import listed
+from managers.runtime.every import periodic
+from managers.runtime.finding import SETTINGS, Finding
+from managers.runtime.service import Service
+from managers.state.members import LEADER
+from managers.state.schema import FINALIZE_COMMAND
+from managers.state.settings import SettingValues
+from p2p.api.answers import ConfigAnswer
+from p2p.api.settings_records import ClusterConfig
+from p2p.consensus.following import Calls
+from p2p.net.node_calls import CallError
+from p2p.node.settings_sync import SettingsSync
+
+POLL_S = 5.0
+BACKOFF_MAX_S = 300.0
+REQUEST_S = 3.0
+REQUESTS_MAX = 8  # per poll
+RESPONSE_BYTES_MAX = 1 << 20
+FINDINGS_MAX = 3  # more would crowd out other advice
+IGNORED_ADVICE = "the cluster's values apply; remove the local ones, or adopt them with `ringrift-p2p config set`"
+ELECTION_ADVICE = (
+    f"an election can change what the cluster does; start all nodes with the same settings, or run `{FINALIZE_COMMAND}`"
+    " to keep the leader's"
+)
+
+logger = logging.getLogger(__name__)
+_VALUES = TypeAdapter(SettingValues)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeValues:
+    """The cluster-wide settings as one node has them locally."""
+
+    explicit: Values
+    with_defaults: Values
+
+
+@dataclass(slots=True)
+class _Fetch:
+    values: NodeValues | None = None
+    due_at: float = 0.0
+    backoff_s: float = POLL_S / 2
+
+
+class SettingsConflicts:
+    """Keeps `local.status.settings_conflicts` up to date."""
+
+    def __init__(self, local: LocalNode, sync: SettingsSync, calls: Calls, monotonic: Callable[[], float]) -> None:
+        self._local, self._sync, self._calls, self._monotonic = local, sync, calls, monotonic
+        self._fetches: dict[tuple[str, int, bool], _Fetch] = {}  # by node, session and whether the state is seeded
+
+    @property
+    def service(self) -> Service:
+        """Calls `poll` regularly."""
+        return periodic("SETTINGS_CHECK", POLL_S, self.poll, timeout_s=10 * REQUEST_S)
+
+    async def poll(self) -> None:
+        """Fetch the settings of nodes that have started, and compare."""
+        local, state, now = self._local, self._local.state, self._monotonic()
+        is_seeded = state.settings is not None
+        wanted = ((node, state.members[node].session, is_seeded) for node in self._nodes_to_fetch())
+        self._fetches = {key: self._fetches.get(key) or _Fetch() for key in wanted}
+        fetches = {node: fetch for (node, _, _), fetch in self._fetches.items()}
+        due = [node for node, fetch in fetches.items() if fetch.values is None and fetch.due_at <= now]
+        await asyncio.gather(*(self._fetch(node, fetches[node], is_seeded=is_seeded) for node in due[:REQUESTS_MAX]))
+        others = {node: fetch.values for node, fetch in fetches.items() if fetch.values is not None}
+        findings = tuple(self._compare(others, is_seeded=is_seeded))[:FINDINGS_MAX]
+        for finding in findings:
+            if finding not in local.status.settings_conflicts:
+                logger.warning("%s", finding.sentence)
+        local.status.settings_conflicts = findings
+
+    def _nodes_to_fetch(self) -> list[str]:
+        local, state = self._local, self._local.state
+        if local.leads:
+            return [node for node in state.members if node != local.name and not state.is_guest(node)]
+        leader = state.roles.get(LEADER)
+        if state.settings is not None or leader is None or state.is_guest(local.name):
+            return []
+        return [leader.node] if leader.node != local.name and leader.node in state.members else []
+
+    async def _fetch(self, node: str, fetch: _Fetch, *, is_seeded: bool) -> None:
+        fetch.due_at, fetch.backoff_s = self._monotonic() + fetch.backoff_s, min(2 * fetch.backoff_s, BACKOFF_MAX_S)
+        path, parse = ("/config/cluster", _parse_ignored) if is_seeded else ("/config", parse_config)
+        try:
+            content = await self._calls.ask(node, "GET", path, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
+            fetch.values = parse(content)
+        except (CallError, ValidationError) as error:
+            logger.debug("cannot compare settings with %s yet: %s", node, error)
+
+    def _compare(self, others: dict[str, NodeValues], *, is_seeded: bool) -> Iterator[Finding]:
+        """One finding for all nodes with the same differences."""
+        local, in_force = self._local, cluster_values(self._local.settings)
+        if is_seeded:
+            ignored = self._sync.ignored or {}
+            compared = {local.name: NodeValues(ignored, ignored), **others}
+        elif local.leads or not others:
+            compared = others
+        else:
+            compared = {local.name: NodeValues(self._sync.explicit, in_force)}
+            in_force = next(iter(others.values())).with_defaults
+        owner, advice = ("cluster", IGNORED_ADVICE) if is_seeded else ("leader", ELECTION_ADVICE)
+        groups: dict[str, list[str]] = defaultdict(list)
+        for node, values in compared.items():
+            relevant = values.with_defaults if node in local.state.voters else find_ignored(values.explicit, in_force)
+            if differences := find_differences(relevant, in_force):
+                groups[describe_differences(differences, in_force, owner)].append(node)
+        for details, nodes in groups.items():
+            text = f"the settings of {listed(nodes)} differ from the {owner}'s: {details}"
+            yield Finding(SETTINGS, text, advice=advice, node=nodes[0])
+
+
+def parse_config(content: bytes) -> NodeValues:
+    """The cluster-wide values in a response of `/config`, of any release; ValidationError if it is none."""
+    response = ConfigAnswer.model_validate_json(content, extra="ignore")
+    values = _VALUES.validate_python(flatten_cluster_values(response.settings))
+    explicit = {key: value for key, value in values.items() if response.provenance.get(key, DEFAULT) != DEFAULT}
+    return NodeValues(explicit, values)
+
+
+def _parse_ignored(content: bytes) -> NodeValues | None:
+    response = ClusterConfig.model_validate_json(content, extra="ignore")
+    if response.ignored is None:
+        return None
+    ignored = {key: value for key, value in response.local.items() if key in response.ignored}
+    return NodeValues(ignored, ignored)

@@ -1,0 +1,165 @@
+"""`ringrift-p2p config` against a node that runs in this process."""
+
+import asyncio
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from config.loading import load
+from managers.pipeline import REQUESTS
+from managers.state.commands import ChangeSettings
+from p2p.cli.node import main
+from p2p.net.node_client import fetch
+from p2p.node.orchestrator import whole_node
+from p2p.node.running import running_node
+from ringrift_core.errors import RingriftError
+from tests.typed import typed
+
+
+class Session:
+    def __init__(self, folder):
+        self.folder = folder
+
+    def load(self, **flags):
+        node = {"node.data_dir": str(self.folder), "node.node_id": "a", "node.disable_local_tasks": True}
+        return load(overrides={**node, **flags}, environment={}).settings
+
+    def run(self, scenario, *commands, **flags):
+        async def run():
+            async with running_node(self.load(**flags)) as pipeline:
+                for command in commands:
+                    assert (await pipeline.node.write(command)).accepted
+                await asyncio.to_thread(scenario, pipeline.node)
+
+        asyncio.run(run())
+
+    def __call__(self, *words, code=0):
+        result = typed("config", *words, "--data-dir", self.folder, command=main)
+        assert result.returncode == code, (words, result)
+        return result.stderr + result.stdout
+
+
+@pytest.fixture
+def config(tmp_path):
+    return Session(tmp_path)
+
+
+def test_set_show_undo_and_history(config):
+    def scenario(node):
+        assert "dry run" in config("set", "seed", "9", "--dry-run")
+        changed = config("set", "seed=5", "training.steps=900", "--reason", "a trial")
+        assert changed == "seed: 1 -> 5\ntraining.steps: 800 -> 900\nsaved as revision 2\n"
+        assert config("seed").startswith("seed: 5 (cluster revision 2: set by admin at a)")
+        assert "default auto; this node was started with 800" in config("diff")
+        assert not json.loads(config("--json", "set", "seed=5"))["changed"]
+        assert "seed: 5 -> 1 (default)" in config("unset", "seed")
+        assert "a later one has changed seed" in config("undo", 2, code=2)
+        config("undo")
+        config("undo", 2)
+        assert (node.settings.seed, node.settings.training.steps) == (1, 800)
+        assert "set by admin at a: a trial\n  seed: 1 -> 5\n" in config("history")
+        events = json.loads(fetch(config.folder, "GET", "/events?types=SETTINGS_CHANGED"))["events"]
+        assert [event["payload"]["revision"] for event in events] == [2, 3, 4, 5]
+
+    config.run(scenario, profile="demo")
+
+
+REFUSED = {
+    "set seed=5 training.steps=-1": "training.steps is -1; use",
+    "set training.stpes=5": "did you mean training.steps?",
+    "unset training.stpes": "did you mean training.steps?",
+    "set node.cores=2": "restart that node with --set node.cores=VALUE",
+    "set training=2": "is a section",
+    "set seed=": "has no value",
+    "set seed=010": "without a leading 0",
+    "set seed=1 seed=2": "given twice",
+    "set games=[[a]]": "invalid value",
+    "set training.learning_rate=.nan": "training.learning_rate",
+    "set selfplay.previous_share=0.6 selfplay.heuristic_share=0.6": "selfplay",
+    "set seed=5 --if-revision 7": "at revision 1, not 7",
+    "seed undo": "put the command first",
+    "undo": "initial settings",
+    "undo 9": "not in the history",
+    "add-game hex9_2p": "hex9_2p",
+    "pause-game hex8_3p": "does not train hex8_3p",
+    "remove-game hex8_2p": "only game",
+}
+
+
+def test_a_refused_change_names_the_cause_and_secrets_stay_out_of_the_state(config):
+    secret = {"notify.url": "http://127.0.0.1:9/secret"}
+
+    def scenario(node):
+        for line, cause in REFUSED.items():
+            assert cause in config(*line.split(), code=2), line
+        with pytest.raises(RingriftError, match="per-node"):
+            fetch(config.folder, "POST", "/admin/config", {"set": secret})
+        assert (node.state.settings.revision, node.state.settings.values) == (1, {})
+
+    config.run(scenario, **secret)
+
+
+def test_apply_sets_a_file_with_its_profile(config, tmp_path):
+    file = tmp_path / "settings.yaml"
+    file.write_bytes(b"\xef\xbb\xbfprofile: demo\r\ntraining: {steps: '50'}\r\nnode: {cores: 3}\r\n")
+
+    def scenario(node):
+        assert "training.steps: auto -> 50" in config("diff", file)
+        assert node.state.settings.revision == 1
+        assert "node.cores" in config("apply", file)
+        assert (node.settings.games, node.settings.training.steps, node.settings.seed) == (("square8_2p",), 50, 4)
+        assert "no differences" in config("diff", file)
+        assert "seed: 4 -> 1 (default)" in config("apply", file, "--prune")
+        file.write_text("")
+        assert "no cluster-wide settings" in config("apply", file, "--prune", code=2)
+
+    config.run(scenario, seed=4)
+
+
+def test_games_are_added_concurrently_paused_resumed_and_removed(config):
+    def add(game):
+        return fetch(config.folder, "POST", "/admin/config/games", {"action": "add", "game": game})
+
+    def scenario(node):
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(add, ["hex8_3p", "hex8_4p", "hex8_3p"]))
+        config("pause-game", "hex8_3p")
+        config("pause-game", "hex8_4p")
+        assert node.settings.active_games == ("hex8_2p",)
+        config("resume-game", "hex8_3p")
+        config("remove-game", "hex8_4p")
+        assert (node.settings.games, node.settings.paused_games) == (("hex8_2p", "hex8_3p"), ())
+
+    config.run(scenario)
+
+
+def test_a_setting_of_another_release_blocks_nothing_and_can_be_unset(config):
+    def scenario(node):
+        config("set", "seed=5")
+        assert node.state.settings.values == {"future.key": 1, "seed": 5}
+        config("unset", "future.key")
+        assert node.state.settings.values == {"seed": 5}
+
+    config.run(scenario, ChangeSettings(expected=1, values={"future.key": 1}, by="admin", source="set"))
+
+
+def test_a_restart_applies_its_flags_before_any_service_runs_and_a_one_off_command_stores_none(config):
+    async def start(seed, **options):
+        async with whole_node(config.load(seed=seed), **options) as node:
+            return node.local.settings.seed, node.local.state.settings.values["seed"]
+
+    assert asyncio.run(start(2)) == (2, 2)
+    assert asyncio.run(start(3, duty=REQUESTS)) == (3, 2)
+    assert asyncio.run(start(3)) == (3, 3)
+
+
+def test_changes_need_a_finalized_upgrade_which_stores_the_settings_in_force(config):
+    def scenario(node):
+        assert "upgrade finalize" in config("set", "seed=5", code=2)
+        assert "upgrade finalize" in config("history")
+        assert "seed: 4" in config("diff")
+        fetch(config.folder, "POST", "/admin/upgrade/finalize", {})
+        assert node.state.settings.values == {"seed": 4}
+
+    config.run(scenario, seed=4, **{"node.initial_schema": 1})
