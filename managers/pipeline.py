@@ -20,6 +20,7 @@ from config.schema import Settings
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.own_record import join_of
 from managers.cluster.size import SMALL_MAX
+from managers.deciders.child_jobs import decide_helpers, decide_rivals, finalization_findings
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, Wait
@@ -35,7 +36,6 @@ from managers.jobs.distillation import Distillation
 from managers.jobs.gpu_use import gpu_use_of
 from managers.jobs.own_selfplay import OwnSelfplay
 from managers.jobs.own_training import OwnTraining
-from managers.jobs.rival_training import RivalTraining
 from managers.local_node import LocalNode
 from managers.promotion.evidence import Evidence
 from managers.promotion.first_nets import FirstNets
@@ -219,6 +219,7 @@ class Pipeline:
         yield from self.files.findings
         yield from self.node.live_settings.findings
         yield from lost_findings(self.node.state, self.lost)
+        yield from finalization_findings(self.node.state, self.node.settings)
 
     def _note_write_problem(self, why: str) -> None:
         if why and not self._write_problem:
@@ -234,6 +235,8 @@ class Pipeline:
         controllers: Mapping[str, Decide] = {
             "QUEUE_POPULATOR": lambda state, now: self.deciders.populator.decide(state, now, node.unfit, node.machines),
             "TRAINING_COORDINATOR": self._decide_with(lambda deciders: deciders.training.decide),
+            "RUN_HELPER": lambda state, now: decide_helpers(node.settings, state, now),
+            "RIVAL_TRAINING": lambda state, now: decide_rivals(node.settings, self.deciders.training, state, now),
             "FEEDBACK_LOOP": self._decide_with(lambda deciders: deciders.feedback.decide),
             "SHADOW_TOURNAMENT": self._decide_with(lambda deciders: deciders.shadow.decide),
             "DISPATCHER": self._dispatch,
@@ -261,7 +264,6 @@ class Pipeline:
             self._service("OWN_SELFPLAY", self._run_own_selfplay, wake=False),
             Service(name="PROMOTION_DESK", run=self.promotion.run),
             self.evidence.service,
-            RivalTraining(self._own_training, self.node.clock).service,
             *self._distillation(),
             FirstNets(node.live_settings, self.intake, self.promotion, node, node.leadership).service,
         ]

@@ -106,7 +106,7 @@ class StalledJobs:
 
 def _plays_games(job: Job, progress: JobProgress | None) -> bool:
     """Whether progress is counted in games; a training run in which two sizes compete begins and ends with matches."""
-    if job.kind != "training":
+    if job.kind not in {"training", "rival"}:
         return True
     share = 0.0 if progress is None or progress.gauge is None else progress.gauge.share or 0.0
     return is_contest(job.task) and not 0 < share < LAST_STEPS_SHARE

@@ -20,6 +20,7 @@ from itertools import islice, takewhile
 from types import MappingProxyType
 
 from config.schema import Settings
+from managers.deciders.child_jobs import rank_child_nodes
 from managers.deciders.decision import Decision, Wait, retry_text
 from managers.deciders.game_assignment import Assignment
 from managers.deciders.gpu_slots import gpu_slots
@@ -34,7 +35,7 @@ from managers.deciders.trust import Trust
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Cancel, Release
 from managers.state.jobs import Job, JobStatus
-from managers.state.tasks import GauntletTask, PartTask, nets_of
+from managers.state.tasks import CHILD_KINDS, GauntletTask, PartTask, is_child, nets_of
 
 AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
 AGEING = 10
@@ -67,7 +68,7 @@ class Dispatcher:
 
         `unfit` maps nodes that get no jobs to the reason. `machines` are the resources in each node's latest heartbeat;
         for a node without one its member record counts. A draining node finishes its jobs, but its selfplay is
-        cancelled, because it would never finish.
+        cancelled, because it would never finish, and its helpers and rivals return to the queue.
         """
         if state.halt is not None:
             return Decision()
@@ -180,12 +181,15 @@ class RoomTable:
         memory for it.
         """
         exhausted = self._barred(job, now)
-        room = self._way(job).next(job, exhausted) if job.kind == "selfplay" else self._best(job, exhausted)
+        if job.kind == "selfplay":
+            room = self._way(job).next(job, exhausted)
+        else:
+            room = self._place_child(job, now) if is_child(job.task) else self._best(job, exhausted)
         if room is not None:
             return room.assign(job)
         if (job.game, job.kind) not in self._waiting:
             self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.obstacles(job, now)
-        if job.kind not in {"selfplay", "part", "canary"} and now - job.queued_at > AGEING_S:
+        if job.kind not in {"selfplay", "part", "canary", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
             refused = self._selector.refusals(job)
             for node, it in self._rooms.items():
                 it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.needs(job))
@@ -194,6 +198,9 @@ class RoomTable:
     def waits(self) -> Iterator[Wait]:
         """Why jobs found no room: the reason of the first one of each game and kind."""
         for (game, kind), (job, obstacles) in self._waiting.items():
+            if kind in CHILD_KINDS:  # optional, so a lack of memory needs nobody to act
+                yield Wait(game, kind, f"{job.id} {waits_for_node(obstacles)}")
+                continue
             most, node = self._largest[-1] if self._largest else (math.inf, "")
             needed = self._rooms[node].needs(job) if node else 0
             short = (
@@ -228,7 +235,13 @@ class RoomTable:
         ):
             if node is not None and node in self._rooms:
                 found[node] = why
+        if is_child(job.task):  # the nodes that it may use come first, because messages name only a few
+            ranked = rank_child_nodes(self._state, self._settings, job, now)
+            return {node: found[node] or ranked[node] for node in sorted(ranked, key=lambda node: bool(ranked[node]))}
         return found
+
+    def _place_child(self, job: Job, now: float) -> Room | None:
+        return next((self._rooms[node] for node, why in self.obstacles(job, now).items() if not why), None)
 
     def _barred(self, job: Job, now: float) -> str | None:
         """The node on which a job's last attempt ran out of memory, if another node has enough.
@@ -319,17 +332,19 @@ def judge_of(job: Job, state: ClusterState) -> str | None:
     return None if whole is None else whole.node
 
 
-def _drained(state: ClusterState) -> Iterator[Cancel]:
+def _drained(state: ClusterState) -> Iterator[Cancel | Release]:
     draining = [member.node for member in state.members.values() if member.draining]
     running = state.jobs.by_node() if draining else {}
     for node in draining:
         for job in running.get(node, ()):
             if job.kind == "selfplay":
                 yield Cancel(job=job.id, reason=f"{node} is draining")
+            elif is_child(job.task):
+                yield Release(job=job.id, fence=job.fence, reason=f"{node} is draining")
 
 
 def rank(job: Job, now: float) -> float:
-    """The priority of a job, which rises while it waits; selfplay does not rise, so as not to overtake other kinds."""
-    if job.kind == "selfplay":
+    """The priority of a job, which rises while it waits; selfplay, helpers and rivals never overtake other kinds."""
+    if job.kind == "selfplay" or is_child(job.task):
         return job.priority
     return job.priority + AGEING * max(0.0, now - job.queued_at) / AGEING_S

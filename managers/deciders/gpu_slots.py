@@ -6,7 +6,7 @@ because only the node sees how much memory each device has left.
 
 from config.schema import Settings
 from config.sections import GPU_SLOTS_MAX
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask
+from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask, process_task
 
 ROWS_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
 
@@ -18,6 +18,7 @@ def uses_gpu(task: Task) -> bool:
 
 def devices_of(task: Task) -> int:
     """How many devices a job can use at the same time."""
+    task = process_task(task)
     return max(1, task.batch // ROWS_PER_DEVICE) if isinstance(task, TrainingTask) else 1
 
 

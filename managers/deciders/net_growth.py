@@ -16,7 +16,7 @@ from managers.deciders.training_machines import concurrent_runs, machines_max
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
-from managers.state.tasks import is_contest
+from managers.state.tasks import RivalTask, is_contest
 from ringrift_core.errors import RulesError
 from ringrift_core.nn.net_size import cost_of
 
@@ -56,6 +56,8 @@ def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings
 
 def rival_beside(state: ClusterState, game: str, settings: Settings) -> Rival | None:
     """The larger net that should be trained beside the loop now; None during a contest, and on too few machines."""
+    if state.schema_version < RivalTask.SINCE:
+        return None
     learner = state.learner(game)
     net = learner.nets.get(learner.player or "")
     if net is None or settings.training.size != "auto" or machines_max(state, settings) == 1:

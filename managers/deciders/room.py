@@ -11,6 +11,7 @@ from managers.deciders.selfplay_teams import processes_of
 from managers.state.commands import Assign, Body, Cancel
 from managers.state.jobs import Job
 from managers.state.members import Member
+from managers.state.tasks import is_child
 
 JUDGING = frozenset({"gauntlet", "part"})
 NOT_BEGUN = 1e12  # unix seconds: later than any job has begun
@@ -23,6 +24,8 @@ class Obstacle(Enum):
     SHARE = "the other cores are reserved for selfplay (selfplay.minimum_share_of_cores)"
     CORES = "too few cores"
     MEMORY = "too little memory"
+    TRAINING = "is already training a net"
+    GPU = "no GPU is available"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +56,7 @@ class Room:
     memory_bytes: float  # for further jobs
     selfplay: list[Job]  # may be cancelled to make room, the last one first
     memory_max_bytes: float  # for jobs, when none runs
+    is_training: bool  # it has a training, helper or rival job
     assigned_cores: int = 0  # cores that this decision has assigned
     reserved: bool = False  # reserved for a job that has waited long: only selfplay and canaries may still begin
 
@@ -80,6 +84,7 @@ class Room:
                 key=lambda it: (it.id not in on_gpu, -it.cores, began(it)),
             ),
             memory_max_bytes=free_bytes + sum(job_bytes(job, gpus=slots > 0) for job in running),
+            is_training=any(job.process_kind == "training" for job in running),
         )
 
     def cores(self, job: Job) -> int:
@@ -99,6 +104,8 @@ class Room:
         cores, free, free_bytes = self.cores(job), self.free_cores, self.memory_bytes
         if processes_of(job) > self.member.cores:  # a team is made for a larger machine
             return Obstacle.CORES
+        if is_child(job.task) and (self.is_training or (self.member.gpus and not self.suits(job))):
+            return Obstacle.TRAINING if self.is_training else Obstacle.GPU
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
                 return Obstacle.KEPT
@@ -136,7 +143,8 @@ class Room:
     @property
     def has_gpu_without_training(self) -> bool:
         """Whether another training run would not have to share a device with one that is here."""
-        return sum(devices_of(job.task) for job in self.on_gpu.values() if job.kind == "training") < self.member.gpus
+        trainings = (job for job in self.on_gpu.values() if job.process_kind == "training")
+        return sum(devices_of(job.task) for job in trainings) < self.member.gpus
 
     def assign(self, job: Job) -> list[Body]:
         """Give a job its room; the commands for it: selfplay jobs to cancel, then the assignment."""
@@ -152,6 +160,7 @@ class Room:
         self.free_cores -= cores
         self.memory_bytes -= needed
         self.assigned_cores += cores
+        self.is_training |= job.process_kind == "training"
         self.other_cores += cores if job.kind != "selfplay" else 0
         self.judging_cores += cores if job.kind in JUDGING else 0
         return [*bodies, Assign(job=job.id, node=self.member.node, session=self.member.session)]

@@ -15,9 +15,9 @@ from managers.deciders.training_machines import concurrent_runs, machines_max
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
-from managers.state.jobs import JobStatus
+from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
-from managers.state.tasks import GateForm, TrainingTask
+from managers.state.tasks import GateForm, RivalTask, TrainingTask
 from ringrift_core.errors import RulesError
 from ringrift_core.training.budget import steps_of_run
 from ringrift_core.training.window_size import window_rows
@@ -103,15 +103,16 @@ class TrainingCoordinator:
             return NetSizes()
         return next_size(state, learner.game, net, self._settings)
 
-    def rival_task(self, state: ClusterState, game: str) -> TrainingTask | None:
-        """The loop's present run, for the larger net beside it: as many of its steps as one machine has time for."""
+    def rival_task(self, state: ClusterState, job: Job) -> RivalTask | None:
+        """A run of the loop, for the larger net beside it: as many of its steps as one machine has time for."""
+        game, task = job.game, job.task
         rival, learner = rival_beside(state, game, self._settings), state.learner(game)
-        task = next((it.task for it in state.jobs.of_game(game, "training")), None)
         if rival is None or not isinstance(task, TrainingTask):
             return None
         run = self._pace.run_size(state, game, run_cost(game, learner.nets[learner.player or ""], rival.size))
         steps = run.steps * run.batch // (task.batch * machines_max(state, self._settings, devices_of(task)))
-        return task.model_copy(update={"parent": None, "size": rival.size, "steps": min(task.steps, max(1, steps))})
+        changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}
+        return RivalTask(run=job.id, training=task.model_copy(update=changes), node=rival.node)
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """The training of a small net from nothing, on the newest games; RulesError when there are too few."""

@@ -1,8 +1,4 @@
-"""How many training runs there are at a time, how many machines share each, and which may help; pure.
-
-The state allows one training job for each configuration, so helpers have no job in it: the node that has the run asks
-the leader for their names, and then calls them (p2p/exchange/shared_runs.py).
-"""
+"""How many training runs there are at a time, how many machines share each, and which may help; pure."""
 
 from math import ceil
 

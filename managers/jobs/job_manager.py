@@ -15,7 +15,6 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
-from types import MappingProxyType
 
 from pydantic import ValidationError
 
@@ -51,10 +50,11 @@ from managers.state.ports import (
     Usage,
 )
 from managers.state.proposer import PROPOSE_S, Proposer
-from managers.state.tasks import CanaryTask, TrainingTask
+from managers.state.tasks import CanaryTask, TrainingTask, is_child, process_task
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 from ringrift_core.jobs.spec import GauntletSpec, RecordSpec, SelfplaySpec
-from ringrift_core.storage import make_folder
+from ringrift_core.storage import make_folder, move_whole
+from ringrift_core.training.run_folder import CANDIDATE
 
 REFUSAL_MAX = 500  # characters of the log line about a part that a gauntlet refused
 BACKOFF_DOUBLINGS_MAX = 10
@@ -65,7 +65,6 @@ PAUSE_LEAST_S = 1.0  # before a canary that the machine made fail is given back
 FEEDING = 4  # processes of a training run for each of its GPUs; selfplay that waits for the same GPU leaves them cores
 OWN = "own-"  # prefix of the jobs of OwnSelfplay and OwnTraining, which are not in the state; they remove the folders
 FOLDERS_KEPT = 50  # of ended jobs, for people who want to look into them
-UNCHANGED: Mapping[str, object] = MappingProxyType({})  # no changes to a spec
 OnReport = Callable[[Job, Report], None]
 
 logger = logging.getLogger(__name__)
@@ -129,7 +128,7 @@ class JobHost:
         """The settings for this node's jobs now."""
         return self.live_settings.for_own_jobs
 
-    async def order(self, job: Job, cores: int, gpus: str = "", changes: Mapping[str, object] = UNCHANGED) -> Order:
+    async def order(self, job: Job, cores: int, gpus: str = "") -> Order:
         """Make the folders of a job and return the launcher's order for it; StorageError when they cannot be made."""
         kept = self.folder
         settings = self.settings
@@ -138,7 +137,7 @@ class JobHost:
         spec = spec_of(job, kept, cores=threads, seed=settings.seed, precision=settings.training.precision)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
             spec = spec.model_copy(update={"record": RecordSpec(folder=kept.games, bytes_max=bytes_max)})
-        memory = await asyncio.to_thread(memory_share, job.kind, cores, settings, max(1, devices))
+        memory = await asyncio.to_thread(memory_share, job.process_kind, cores, settings, max(1, devices))
         if isinstance(spec, SelfplaySpec):
             own = {"memory_bytes_max": memory.planned_bytes, "find_wins": settings.selfplay.find_wins}
             spec = spec.model_copy(update=own | shard_options(settings.node, kept, job.game, is_guest=self.is_guest))
@@ -152,8 +151,8 @@ class JobHost:
         return Order(
             name=job.id,
             fence=job.fence,
-            kind=job.kind,
-            spec=spec.model_copy(update=changes).model_dump_json().encode(),
+            kind=job.process_kind,
+            spec=spec.model_dump_json().encode(),
             folder=kept.job(job.id),
             cores=cores,
             gpu=gpus or None,
@@ -163,7 +162,7 @@ class JobHost:
     def threads(self, job: Job, cores: int, devices: int) -> int:
         """How many threads or processes a job may use for computing."""
         training = self.settings.training
-        if devices and job.kind == "training" and training.threads is None:
+        if devices and job.process_kind == "training" and training.threads is None:
             return max(cores, devices * FEEDING)
         return max(cores, training.bootstrap_threads or 1) if is_first_run(job) else cores
 
@@ -210,7 +209,8 @@ class JobManager:
     @property
     def trainings(self) -> list[Job]:
         """All training on this node; it may read any shard that was here when it was queued."""
-        return [*(it.job for it in self._running.values() if it.job.kind == "training"), *self.own_trainings.values()]
+        assigned = (active.job for active in self._running.values() if active.job.process_kind == "training")
+        return [*assigned, *self.own_trainings.values()]
 
     @property
     def stop_s(self) -> float:
@@ -347,7 +347,7 @@ class JobManager:
                 return
             if running.stopping:  # while it was starting
                 await child.stop(self.stop_s)
-            elif job.status is JobStatus.LEASED:
+            elif job.status is JobStatus.LEASED and job.kind != "helper":
                 await proposer.propose(Start(job=name, fence=job.fence))
             done = await self._read_reports(running, child, proposer)
             ending = await child.wait()
@@ -359,10 +359,14 @@ class JobManager:
             if running.stopping and job.id in self._running:
                 with suppress(RingriftError):
                     await self._give_back(running, proposer)
+            if is_child(job.task):  # its weights are large, and it never resumes
+                await asyncio.to_thread(shutil.rmtree, self._folder.job(name), ignore_errors=True)
             self._running.pop(name, None)
 
     async def _fetch_inputs(self, running: ActiveJob, inputs: JobInputs) -> bool:
         """Fetch what the job needs from other nodes; False if it is stopped meanwhile, LaunchError if that fails."""
+        if is_child(running.job.task) and self.host.settings.training.machines == 1:
+            raise LaunchError("training.machines is 1 on this node")
         running.fetching = asyncio.ensure_future(inputs.fetch(running.job))
         try:
             await asyncio.wait([running.fetching])
@@ -388,7 +392,10 @@ class JobManager:
         return children[0] if len(children) == 1 else Team(children, self.stop_s)
 
     async def _order(self, running: ActiveJob, process: Job) -> Order:
-        granted = self.gpus.take(process.id, process.kind, devices_of(process.task)) if uses_gpu(process.task) else ()
+        task = process.task
+        granted = self.gpus.take(process.id, process.process_kind, devices_of(task)) if uses_gpu(task) else ()
+        if is_child(task) and not granted and self.gpus.devices():  # on cores it would be too slow to be of use
+            raise LaunchError("no GPU is available")
         running.gpus += tuple(gpu.index for gpu in granted)
         if process.id == running.job.id:
             running.gpu_name = names_of(granted)
@@ -407,7 +414,8 @@ class JobManager:
         """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
         done: Report | None = None
         job, began = running.job, time.monotonic()
-        running.meter = meter = JobMeter(job.task)
+        running.meter = meter = JobMeter(process_task(job.task))
+        is_starting = job.kind == "helper"  # its run sends rounds once it is running, so it must be ready by then
         async for report in child.reports():
             running.progress.update(report)
             meter.record(report, time.monotonic() - began)
@@ -423,6 +431,9 @@ class JobManager:
                 refusal = one_line(f"{report.get('part')} was rejected: {report.get('reason')}")[:REFUSAL_MAX]
                 logger.warning("gauntlet %s: part %s", job.id, refusal)
             self._on_report(job, report)
+            if is_starting and report.get("event") == "ready":
+                is_starting = False
+                await proposer.propose(Start(job=job.id, fence=job.fence))
         return done
 
     async def _propose_qualification(self, job: Job, report: Report, proposer: Proposer) -> None:
@@ -454,7 +465,10 @@ class JobManager:
         if ending.cause is EndCause.DONE and done is not None:
             try:
                 body: Body = Complete(job=job.id, fence=job.fence, outcome=outcome_of(job, done))
-            except InvariantError as error:
+                if job.kind == "rival":
+                    trained = self._folder.run(job.id) / CANDIDATE
+                    await asyncio.to_thread(move_whole, trained, self._folder.rival(job.game))
+            except (InvariantError, StorageError) as error:
                 await self._propose_failure(proposer, job, str(error))
                 return
             answer = await proposer.propose(body)

@@ -14,9 +14,12 @@ from managers.state.tasks import (
     GauntletOutcome,
     GauntletRow,
     GauntletTask,
+    HelperTask,
     JobOutcome,
     PartOutcome,
     PartTask,
+    RivalOutcome,
+    RivalTask,
     SelfplayOutcome,
     SelfplayTask,
     TrainingOutcome,
@@ -44,6 +47,10 @@ def _outcome(job: Job, done: dict[str, object]) -> JobOutcome:
             names = ("size_bytes", "arch", "version", "samples_total", "rows", "evaluations", "steps")
             form = {name: done[name] for name in names}
             return TrainingOutcome.model_validate({**form, "candidate": done["sha256"], "losses": done["validation"]})
+        case RivalTask():
+            return RivalOutcome.model_validate({"steps": done["steps"]})
+        case HelperTask():
+            raise ValueError("a helper runs until it is stopped")
         case GauntletTask():
             form = {name: done[name] for name in ("result", "verdict", "reason")}
             rows = [GauntletRow.model_validate(_only(row, GauntletRow)) for row in _list(done["rows"])]

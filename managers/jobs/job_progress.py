@@ -71,8 +71,11 @@ def progress_text(kind: str, report: Mapping[str, object]) -> str:
             games, net = number(report, "games"), report.get("model")
             now_with = f", now with {net[:16]}" if isinstance(net, str) else ""
             return "" if games is None else f"{games:.0f} games{now_with}"
-        case "training":
+        case "training" | "rival":
             return _training(report)
+        case "helper":
+            step = number(report, "step")
+            return "" if step is None else f"step {step:.0f}"
         case "gauntlet":
             return _gauntlet(report)
         case _:

@@ -9,7 +9,9 @@ from managers.state.jobs import Job
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
     CanaryTask,
+    ChildTask,
     GauntletTask,
+    HelperTask,
     PartTask,
     SelfplayTask,
     TrainingTask,
@@ -41,6 +43,10 @@ def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: P
         case TrainingTask():
             here = task.model_copy(update={"precision": precision_here(task, precision)})
             return _training(here, folder, job.id, cores)
+        case ChildTask():
+            here = task.training.model_copy(update={"precision": precision_here(task.training, precision)})
+            own = {"helps": folder.job(job.id)} if isinstance(task, HelperTask) else {"parent": folder.rival(job.game)}
+            return _training(here, folder, job.id, cores).model_copy(update={"registry": None, "rounds": None, **own})
         case GauntletTask():
             return _gauntlet(task, folder, job.id)
         case PartTask():

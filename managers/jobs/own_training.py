@@ -1,17 +1,17 @@
-"""OwnTraining: runs training that is not in the replicated state: a small net, a larger one, or help with a run."""
+"""OwnTraining: runs training that is not in the replicated state, such as distillation."""
 
 import asyncio
 import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 from managers.deciders.gpu_slots import devices_of
 from managers.jobs.gpu_grants import names_of
-from managers.jobs.job_manager import UNCHANGED, JobManager
+from managers.jobs.job_manager import JobManager
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.uncancelled import uncancelled
 from managers.state.jobs import Job
-from managers.state.ports import Child, EndCause, JobInputs, LaunchError, Report, StateSource
+from managers.state.ports import Child, EndCause, JobInputs, Report, StateSource
 from ringrift_core.errors import StorageError
 
 CHECK_S = 1.0  # between two checks whether the training may continue
@@ -43,21 +43,12 @@ class OwnTraining:
             del self.jobs.own_trainings[job.id]
             await uncancelled(asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True))
 
-    async def run(
-        self,
-        job: Job,
-        is_wanted: Callable[[], Awaitable[bool]],
-        changes: Mapping[str, object] = UNCHANGED,
-        on_report: Callable[[Report], None] = lambda _: None,
-        *,
-        needs_gpu: bool = False,
-    ) -> Report | None:
-        """Run a job inside `folder_for`, with `changes` to its spec; RingriftError if it fails.
+    async def run(self, job: Job, is_wanted: Callable[[], Awaitable[bool]]) -> Report | None:
+        """Run a job inside `folder_for`; RingriftError if it fails.
 
         Returns its `done` report, or None if it was stopped because it is no longer wanted or allowed.
-        With `needs_gpu`, a machine whose GPUs are all taken does not fall back to its cores.
         """
-        work = asyncio.ensure_future(self._work(job, changes, on_report, needs_gpu=needs_gpu))
+        work = asyncio.ensure_future(self._work(job))
         try:
             while True:
                 await asyncio.wait({work}, timeout=CHECK_S)
@@ -69,27 +60,22 @@ class OwnTraining:
             work.cancel()
             await uncancelled(asyncio.wait({work}))
 
-    async def _work(
-        self, job: Job, changes: Mapping[str, object], on_report: Callable[[Report], None], *, needs_gpu: bool
-    ) -> Report | None:
+    async def _work(self, job: Job) -> Report | None:
         gpus = self.jobs.gpus.take(job.id, job.kind, devices_of(job.task))
         try:
-            if needs_gpu and not gpus and self.jobs.gpus.devices():
-                raise LaunchError("no GPU is available")
             await self._inputs.fetch(job)
-            child = await self.jobs.launcher.start(await self.jobs.host.order(job, job.cores, names_of(gpus), changes))
+            child = await self.jobs.launcher.start(await self.jobs.host.order(job, job.cores, names_of(gpus)))
             try:
-                return await self._attend(child, on_report)
+                return await self._attend(child)
             finally:
                 await child.stop(self.jobs.stop_s)
         finally:
             self.jobs.gpus.give_back(job.id)
 
-    async def _attend(self, child: Child, on_report: Callable[[Report], None]) -> Report | None:
+    async def _attend(self, child: Child) -> Report | None:
         done = None
         async for report in child.reports():
             self.jobs.gpus.check_report(child.name, report)
-            on_report(report)
             if report.get("event") == "done":
                 done = report
         ending = await child.wait()

@@ -51,7 +51,11 @@ class Shown(NamedTuple):
     remedy: Remedy | None = None
 
 
-SHOWN = {"member": Shown("doubted", "bad", MACHINES), "net": Shown("lost", "warn", MODELS)}
+SHOWN = {
+    "member": Shown("doubted", "bad", MACHINES),
+    "net": Shown("lost", "warn", MODELS),
+    "helpers": Shown("helpers", "warn"),
+}
 
 
 def advice(status: Status, machines: Sequence[NodeRow] = ()) -> Advice:

@@ -13,6 +13,7 @@ from managers.runtime.finding import Finding
 from managers.runtime.gpu_lacks import KIND
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
+from managers.state.tasks import is_child
 
 IDLE_S = 60.0  # how long work may wait while a GPU is idle before that is reported: a job takes seconds to start
 GB = 1e9
@@ -27,7 +28,8 @@ def gpu_findings(
             if lack.kind == KIND:
                 yield Finding(KIND, f"{node}: {lack.text}", node=node)
     jobs = [job for job in state.jobs.active.values() if uses_gpu(job.task)]
-    queued = next((job for job in jobs if job.status is JobStatus.QUEUED and waits_s(job, now) >= IDLE_S), None)
+    waiting = (job for job in jobs if job.status is JobStatus.QUEUED and not is_child(job.task))  # for any GPU
+    queued = next((job for job in waiting if waits_s(job, now) >= IDLE_S), None)
     running: dict[str | None, list[Job]] = {}
     for job in jobs:
         if job.started_at is not None and now - job.started_at >= IDLE_S:
@@ -73,7 +75,7 @@ def _idle(node: str, idle: list[GpuRow], beside: Job | None, queued: Job | None)
     names = ", ".join(str(device.index) for device in idle)
     does = "is running on CPU cores there" if job is beside else "is waiting"
     free_bytes = max((device.memory_free_bytes or 0 for device in idle), default=0)
-    if all(it.memory_free_bytes is not None for it in idle) and free_bytes < needed_bytes(job.kind):
+    if all(it.memory_free_bytes is not None for it in idle) and free_bytes < needed_bytes(job.process_kind):
         why = (
             f"only {free_bytes / GB:.1f} GB of its memory is free: stop other programs that use it (nvidia-smi "
             "lists them)"

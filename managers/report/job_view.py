@@ -21,7 +21,9 @@ from managers.state.tasks import (
     NET_FREE_EVALUATORS,
     GauntletOutcome,
     GauntletTask,
+    HelperTask,
     PartTask,
+    RivalTask,
     SelfplayTask,
     TrainingTask,
 )
@@ -137,6 +139,10 @@ def after_cancelling(job: Job) -> str:
             return "its progress is lost; the cluster may start another training run right away"
         case GauntletTask():
             return "the cluster may start another gauntlet for the newest candidate right away"
+        case HelperTask():
+            return "the training run continues with one machine fewer"
+        case RivalTask():
+            return "its progress is lost; the larger net will be trained again beside the next training run"
         case _:
             return "the cluster may start another one"
 
@@ -164,6 +170,10 @@ def _aim(job: Job) -> str:
             return f"candidate {task.candidate_number} ({task.candidate[:16]}) against the champion"
         case PartTask() as task:
             return f"part of {task.gauntlet}, played here so that the gauntlet finishes sooner"
+        case HelperTask() as task:
+            return f"helper {task.rank} of {task.world_size - 1} for {task.run}"
+        case RivalTask() as task:
+            return f"{task.training.steps} steps for the {task.training.size} net that will compete in the next contest"
         case task:
             return f"shadow tournament {task.number} of the champion {task.model[:16]}"
 

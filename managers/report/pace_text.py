@@ -5,6 +5,7 @@ from managers.deciders.learning_pace import SIMS_LEAST, LearningPace
 from managers.deciders.net_growth import rival_beside
 from managers.deciders.training_machines import machines_max
 from managers.state.cluster_state import ClusterState
+from managers.state.tasks import ChildTask
 
 
 def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
@@ -27,7 +28,7 @@ def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
 def _machines_text(state: ClusterState, settings: Settings, game: str) -> str:
     """Further sentences where more than one machine trains."""
     most, rival = machines_max(state, settings), rival_beside(state, game, settings)
-    if most == 1:
+    if most == 1 or state.schema_version < ChildTask.SINCE:
         return ""
     when = " when it would take one machine too long" if settings.training.machines == "auto" else ""
     larger = "" if rival is None else f" A {rival.size} net on {rival.node} will take over if it becomes stronger."

@@ -16,6 +16,7 @@ from managers.state import identity
 from managers.state import jobs as queue
 from managers.state import learners as learn
 from managers.state import members as people
+from managers.state.child_jobs import find_orphans, require_parent
 from managers.state.cluster_state import (
     ClusterState,
     LatestAnswer,
@@ -33,6 +34,7 @@ from managers.state.tally import counted
 from managers.state.tasks import (
     CanaryOutcome,
     CanaryTask,
+    ChildTask,
     GateForm,
     GauntletOutcome,
     GauntletTask,
@@ -96,6 +98,8 @@ def apply(state: ClusterState, command: asked.Command) -> tuple[ClusterState, Re
     try:
         _check_epoch(state, command.epoch)
         _REDUCERS[type(command.body)](change, command.body)
+        if _has_changed_training(change):
+            _cancel_orphans(change)
         change.state = counted(change.state, tuple(change.transitions))
         change.update(seq=change.seq, now=change.now)
         result = Result(accepted=True, seq=change.seq, job=change.job, transitions=tuple(change.transitions))
@@ -138,6 +142,8 @@ def _enqueue(change: WorkingState, body: asked.Enqueue) -> None:
         raise CommandRefused(RefusalCode.GAUNTLET_NEEDS_JUDGE)
     if isinstance(body.task, PartTask):
         queue.refuse_part(change.state.jobs, body.task)
+    if isinstance(body.task, ChildTask):
+        require_parent(change.state.jobs, body.task)
     if isinstance(body.task, CanaryTask):
         if body.task.model != learner.champion:
             raise CommandRefused(RefusalCode.CANARY_NEEDS_CHAMPION)
@@ -160,6 +166,21 @@ def _assign(change: WorkingState, body: asked.Assign) -> None:
 def _start(change: WorkingState, body: asked.Start) -> None:
     change.update(jobs=queue.start(change.state.jobs, body.job, body.fence, change.now))
     _note_job(change, TransitionKind.JOB_STARTED, body.job)
+
+
+def _report_pace(change: WorkingState, body: asked.ReportPace) -> None:
+    change.update(jobs=queue.record_pace(change.state.jobs, body.job, body.fence, body.pace))
+    _note_job(change, TransitionKind.JOB_MEASURED, body.job)
+
+
+def _has_changed_training(change: WorkingState) -> bool:
+    jobs = (change.state.jobs.get(transition.job or "") for transition in change.transitions)
+    return any(job is not None and job.process_kind == "training" for job in jobs)
+
+
+def _cancel_orphans(change: WorkingState) -> None:
+    for job, reason in find_orphans(change.state.jobs):
+        _cancel(change, asked.Cancel(job=job.id, reason=reason))
 
 
 def _complete(change: WorkingState, body: asked.Complete) -> None:
@@ -451,6 +472,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.Enqueue: _enqueue,
     asked.Assign: _assign,
     asked.Start: _start,
+    asked.ReportPace: _report_pace,
     asked.Complete: _complete,
     asked.Fail: _fail,
     asked.Release: _release,

@@ -29,6 +29,7 @@ class TransitionKind(StrEnum):
     JOB_QUEUED = "job_queued"
     JOB_LEASED = "job_leased"
     JOB_STARTED = "job_started"
+    JOB_MEASURED = "job_measured"  # a training run has reported its pace
     JOB_SUCCEEDED = "job_succeeded"
     JOB_FAILED = "job_failed"  # permanently
     JOB_RETRIED = "job_retried"  # an attempt failed, the job is queued again

@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 from pydantic import Field, TypeAdapter
 
 from config.sections import NetSize
-from managers.state.jobs import ReportedCause
+from managers.state.jobs import ReportedCause, RunPace
 from managers.state.learners import DataCount
 from managers.state.members import MEMBERS_MAX, Origin
 from managers.state.record import (
@@ -59,6 +59,17 @@ class Start(StateRecord):
     kind: Literal["start"] = "start"
     job: Name
     fence: Count
+
+
+class ReportPace(StateRecord):
+    """Report how long a training run would take without helpers."""
+
+    SINCE = 2
+
+    kind: Literal["report_pace"] = "report_pace"
+    job: Name
+    fence: Count
+    pace: RunPace
 
 
 class Complete(StateRecord):
@@ -342,7 +353,7 @@ class ChangeSettings(StateRecord):
 
 
 Body = Annotated[
-    Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave
+    Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave | ReportPace
     | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken
     | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
     | HaltAll | ResumeAll | ChangeSettings | Finalize,

@@ -6,14 +6,26 @@ loss of its node is counted as a loss, a release costs nothing.
 """
 
 from enum import StrEnum
-from typing import Literal
+from typing import Annotated, Literal
 
 from pydantic import Field
 
+from config.sections import NetSize
 from managers.state.record import Count, Name, StateRecord, Text, Time, with_newest
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.schema import since
-from managers.state.tasks import GauntletOutcome, GauntletTask, JobOutcome, PartTask, SelfplayTask, Task
+from managers.state.tasks import (
+    ChildTask,
+    GauntletOutcome,
+    GauntletTask,
+    HelperTask,
+    JobOutcome,
+    PartTask,
+    SelfplayTask,
+    Task,
+    TrainingTask,
+    process_task,
+)
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
 QUEUED_MAX = 10_000  # jobs that have not ended
@@ -30,7 +42,7 @@ class JobStatus(StrEnum):
     SUCCEEDED = "succeeded"
     FAILED = "failed"
     CANCELLED = "cancelled"
-    LOST = "lost"  # given up because too many nodes were lost while they had it; a part at the first
+    LOST = "lost"  # given up because too many nodes were lost while they had it; a part or child at the first
 
 
 class JobCause(StrEnum):
@@ -44,6 +56,15 @@ class JobCause(StrEnum):
 
 ReportedCause = Literal[JobCause.OUT_OF_MEMORY]  # a node may report these; only the state finds that a node is lost
 ASSIGNED = frozenset({JobStatus.LEASED, JobStatus.RUNNING})
+
+
+class RunPace(StateRecord):
+    """What a training run has measured in its first steps; it determines how many helpers the run gets."""
+
+    SINCE = 2
+
+    size: NetSize  # of the net that is being trained
+    alone_s: Annotated[float, Field(ge=0, le=1e12)]  # that the remaining steps would take without helpers
 
 
 class Job(StateRecord):
@@ -68,11 +89,17 @@ class Job(StateRecord):
     reason: Text = ""  # the message of the command that requeued or ended it; show it with `wording.job_reason`
     cause: JobCause | None = since(2, None)
     exhausted_node: Name | None = since(2, None)  # while it is queued: where its latest attempt ran out of memory
+    pace: RunPace | None = since(2, None)  # of a training job, in its present assignment
 
     @property
     def kind(self) -> str:
-        """selfplay, training, gauntlet, part or canary."""
+        """selfplay, training, gauntlet, part, canary, helper or rival."""
         return self.task.kind
+
+    @property
+    def process_kind(self) -> str:
+        """The kind of process that it runs: helpers and rivals run a training process."""
+        return process_task(self.task).kind
 
     @property
     def game(self) -> str:
@@ -135,6 +162,8 @@ def same_work(one: Task, other: Task) -> bool:
         return one.candidate == other.candidate
     if isinstance(one, PartTask) and isinstance(other, PartTask):
         return (one.gauntlet, one.row, one.first) == (other.gauntlet, other.row, other.first)
+    if isinstance(one, HelperTask) and isinstance(other, HelperTask):
+        return one.rank == other.rank
     return True
 
 
@@ -163,6 +192,16 @@ def start(jobs: Jobs, job: str, fence: int, now: float) -> Jobs:
     if known.status is not JobStatus.LEASED:
         raise CommandRefused(RefusalCode.JOB_NOT_LEASED, job=job, status=known.status)
     return _with(jobs, known, status=JobStatus.RUNNING, started_at=now)
+
+
+def record_pace(jobs: Jobs, job: str, fence: int, pace: RunPace) -> Jobs:
+    """Store the pace of a training run: once, and in a contest again for the larger net."""
+    run = assigned_job(jobs, job, fence)
+    if not isinstance(run.task, TrainingTask):
+        raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=job)
+    if run.pace is not None and (pace.size == run.pace.size or pace.size != run.task.rival_size):
+        raise CommandRefused(RefusalCode.NO_CHANGE)
+    return _with(jobs, run, pace=pace)
 
 
 def complete(jobs: Jobs, job: str, fence: int, outcome: JobOutcome, now: float) -> Jobs:
@@ -199,7 +238,7 @@ def end_leases(jobs: Jobs, node: str, session: int, cause: JobCause, now: float)
     gone = [job for job in jobs.on(node) if job.session < session]
     for job in gone:
         losses = job.losses + 1
-        if losses > LOSSES_MAX or isinstance(job.task, PartTask):  # the gauntlet's own node plays a missing part
+        if losses > LOSSES_MAX or isinstance(job.task, PartTask | ChildTask):  # their parents do without them
             jobs = _end(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
         else:
             jobs = _requeue(jobs, job, cause, losses=losses)
@@ -227,7 +266,7 @@ def _active(jobs: Jobs, job: str) -> Job:
 
 def _requeue(jobs: Jobs, job: Job, cause: JobCause | None, **changes: object) -> Jobs:
     changes |= {"cause": cause, "exhausted_node": job.node if cause is JobCause.OUT_OF_MEMORY else None}
-    return _with(jobs, job, status=JobStatus.QUEUED, node=None, session=0, started_at=None, **changes)
+    return _with(jobs, job, status=JobStatus.QUEUED, node=None, session=0, started_at=None, pace=None, **changes)
 
 
 def _with(jobs: Jobs, job: Job, **changes: object) -> Jobs:

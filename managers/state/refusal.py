@@ -26,6 +26,7 @@ class RefusalCode(StrEnum):
     GAUNTLET_NEEDS_JUDGE = auto()
     CANARY_NEEDS_CHAMPION = auto()
     GAUNTLET_NOT_RUNNING = auto()
+    TRAINING_NOT_RUNNING = auto()
     EMPTY_BLOCK_RANGE = auto()
     UNKNOWN_JOB = auto()
     JOB_ENDED = auto()

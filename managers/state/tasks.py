@@ -14,6 +14,8 @@ from managers.state.schema import since
 
 ATTEMPTS_MAX = 3  # default for gauntlets
 NET_FREE_EVALUATORS = ("heuristic", "random")  # players that need no net
+WORLD_SIZE_MAX = 1024  # machines in a group
+CHILD_KINDS = frozenset({"helper", "rival"})
 Model = Annotated[str, Field(pattern="^(heuristic|random|[0-9a-f]{64})$")]
 Share = Annotated[float, Field(ge=0, le=1)]
 Seed = Annotated[int, Field(ge=0, lt=1 << 62)]
@@ -83,6 +85,36 @@ class TrainingTask(Hyperparameters, TrainingRun):
     rival_size: Name | None = since(2, None)  # of a larger net that competes with `size` in this run
 
 
+class ChildTask(StateRecord):
+    """Optional training on another machine that belongs to a training job (child_jobs.py)."""
+
+    SINCE = 2
+
+    run: Name  # the training job
+    training: TrainingTask  # what this job's process trains
+
+    @property
+    def game(self) -> str:
+        """The config key of its run."""
+        return self.training.game
+
+
+class HelperTask(ChildTask):
+    """Make some of the steps of a run, as one rank of a group in which the run itself has rank 0."""
+
+    kind: Literal["helper"] = "helper"
+    run_fence: Count  # a group belongs to one assignment of the run
+    rank: Annotated[int, Field(ge=1, lt=WORLD_SIZE_MAX)]
+    world_size: Annotated[int, Field(ge=2, le=WORLD_SIZE_MAX)]
+
+
+class RivalTask(ChildTask):
+    """Train the larger net that lost the latest contest, so that the next contest starts from a better one."""
+
+    kind: Literal["rival"] = "rival"
+    node: Name  # the only one that stores this net
+
+
 class GauntletTask(StateRecord):
     """Play a candidate against all opponents of the promotion gate."""
 
@@ -124,7 +156,10 @@ class CanaryTask(StateRecord):
     seed: Seed
 
 
-Task = Annotated[SelfplayTask | TrainingTask | GauntletTask | PartTask | CanaryTask, Field(discriminator="kind")]
+Task = Annotated[
+    SelfplayTask | TrainingTask | GauntletTask | PartTask | CanaryTask | HelperTask | RivalTask,
+    Field(discriminator="kind"),
+]
 
 
 def nets_of(task: Task) -> tuple[str, ...]:
@@ -141,6 +176,8 @@ def nets_of(task: Task) -> tuple[str, ...]:
             named = [task.of.candidate, task.of.champion, *task.of.anchors]
         case CanaryTask():
             named = [task.model, *task.opponents]
+        case ChildTask():
+            named = []  # a helper gets its weights from the run, and a rival's are on its node
     return tuple(dict.fromkeys(name for name in named if name is not None and name not in NET_FREE_EVALUATORS))
 
 
@@ -174,6 +211,15 @@ class TrainingOutcome(StateRecord):
     evaluations: Count  # positions that nets evaluated in the selfplay it was trained on
     losses: dict[Name, float] = Field(default_factory=dict)  # on validation games, which are never trained on
     arch: NetSize = since(2, "nano")  # as its checkpoint names it
+
+
+class RivalOutcome(StateRecord):
+    """A larger net that has been trained further and is stored on the job's node."""
+
+    SINCE = 2
+
+    kind: Literal["rival"] = "rival"
+    steps: Count
 
 
 class OpponentResult(StateRecord):
@@ -231,10 +277,21 @@ class CanaryOutcome(StateRecord):
 
 
 JobOutcome = Annotated[
-    SelfplayOutcome | TrainingOutcome | GauntletOutcome | PartOutcome | CanaryOutcome, Field(discriminator="kind")
+    SelfplayOutcome | TrainingOutcome | GauntletOutcome | PartOutcome | CanaryOutcome | RivalOutcome,
+    Field(discriminator="kind"),
 ]
 
 
 def is_contest(task: Task) -> TypeGuard[TrainingTask]:
     """Whether a task is a training run in which two sizes compete."""
     return isinstance(task, TrainingTask) and task.rival_size is not None
+
+
+def is_child(task: Task) -> TypeGuard[HelperTask | RivalTask]:
+    """Whether a task belongs to a training job; faster than `isinstance`, for loops over all jobs."""
+    return task.kind in CHILD_KINDS
+
+
+def process_task(task: Task) -> Task:
+    """The task that a job's process runs, which determines the resources and files that it needs."""
+    return task.training if is_child(task) else task

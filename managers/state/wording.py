@@ -23,6 +23,7 @@ REFUSALS: Mapping[RefusalCode, str] = {
     RefusalCode.GAUNTLET_NEEDS_JUDGE: "a gauntlet is queued by `judge`, which counts the candidate",
     RefusalCode.CANARY_NEEDS_CHAMPION: "a canary job can only test the champion",
     RefusalCode.GAUNTLET_NOT_RUNNING: "{job} is not a gauntlet in progress",
+    RefusalCode.TRAINING_NOT_RUNNING: "{job} is not a training run that can use other machines now",
     RefusalCode.EMPTY_BLOCK_RANGE: "the range of blocks from {first} to {last} is empty",
     RefusalCode.UNKNOWN_JOB: "unknown job {job}",
     RefusalCode.JOB_ENDED: "{job} has ended: {status}",

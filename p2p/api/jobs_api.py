@@ -31,7 +31,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.training.loss_curve import read_curve
 
 STATUSES = ("active", "ended", *(status.value for status in JobStatus))
-KINDS = ("selfplay", "training", "gauntlet", "part", "canary")
+KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival")
 POINTS_MAX = 500  # of a curve
 BYTE_MAX = 10**15  # of a log
 FOLLOW_S = 2.0  # between two looks at a log that is followed: a node takes only some 30 calls a second of another one

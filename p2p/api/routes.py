@@ -137,7 +137,8 @@ JOBS = (
     Query("game", "a configuration"),
     Query(
         "kind",
-        "only jobs of this kind: selfplay, training, gauntlet, part (of a gauntlet) or canary (shadow tournament)",
+        "only jobs of this kind: selfplay, training, gauntlet, part (of a gauntlet), canary (shadow tournament), "
+        "helper (of a training run) or rival (training of a larger net)",
     ),
     Query("node", "only jobs that are assigned to this node, or were last assigned to it"),
     Query(
@@ -381,12 +382,12 @@ ROUTES = (
           None, RunRef),
     get("/cluster/runs/{job}", "this node's newest copy of a training run, for another node to resume from",
         RunRef, NODES),
-    Route("POST", "/cluster/runs/{job}/helpers", NODES, "help with the caller's training run; responds when this node "
-          "is ready", None, HelpRequest, status=204),
+    Route("POST", "/cluster/runs/{job}/helpers", NODES, "sent by nodes of 0.3.0 to recruit a helper; always "
+          "declined with 409", None, HelpRequest, status=204),
     Route("POST", "/cluster/runs/{job}/rounds", NODES, "train from the caller's weights for one round; responds with "
           "the change", WeightsRef, WeightsRef),
-    Route("POST", "/cluster/runs/{job}/team", NODES, "ask the leader how many machines should share a training run, "
-          "and which may", TeamPlan, RunPace),
+    Route("POST", "/cluster/runs/{job}/team", NODES, "sent by nodes of 0.3.0 to plan a shared run; the plan is "
+          "always one machine", TeamPlan, RunPace),
     Route("POST", "/cluster/pause", frozenset({Principal.VOTER}), "pause or resume this node, on the leader's order",
           MemberAnswer, MachineOrder),
     get("/cluster/voters", "the voters, their leader, any missing voters, and what a pending voter change is "

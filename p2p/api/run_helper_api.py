@@ -1,26 +1,24 @@
-"""Handlers through which the node that has a training run finds helpers and lets them make some of its steps."""
+"""Handlers through which the node that has a training run lets its helpers make some of the steps.
+
+Nodes of 0.3.0 recruit helpers by calls instead of jobs. They are declined, and continue without this node.
+"""
 
 from aiohttp import web
 
 from p2p.api.guard import SENDER
-from p2p.exchange.round_transfer import HelpRequest, RunPace, WeightsRef
+from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from p2p.exchange.run_helper import RunHelper
-from p2p.exchange.shared_runs import SharedRuns
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, serialized_answer
 from ringrift_core.errors import RingriftError
 
 
-def run_helper_handlers(helper: RunHelper, runs: SharedRuns) -> Handlers:
+def run_helper_handlers(helper: RunHelper) -> Handlers:
     """The handlers, by route."""
 
     async def join(request: web.Request) -> web.Response:
-        asked = await body_of(request, HelpRequest)
-        try:
-            await helper.join(request[SENDER], request.match_info["job"], asked)
-        except RingriftError as error:
-            raise _refusal(error) from error
-        return web.Response(status=204)
+        await body_of(request, HelpRequest)
+        raise _refusal("its release only runs helper jobs that the leader assigns")
 
     async def train(request: web.Request) -> web.Response:
         start = await body_of(request, WeightsRef)
@@ -31,8 +29,8 @@ def run_helper_handlers(helper: RunHelper, runs: SharedRuns) -> Handlers:
         return serialized_answer(change.model_dump_json())
 
     async def plan(request: web.Request) -> web.Response:
-        pace = await body_of(request, RunPace)
-        return serialized_answer(runs.plan(request.match_info["job"], pace).model_dump_json())
+        await body_of(request, RunPace)
+        return serialized_answer(TeamPlan().model_dump_json())
 
     return {
         "POST /cluster/runs/{job}/helpers": join,
@@ -41,5 +39,5 @@ def run_helper_handlers(helper: RunHelper, runs: SharedRuns) -> Handlers:
     }
 
 
-def _refusal(error: RingriftError) -> RequestError:
+def _refusal(error: RingriftError | str) -> RequestError:
     return RequestError(f"this node cannot help with the training run: {error}", 409, code="not_helping")

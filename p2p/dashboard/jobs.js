@@ -10,7 +10,7 @@ import { capital, count, isKnown, listed, netName, num, percent, span } from './
 const LOG_MS = 2000;
 const LINES_MAX = 2000; // of a log that are kept
 const ENDED = 10;
-const KINDS = ['selfplay', 'training', 'gauntlet', 'part', 'canary'];
+const KINDS = ['selfplay', 'training', 'gauntlet', 'part', 'canary', 'helper', 'rival'];
 
 const HALT = {
   title: 'Halt all jobs',
@@ -25,7 +25,8 @@ const HALT = {
 /** Waits for no machine: the job is there, but something else must come first. */
 const isWaiting = (job) => job.status === 'queued';
 
-const titleOf = (job) => `${job.kind === 'part' ? 'gauntlet part' : job.kind} ${job.game}`;
+const TITLES = { part: 'gauntlet part', helper: 'training helper', rival: 'larger net training' };
+const titleOf = (job) => `${TITLES[job.kind] ?? job.kind} ${job.game}`;
 
 const Machine = ({ name }) => html`<a href="#machines/${name}">${name}</a>`;
 

@@ -57,12 +57,12 @@ class Exchange(NodeFiles):
         self.handover = Handover(self, GuestHandover(self, self.guest_shards, self.replicator))
         self.runs = RunCopies(self)
         self.inputs = ExchangeInputs(self, RunMover(self, self.runs.store), self.guest_shards)
-        self.shared_runs, self.helper = SharedRuns(self), RunHelper(self, self.inputs)
+        self.shared_runs, self.helper = SharedRuns(self), RunHelper(self)
         self.unfinished = UnfinishedGames(self)
         self.keepers = self.shards, self.models  # whose passes people can request
         shards = self.shards, self.new_shards, self.merger, Retention(self), self.policy, self.replicator, self.audits
         others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
-        self.services = tuple(part.service for part in (*shards, *others, self.shared_runs, self.helper))
+        self.services = tuple(part.service for part in (*shards, *others, self.shared_runs))
 
     @property
     def handlers(self) -> Handlers:

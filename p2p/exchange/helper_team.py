@@ -1,24 +1,27 @@
-"""HelperTeam: finds the helpers of one training run, sends them each round and collects their changes.
+"""HelperTeam: sends each round of a training run to its helper jobs, and collects their changes.
 
-A helper that fails or holds up the others is replaced. The run continues in any case (ringrift_core/jobs/rounds.py).
+It fails the job of a helper that holds up the others or sends a bad change, and the leader replaces that helper. The
+run continues in any case (ringrift_core/jobs/rounds.py).
 """
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
 from pathlib import Path
+from time import monotonic
 
-from pydantic import BaseModel, ValidationError
+from pydantic import ValidationError
 
-from managers.state.jobs import Job
+from managers.state.commands import Fail
+from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.ports import Report
 from p2p.exchange.node_files import ANSWER_BYTES_MAX, NodeFiles
-from p2p.exchange.round_transfer import READY_S, ROUND_S, HelpRequest, WeightsRef, fetch_weights, offer_weights
-from p2p.net.node_calls import CallError
+from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, offer_weights
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import write_whole
 from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, read_round_head
 
+CLIENT = "SHARED_RUNS"  # of the replicated state
+POLL_S = 0.25  # between two reads of the helper jobs
 LATE_S = 5.0  # a helper may take this much more than twice as long as the fastest one
 CALL_S = 10.0  # beyond the helper's own limit: a call that times out counts against the node
 
@@ -28,25 +31,24 @@ logger = logging.getLogger(__name__)
 class HelperTeam:
     """The helpers of one run of one net."""
 
-    def __init__(self, files: NodeFiles, job: Job, size: str, on_failure: Callable[[str], None]) -> None:
-        self.job, self._files, self._size, self._on_failure = job, files, size, on_failure
+    def __init__(self, files: NodeFiles, job: Job, size: str) -> None:
+        self.job, self._files, self._size = job, files, size
         self.folder = files.node.folder.rounds(job.id) / size
-        self._helpers: dict[str, asyncio.Event] = {}  # those that are ready; the event is set when one is dropped
+        self._helpers: dict[str, Job] = {}  # those that are ready, by node
+        self._dropped: dict[int, str] = {}  # reasons, by the fence of a helper job
         self._joined, self._begun = asyncio.Event(), asyncio.Event()
 
     def on_report(self, report: Report) -> None:
         """Take a report of the run."""
         if report["event"] == "round":
             self._begun.set()
-        elif report["event"] == "rejected":
-            self._drop(str(report.get("helper")), report.get("reason"))
+        elif report["event"] == "rejected" and (helper := self._helpers.get(str(report.get("helper")))):
+            self._drop(helper, report.get("reason"))
 
-    async def run(self, machines: int, nodes: Iterator[str]) -> None:
-        """Hold rounds with the first `nodes` that help, until cancelled; StorageError (grouped) if the disk fails."""
-        request = HelpRequest.model_validate({"fence": self.job.fence, "size": self._size, "machines": machines})
+    async def run(self) -> None:
+        """Hold rounds whenever helpers are ready, until cancelled; StorageError (grouped) if the disk fails."""
         async with asyncio.TaskGroup() as group:
-            for _ in range(machines - 1):
-                group.create_task(self._fill_place(request, nodes))
+            group.create_task(self._track_helpers())
             while True:
                 await self._joined.wait()
                 self._joined.clear()
@@ -55,17 +57,32 @@ class HelperTeam:
                     await self._begun.wait()
                     changes = await self._round()
 
-    async def _fill_place(self, request: HelpRequest, unasked: Iterator[str]) -> None:
-        for node in unasked:
-            try:
-                await self._ask(node, "helpers", request, READY_S)
-            except CallError as error:  # older versions refuse it too
-                self._drop(node, error)
-                continue
-            logger.info("%s is helping with %s", node, self.job.id)
-            self._helpers[node] = dropped = asyncio.Event()
-            self._joined.set()
-            await dropped.wait()
+    async def _track_helpers(self) -> None:
+        """Follow the helper jobs in the state, and fail those that were dropped."""
+        deadlines: dict[int, float] = {}  # for getting ready, by fence
+        while True:
+            assigned = self._list_assigned()
+            ready = (job for job in assigned if job.status is JobStatus.RUNNING and job.fence not in self._dropped)
+            self._helpers = {job.node: job for job in ready if job.node is not None}
+            if self._helpers:
+                self._joined.set()
+            for job in assigned:
+                deadline = deadlines.setdefault(job.fence, monotonic() + READY_S)
+                if job.fence in self._dropped:
+                    failure = Fail(job=job.id, fence=job.fence, reason=self._dropped[job.fence], retry_after_s=None)
+                    await self._files.node.proposer(CLIENT).propose(failure)
+                elif job.status is JobStatus.LEASED and monotonic() > deadline:
+                    self._drop(job, f"the helper was not ready within {READY_S:g} s")
+            await asyncio.sleep(POLL_S)
+
+    def _list_assigned(self) -> list[Job]:
+        return [
+            job
+            for job in self._files.node.state.jobs.active.values()
+            if job.task.kind == "helper"
+            and job.status in ASSIGNED
+            and (job.task.run_fence, job.task.training.size) == (self.job.fence, self._size)
+        ]
 
     async def _close(self, changes: dict[str, Path]) -> bool:
         """Give the changes to the run; return whether it was asked for another round."""
@@ -78,15 +95,15 @@ class HelperTeam:
         """Return the files with the changes that arrive in time, by helper."""
         start, time = await offer_weights(self._files, self.folder / START), asyncio.get_running_loop().time
         allowed_s = (await asyncio.to_thread(read_round_head, self.folder / START)).seconds
-        began, asked, changes = time(), [*self._helpers], dict[str, Path]()
+        began, helpers, changes = time(), dict(self._helpers), dict[str, Path]()
         limit = asyncio.timeout(ROUND_S + CALL_S)
 
         async def collect(node: str, path: Path) -> None:
             try:
-                ref = WeightsRef.model_validate_json(await self._ask(node, "rounds", start, ROUND_S))
+                ref = await self._request_change(node, start)
                 await fetch_weights(self._files, ref, self.job.game, node, path)
             except (RingriftError, ValidationError) as error:
-                self._drop(node, error)
+                self._drop(helpers[node], error)
                 return
             if not changes and not limit.expired():
                 limit.reschedule(time() + max(time() - began, allowed_s) + LATE_S)
@@ -94,20 +111,21 @@ class HelperTeam:
 
         try:
             async with limit, asyncio.TaskGroup() as group:
-                for number, node in enumerate(asked):
+                for number, node in enumerate(helpers):
                     group.create_task(collect(node, self.folder / f"{number}-{CHANGE}"))
         except TimeoutError:
-            for node in (self._helpers.keys() & asked) - changes.keys():
-                self._drop(node, "its change did not arrive in time")
+            for node in helpers.keys() - changes.keys():
+                self._drop(helpers[node], "its change did not arrive in time")
         return changes
 
-    async def _ask(self, node: str, what: str, body: BaseModel, limit_s: float) -> bytes:
-        path, content = f"/cluster/runs/{self.job.id}/{what}", body.model_dump_json().encode()
+    async def _request_change(self, node: str, start: WeightsRef) -> WeightsRef:
+        path, body = f"/cluster/runs/{self.job.id}/rounds", start.model_dump_json().encode()
         calls = self._files.calls
-        return await calls.ask(node, "POST", path, content, timeout_s=limit_s + CALL_S, bytes_max=ANSWER_BYTES_MAX)
+        response = await calls.ask(node, "POST", path, body, timeout_s=ROUND_S + CALL_S, bytes_max=ANSWER_BYTES_MAX)
+        return WeightsRef.model_validate_json(response)
 
-    def _drop(self, node: str, why: object) -> None:
-        logger.info("%s is continuing without help from %s: %s", self.job.id, node, why)
-        self._on_failure(node)
-        if node in self._helpers:
-            self._helpers.pop(node).set()
+    def _drop(self, helper: Job, why: object) -> None:
+        if helper.fence not in self._dropped:
+            logger.info("%s is continuing without help from %s: %s", self.job.id, helper.node, why)
+            self._dropped[helper.fence] = f"dropped from {self.job.id}: {why}"
+            self._helpers = {node: job for node, job in self._helpers.items() if job.fence != helper.fence}

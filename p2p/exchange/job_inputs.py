@@ -18,7 +18,7 @@ from managers.jobs.distillation import NAME as DISTILLATION
 from managers.jobs.job_manager import OWN
 from managers.state.jobs import Job
 from managers.state.ports import LaunchError
-from managers.state.tasks import TrainingTask, nets_of
+from managers.state.tasks import TrainingTask, nets_of, process_task
 from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
@@ -52,11 +52,11 @@ class ExchangeInputs:
             async with asyncio.timeout(READY_S):
                 for sha256 in () if is_alone else nets_of(job.task):
                     await self._net_of(job, sha256)
-                if isinstance(job.task, TrainingTask):
-                    if not job.id.startswith(OWN):  # no other node has a copy of such a run
+                if isinstance(task := process_task(job.task), TrainingTask):
+                    if job.kind == "training" and not job.id.startswith(OWN):  # only these runs are copied
                         await self._runs.bring(job)
                     if not (await self._continues(job) or is_alone):
-                        await self._choose_shards(job.task, await self._find_holders(job))
+                        await self._choose_shards(task, await self._find_holders(job))
         except TimeoutError:
             raise LaunchError(f"{job.id}: its input files did not arrive within {READY_S:g} s") from None
         except (FetchError, StorageError) as error:

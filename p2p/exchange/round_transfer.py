@@ -18,7 +18,7 @@ ROUND_S = 900.0  # for a round, with both transfers
 
 
 class HelpRequest(PeerMessage):
-    """Asks a node to help with a training run."""
+    """How a node of 0.3.0 recruits a helper."""
 
     fence: Count  # of the caller's assignment
     size: NetSize
@@ -26,13 +26,13 @@ class HelpRequest(PeerMessage):
 
 
 class RunPace(PeerMessage):
-    """Asks the leader for helpers."""
+    """How a node of 0.3.0 requests helpers from the leader."""
 
     alone_s: Annotated[float, Field(ge=0)]  # that the rest of the run would take without them
 
 
 class TeamPlan(PeerMessage):
-    """The leader's answer."""
+    """The leader's response to that request."""
 
     machines: Annotated[int, Field(ge=1, le=MACHINES_MAX)] = 1
     nodes: tuple[Name, ...] = ()  # that may help, the best first

@@ -20,6 +20,7 @@ from managers.state.commands import Command
 from managers.state.learners import DataCount
 from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, Origin
 from managers.state.settings import ChangeSource, ClusterSettings
+from managers.state.tasks import HelperTask
 from p2p.net.refusal import Refusal
 
 ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
@@ -79,7 +80,9 @@ def _is_latest_renter(_: asked.ConfirmRentals, node: str, state: ClusterState) -
 
 
 def _about_its_job(
-    body: asked.Start | asked.Complete | asked.Fail | asked.Release | asked.Qualify, node: str, state: ClusterState
+    body: asked.Start | asked.Complete | asked.Fail | asked.Release | asked.Qualify | asked.ReportPace,
+    node: str,
+    state: ClusterState,
 ) -> bool:
     job = state.jobs.get(body.job)
     return job is not None and job.node == node
@@ -101,6 +104,13 @@ def _refuse_settings(body: asked.ChangeSettings, settings: ClusterSettings) -> R
     return None
 
 
+def _about_its_job_or_helper(body: asked.Fail, node: str, state: ClusterState) -> bool:
+    """Only the node of a training run can tell that a helper is late or sends bad changes."""
+    job = state.jobs.active.get(body.job)
+    run = state.jobs.active.get(job.task.run) if job is not None and isinstance(job.task, HelperTask) else None
+    return _about_its_job(body, node, state) or (run is not None and run.node == node)
+
+
 RIGHTS: Mapping[type, Right] = {
     asked.Join: _joins_itself,
     asked.Invite: _is_renting,
@@ -113,7 +123,8 @@ RIGHTS: Mapping[type, Right] = {
     asked.YieldRole: _about_itself,
     asked.Start: _about_its_job,
     asked.Complete: _about_its_job,
-    asked.Fail: _about_its_job,
+    asked.Fail: _about_its_job_or_helper,
+    asked.ReportPace: _about_its_job,
     asked.Release: _about_its_job,
     asked.Qualify: _about_its_job,
     asked.ChangeSettings: _its_own_restart,

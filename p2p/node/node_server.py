@@ -206,7 +206,7 @@ class NodeServer:
             **audits_handlers(exchange),
             **new_shards_handlers(exchange.shards),
             **run_copies_handlers(exchange.runs),
-            **run_helper_handlers(exchange.helper, exchange.shared_runs),
+            **run_helper_handlers(exchange.helper),
         }
 
     async def _services(self, gate: Gate, metrics: RequestMetrics) -> list[Service]:

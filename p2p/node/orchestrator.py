@@ -246,7 +246,7 @@ class Node:
         consensus.on_applied(lambda _before, after, _result: local.observe_time(after.now))
         consensus.on_snapshot(lambda _version, _before, after: local.observe_time(after.now))
         report.wakes(self._heartbeat.wake)
-        local.report_listeners += [exchange.runs.on_report, exchange.shared_runs.on_report]
+        local.report_listeners += [exchange.runs.on_report, exchange.shared_runs.on_report, exchange.helper.on_report]
         if settings.node.spot:  # it may be gone before SHARD_SYNC looks
             local.report_listeners.append(exchange.new_shards.on_report)
 

@@ -1,20 +1,24 @@
-"""Nodes on loopback find helpers and carry weights; the test stands in for their training processes."""
+"""Nodes on loopback run helper jobs and carry weights; the test stands in for their training processes."""
 
 import asyncio
 import json
 from contextlib import AsyncExitStack
-from dataclasses import replace
+from functools import cache
 from types import SimpleNamespace
 
 import pytest
 
-from managers.jobs import own_training
-from managers.state.commands import Cancel, TakeRole
+from managers.deciders.child_jobs import decide_helpers
+from managers.deciders.dispatcher import Dispatcher
+from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.state.commands import Cancel, HaltAll, TakeRole
 from managers.state.ports import EndCause, LaunchError
+from managers.state.proposer import Proposer
 from p2p.api.run_helper_api import run_helper_handlers
 from p2p.exchange import helper_team
 from p2p.exchange.exchange import Exchange
-from p2p.exchange.round_transfer import HelpRequest, WeightsRef
+from p2p.exchange.round_transfer import WeightsRef
+from p2p.net.node_calls import CallRefused
 from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHead
 from tests.commanded import training
 from tests.exchange_files import fresh, intake_of
@@ -34,14 +38,13 @@ async def until(what):
 class Machine(Node):
     """What the exchange reads of a LocalNode, with processes that the test plays."""
 
-    def __init__(self, root, mesh, name):
-        super().__init__(root / name, mesh.cluster, training={"machines": 3 if name == "n2" else "auto"})
+    def __init__(self, root, mesh, name, machines=3):
+        super().__init__(root / name, mesh.cluster, name=name, training={"machines": machines})
         self.name, self.jobs, self.silent, self.machines = name, self.manager, {}, {}
         self.live_settings = self.jobs.host.live_settings
         self.settings, self.folder, self.clock = self.jobs.host.settings, self.jobs.host.folder, lambda: 0.0
-        self.jobs.host = replace(self.jobs.host, node=name)
-        self.membership = SimpleNamespace(files_of=lambda _: "", reliance=SimpleNamespace(doubted={}))
-        self.unfit = {}
+        self.proposer = cache(lambda client: Proposer(self.consensus, f"{name}/1/{client}", self.clock))
+        self.membership = SimpleNamespace(files_of=lambda _: "")
         self.installer = SimpleNamespace(installed={})
 
     @property
@@ -70,6 +73,22 @@ class Team:
         self.job = self.nodes["n1"].jobs.own_trainings[name] = mesh.cluster.job(name)
         self.folder = self.nodes["n1"].folder.rounds(name) / "nano"
         self.folder.mkdir(parents=True)
+        self.unfit, self.doubted = {}, {}
+
+    async def schedule(self, group):
+        cluster, settings = self.mesh.cluster, self.nodes["n2"].settings
+        dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: self.doubted)
+        while True:
+            cluster.follow(decide_helpers(settings, cluster.state, cluster.now))
+            cluster.follow(dispatcher.decide(cluster.state, cluster.now, self.unfit))
+            for name in OTHERS:
+                self.nodes[name].jobs.reconcile(cluster.state, group)
+            await asyncio.sleep(0.005)
+
+    def failures(self):
+        return {
+            job.node: job.reason for job in self.mesh.cluster.state.jobs.finished.values() if job.status == "failed"
+        }
 
     def say(self, event, **values):
         self.nodes["n1"].exchange.shared_runs.on_report(self.job, {"event": event, **values})
@@ -95,38 +114,37 @@ class Team:
         (self.folder / CLOSED).unlink()
         return {node: path.read_text() for node, path in closed.changes.items()}
 
-    async def run(self, test, old=""):
+    async def run(self, test):
         async with AsyncExitStack() as stack:
             for name, node in self.nodes.items():
                 calls = await stack.enter_async_context(self.mesh.calls(name))
                 node.exchange = made = Exchange(node, calls, intake_of(node.folder), fresh())
-                helping = {} if name == old else run_helper_handlers(made.helper, made.shared_runs)
+                node.jobs._on_report, helping = made.helper.on_report, run_helper_handlers(made.helper)
                 await stack.enter_async_context(self.mesh.serving(name, {**made.handlers, **helping}))
             group = await stack.enter_async_context(asyncio.TaskGroup())
-            for node in self.nodes.values():
-                for part in (node.exchange.helper, node.exchange.shared_runs):
-                    stack.callback(group.create_task(part.service.run(lambda: None)).cancel)
+            for work in (self.nodes["n1"].exchange.shared_runs.service.run(lambda: None), self.schedule(group)):
+                stack.callback(group.create_task(work).cancel)
             await asyncio.sleep(0)
             await test()
+            self.mesh.cluster.do(HaltAll(by="test", reason="done"))
+            await until(lambda: not any(node.jobs.running for node in self.nodes.values()))
 
 
 @pytest.fixture
 def team(tmp_path, monkeypatch):
-    monkeypatch.setattr(own_training, "CHECK_S", 0.01)
+    monkeypatch.setattr(helper_team, "POLL_S", 0.01)
     return Team(tmp_path)
 
 
 @pytest.mark.parametrize("name", OTHERS[1:])  # at least one of them would be chosen
-@pytest.mark.parametrize("why", ["old", "doubted", "unfit", "paused", "training"])
-def test_nodes_that_cannot_help_are_passed_over(team, name, why):
+@pytest.mark.parametrize("why", ["doubted", "unfit", "opted out"])
+def test_nodes_that_cannot_help_are_passed_over(team, name, why, tmp_path):
     if why == "doubted":
-        team.nodes["n2"].membership.reliance.doubted[name] = "its match was false"
+        team.doubted[name] = "its match was false"
     elif why == "unfit":
-        team.nodes["n2"].unfit[name] = "it does not start its jobs"
-    elif why == "paused":
-        team.nodes[name].machine.unfit = "paused"
-    elif why == "training":
-        team.nodes[name].jobs.own_trainings["other"] = team.job
+        team.unfit[name] = "paused"
+    else:
+        team.nodes[name] = Machine(tmp_path, team.mesh, name, machines=1)
 
     async def test():
         helpers = await team.begin()
@@ -136,7 +154,7 @@ def test_nodes_that_cannot_help_are_passed_over(team, name, why):
         team.mesh.cluster.do(Cancel(job=team.job.id, reason="enough"))
         await until(lambda: all(it.child.stops and not it.child.order.folder.exists() for it in helpers))
 
-    asyncio.run(team.run(test, old=name if why == "old" else ""))
+    asyncio.run(team.run(test))
 
 
 @pytest.mark.parametrize("fault", ["hangs", "crashes"])
@@ -149,7 +167,8 @@ def test_a_round_ends_without_a_helper_that_fails_and_another_is_asked(team, mon
             bad.child.end(EndCause.FAILED, "the GPU failed")
         await good.answer()
         assert await team.changes() == {good.name: f"by {good.name}"}
-        await until(lambda: len(team.started()) == 3)
+        await until(lambda: len(team.started()) == 3 and not bad.jobs.running)
+        assert team.failures().keys() == {bad.name}
 
     asyncio.run(team.run(test))
 
@@ -158,6 +177,7 @@ def test_a_helper_whose_change_is_rejected_is_replaced(team):
     async def test():
         team.say("rejected", helper=(await team.begin())[0].name, reason="NaN")
         await until(lambda: len(team.started()) == 3)
+        assert [*team.failures().values()] == [f"dropped from {team.job.id}: NaN"]
 
     asyncio.run(team.run(test))
 
@@ -166,10 +186,31 @@ def test_only_the_node_that_has_the_job_gets_help(team):
     async def test():
         first, other = await team.begin()
         helper, job = first.exchange.helper, team.job
-        for node, fence in ((other.name, job.fence), ("n1", job.fence - 1)):
-            with pytest.raises(LaunchError, match="not a training job assigned to"):
-                await helper.join(node, job.id, HelpRequest(fence=fence, size="nano", machines=2))
         with pytest.raises(LaunchError, match="not waiting for a round"):
             await helper.round(other.name, job.id, WeightsRef(sha256="a" * 64))
+
+    asyncio.run(team.run(test))
+
+
+def test_a_helper_that_never_gets_ready_is_replaced(team, monkeypatch):
+    monkeypatch.setattr(helper_team, "READY_S", 0.01)
+
+    async def test():
+        team.say("pace", size="nano", alone_s=500.0)
+        await until(lambda: team.failures().keys() == {*OTHERS})
+        assert "not ready" in team.failures()["n2"]
+
+    asyncio.run(team.run(test))
+
+
+def test_nodes_that_recruit_by_calls_are_declined(team):
+    async def call(route, **body):
+        path, calls = f"/cluster/runs/{team.job.id}/{route}", team.nodes["n1"].exchange.calls
+        return await calls.ask("n2", "POST", path, json.dumps(body).encode(), timeout_s=30, bytes_max=999)
+
+    async def test():
+        assert json.loads(await call("team", alone_s=500.0)) == {"machines": 1, "nodes": []}
+        with pytest.raises(CallRefused, match="cannot help"):
+            await call("helpers", fence=team.job.fence, size="nano", machines=2)
 
     asyncio.run(team.run(test))

@@ -18,7 +18,7 @@ from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
 from managers.runtime.machine_lacks import Lack
 from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
-from managers.state.jobs import Job
+from managers.state.jobs import Job, RunPace
 from managers.state.learners import DataCount
 from managers.state.members import RENTER, Origin
 from managers.state.schema import SCHEMA_NEWEST
@@ -199,6 +199,8 @@ class Member:
                 return asked.Fail(job=job.id, fence=job.fence, reason="it ran out of memory", retry_after_s=5.0)
             case 2:
                 return asked.Release(job=job.id, fence=job.fence, reason="a break")
+            case 3 if job.kind == "training":
+                return asked.ReportPace(job=job.id, fence=job.fence, pace=RunPace(size="nano", alone_s=500.0))
             case 3 if job.kind == "gauntlet":
                 return asked.Qualify(job=job.id, fence=job.fence, games=64, wins=40)
         return asked.Complete(job=job.id, fence=job.fence, outcome=self._outcome(job))

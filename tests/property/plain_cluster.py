@@ -68,6 +68,7 @@ class PlainCluster:
             office = self.roles.get("LEADER", {"seq": 0})
             need(command.epoch in {None, office["seq"]})
             queued = getattr(self, command.body.kind)(command.body)
+            self.cancel_orphans()
             answer = True, self.seq, queued
         except No:
             self.__dict__.update(json.loads(before))
@@ -86,17 +87,40 @@ class PlainCluster:
             need(body.task.model == champion(learner))
             learner["canaries"] += 1
             learner["canary_at"] = self.now
+        need("run" not in plain(body.task) or self.has_parent(plain(body.task), "queued"))
         return self.queue(plain(body.task), body.priority, body.cores, body.attempts_max)
+
+    def has_parent(self, task: Plain, status: str) -> bool:
+        run = self.active.get(task["run"]) or self.finished.get(task["run"])
+        if run is None and status != "queued":  # its successful run is no longer remembered
+            run = {"id": task["run"], "task": task["training"], "status": "succeeded"}
+        if run is None or (run["task"]["kind"], game_in(run["task"])) != ("training", game_in(task)):
+            return False
+        if task["kind"] == "helper":
+            group = (run["fence"], run.get("pace", {}).get("size"))
+            return run["id"] in self.active and group == (task["run_fence"], task["training"]["size"])
+        if any("rival_size" in job["task"] and job["task"]["game"] == game_in(task) for job in self.active.values()):
+            return False
+        return run["id"] in self.active or (run["status"] == "succeeded" and status != "queued")
+
+    def cancel_orphans(self) -> None:
+        children = [job for job in self.active.values() if "run" in job["task"]]
+        for job in [job for job in children if not self.has_parent(job["task"], job["status"])]:
+            self.end(job, "cancelled")
+
+    def report_pace(self, body: asked.ReportPace) -> None:
+        job = self.held(body.job, body.fence)
+        need(job["task"]["kind"] == "training")
+        need("pace" not in job or job["pace"]["size"] != body.pace.size == job["task"].get("rival_size"))
+        job["pace"] = plain(body.pace)
 
     def queue(self, task: Plain, priority: int, cores: int, attempts_max: int) -> str:
         need(len(self.active) < LEAST["queued"])
         for other in self.active.values():
-            if task["kind"] != "selfplay" and (other["task"]["kind"], other["task"]["game"]) == (
-                task["kind"],
-                task["game"],
-            ):
-                need(task["kind"] == "gauntlet" and other["task"]["candidate"] != task["candidate"])
-        name = f"{task['kind']}-{task['game']}-{self.seq}"
+            if other["task"]["kind"] == task["kind"] != "selfplay" and game_in(other["task"]) == game_in(task):
+                key = {"gauntlet": "candidate", "helper": "rank"}.get(task["kind"])
+                need(key and other["task"][key] != task[key])
+        name = f"{task['kind']}-{game_in(task)}-{self.seq}"
         self.active[name] = {
             "id": name, "task": task, "priority": priority, "cores": cores, "attempts_max": attempts_max,
             "status": "queued", "queued_at": self.now, "not_before": 0.0, "attempts": 0, "losses": 0, "fence": 0,
@@ -127,7 +151,7 @@ class PlainCluster:
     def end(self, job: Plain, status: str) -> None:
         job.update(status=status, ended_at=self.now)
         task, outcome = job["task"], job["outcome"]
-        learner = self.learners[task["game"]]
+        learner = self.learners[game_in(task)]
         tally(learner, f"training.{status}" if task["kind"] == "training" else None)
         tally(learner, f"verdict.{outcome['verdict']}" if task["kind"] == "gauntlet" and outcome else None)
         self.finished[job["id"]] = self.active.pop(job["id"])
@@ -140,10 +164,11 @@ class PlainCluster:
 
     def back(self, job: Plain) -> None:
         job.update(status="queued", node=None, session=0, started_at=None)
+        job.pop("pace", None)
 
     def fail(self, body: asked.Fail) -> None:
         job = self.held(body.job, body.fence)
-        self.count_canary(self.learners[job["task"]["game"]], job, failed=True)
+        self.count_canary(self.learners[game_in(job["task"])], job, failed=True)
         job["attempts"] += 1
         if body.retry_after_s is None or job["attempts"] == job["attempts_max"]:
             self.end(job, "failed")
@@ -165,7 +190,7 @@ class PlainCluster:
         need(outcome.kind == task["kind"])
         job["outcome"] = plain(outcome)
         self.end(job, "succeeded")
-        learner = self.learners[task["game"]]
+        learner = self.learners[game_in(task)]
         if isinstance(outcome, TrainingOutcome):
             return self.trained(learner, job, outcome, body)
         if isinstance(outcome, GauntletOutcome):
@@ -204,7 +229,7 @@ class PlainCluster:
             if job["node"] == node and job["session"] < before:
                 job["losses"] += 1
                 job["cause"] = cause
-                if job["losses"] > LEAST["losses"]:
+                if job["losses"] > LEAST["losses"] or "run" in job["task"]:
                     self.end(job, "lost")
                 else:
                     self.back(job)
@@ -335,7 +360,7 @@ class PlainCluster:
     def qualify(self, body: asked.Qualify) -> None:
         task = self.held(body.job, body.fence)["task"]
         need(task["kind"] == "gauntlet")
-        learner = self.learners[task["game"]]
+        learner = self.learners[game_in(task)]
         need(task["champion"] is not None and task["champion"] == champion(learner))
         need(task["candidate"] not in learner["blocked"])
         need(not task["form"]["asked"] and task["form"]["qualify_games"] <= body.games >= body.wins)
@@ -407,6 +432,10 @@ class PlainCluster:
         learner = self.learners[body.game]
         need(learner["held"] != body.reason)
         learner["held"] = body.reason
+
+
+def game_in(task: Plain) -> str:
+    return task.get("training", task)["game"]
 
 
 def blank(game: str) -> Plain:

@@ -26,7 +26,16 @@ from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.record import with_newest
 from managers.state.schema import SCHEMA_NEWEST
-from managers.state.tasks import CanaryOutcome, GateForm, GauntletOutcome, SelfplayOutcome, TrainingOutcome
+from managers.state.tasks import (
+    CanaryOutcome,
+    GateForm,
+    GauntletOutcome,
+    HelperTask,
+    RivalOutcome,
+    RivalTask,
+    SelfplayOutcome,
+    TrainingOutcome,
+)
 from tests import commanded
 from tests.property import SCALE
 from tests.property.cluster_checks import check_log, check_round_trip, check_step
@@ -223,7 +232,7 @@ class Commands(RuleBasedStateMachine):
             "gauntlet": commanded.gauntlet_outcome(verdict, result, ratings, job.game),
             "canary": commanded.canary_outcome(ratings=ratings),
         }
-        return made[job.kind]
+        return made.get(job.kind, RivalOutcome(steps=1))
 
     @rule(seed=seeds)
     def enqueue(self, seed: int) -> None:
@@ -290,6 +299,27 @@ class Commands(RuleBasedStateMachine):
         last = dice.one(self.orders(found, fence))
         for _ in range(2):
             self.ask(last)
+
+    @rule(seed=seeds)
+    def share_run(self, seed: int) -> None:
+        """A training run reports its pace and gets child jobs; then it may end."""
+        dice = self.roll(seed)
+        if self.state.schema_version < HelperTask.SINCE:
+            return
+        task = commanded.training(dice.one(list(GAMES))).model_copy(update={"size": "nano"})
+        self.ask(asked.Enqueue(task=task.model_copy(update={"rival_size": dice.one((None, "micro"))}), priority=5))
+        node = self.ready()
+        for run in self.state.jobs.of_game(task.game, "training"):
+            self.ask(asked.Assign(job=run.id, node=node, session=self.session(node)))
+            fence = self.state.jobs.active[run.id].fence
+            for size in ("nano", dice.one(("nano", "micro"))):
+                self.ask(asked.ReportPace(job=run.id, fence=fence, pace=jobs.RunPace(size=size, alone_s=9)))
+                helper = HelperTask(run=run.id, training=task, run_fence=fence, rank=dice.one((1, 2)), world_size=3)
+                child = dice.one((helper, RivalTask(run=run.id, training=task, node=node)))
+                if (name := self.ask(asked.Enqueue(task=child, priority=5))) and dice.often():
+                    self.ask(asked.Assign(job=name, node=node, session=self.session(node)))
+            if dice.often():
+                self.ask(dice.one(self.orders(run, fence)))
 
     # ---- learning ----
 
@@ -454,6 +484,7 @@ class Commands(RuleBasedStateMachine):
             self.change_members, self.change_roles, self.change_roles, self.enqueue, self.assign, self.order,
             self.work, self.work, self.learn, self.learn, self.qualify, self.judge, self.judge, self.crown,
             self.crown, self.promote, self.promote, self.roll_back, self.watch, self.count, self.again, self.overtake,
+            self.share_run,
         ]  # fmt: skip
         for number in range(steps):
             Dice(seed, len(self.log) + number).one(ways)(seed)
@@ -484,6 +515,7 @@ BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
     "an assignment keeps the old fence": (jobs.assign, "fence=fence, ", ""),
     "an ended job stays in the queue": (jobs._end, "del active[job.id]", "pass"),
     "the gate promotes who is blocked": (learners.promote, "reign.sha256 in learner.blocked", "False"),
+    "a helper outlives its run": (reducer._cancel_orphans, "find_orphans(change.state.jobs)", "()"),
     "a reign goes on counting": (learners._crowned, '"judged": 0,', ""),
     "a refusal half way leaves traces": (
         reducer.apply,

@@ -59,6 +59,9 @@ class Strengths:
         """The name of the net that a training makes."""
         return hashlib.sha256(f"{self._seed}/{task.game}/{task.parent}/{task.seed}".encode()).hexdigest()
 
+    def train_rival(self, task: TrainingTask, node: str) -> None:
+        """A run beside the loop has ended; sizes make no difference in this world."""
+
     def trained(self, task: TrainingTask, node: str | None = None) -> str:
         """The net that a training on a node makes."""
         name = self.name_of(task)

@@ -13,6 +13,7 @@ night.py, scale.py, large_cluster.py and rental_runs.py are scenarios for it.
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 
 import numpy as np
 
@@ -20,11 +21,11 @@ from config.schema import Settings
 from managers.cluster.reliance import Reliance
 from managers.cluster.silence import NoGossip, Silence
 from managers.cluster.size import is_large
+from managers.deciders.child_jobs import decide_helpers, decide_rivals
 from managers.deciders.decision import Decision, Wait
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.job_reaper import expired_leases
-from managers.deciders.net_growth import rival_beside
 from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.rollback_manager import RollbackManager
@@ -47,7 +48,6 @@ from tests.sim.loop_node import FakeNode
 from tests.sim.machines import AnyMachines
 from tests.sim.nets import Nets
 from tests.sim.shards import Shards
-from tests.sim.sized_strengths import SizedStrengths
 from tests.sim.timeline import Timeline
 from tests.sim.verification import Verification
 
@@ -168,10 +168,6 @@ class Loop(Timeline):
             elif change.what in {TransitionKind.HALTED, TransitionKind.RESUMED}:
                 for node in self.nodes.values():
                     node.wake()
-            elif change.what is TransitionKind.JOB_STARTED and change.job.startswith("training"):
-                rival = isinstance(self.world, SizedStrengths) and rival_beside(self.state, change.game, self.settings)
-                if rival:
-                    self.nodes[rival.node].train_rival(change.game)
 
     def update_living(self, silent: Mapping[str, str]) -> None:
         """Recompute who keeps copies, and replace those of nodes that have gone."""
@@ -339,6 +335,8 @@ class Control:
         self._deciders: dict[str, Decide] = {
             "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self.silent, self._machines),
             "TRAINING_COORDINATOR": TrainingCoordinator(settings).decide,
+            "RUN_HELPER": partial(decide_helpers, settings),
+            "RIVAL_TRAINING": partial(decide_rivals, settings, TrainingCoordinator(settings)),
             "FEEDBACK_LOOP": FeedbackLoopController(settings).decide,
             "SHADOW_TOURNAMENT": ShadowTournament(settings, lambda: sim.verification.withdrawn).decide,
             "AUTO_PROMOTION": PromotionController(
@@ -363,6 +361,10 @@ class Control:
             names = ("TRAINING_COORDINATOR",)
         elif first is not None and (first.job or "").startswith("selfplay"):
             names = WOKEN_BY_SELFPLAY.get(first.what, ("QUEUE_POPULATOR", "DISPATCHER"))
+        elif first is not None and first.what is TransitionKind.JOB_MEASURED:
+            names = ("RUN_HELPER",)
+        elif first is not None and (first.job or "").startswith(("helper", "rival")):
+            names = WOKEN_BY_SELFPLAY.get(first.what, names)
         for name in names:
             if self._due.get(name, 0.0) > self._sim.t + wake_s and name not in self._sim.plan.polled_s:
                 self._look_by(name, self._life, float(self._sim.rng.uniform(0.05, wake_s)))

@@ -104,6 +104,10 @@ class Checks:
     def _jobs(self, state: ClusterState) -> None:
         works = [_work(job) for job in state.jobs.active.values() if job.kind != "selfplay"]
         assert len(works) == len(set(works)), f"twin jobs: {works}"
+        for job in state.jobs.active.values():
+            if job.kind == "helper":
+                run = state.jobs.active[job.task.run]
+                assert run.node not in {None, job.node}, f"{job.id} has no run on another node"
         self.cores_max = max(self.cores_max, sum(member.cores for member in state.members.values()))
         bound = 2 * self.cores_max + 4 * len(self.settings.games)
         assert len(state.jobs.active) <= bound, f"{len(state.jobs.active)} jobs wait or run, {bound} would be many"
@@ -135,4 +139,6 @@ def _work(job: Job) -> tuple[str, ...]:
     """What must not be done twice at once."""
     if isinstance(job.task, GauntletTask):
         return job.game, job.kind, job.task.candidate
+    if job.kind == "helper":
+        return job.game, job.kind, job.task.rank
     return job.game, job.kind

@@ -1,7 +1,7 @@
 """A node that runs no processes: it does what the state has assigned to it, for as long as the seed says."""
 
-from collections import Counter, defaultdict
-from collections.abc import Callable
+from collections import defaultdict
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import takewhile
 from math import inf
@@ -12,9 +12,7 @@ from managers.cluster.versions import PRESENT
 from managers.deciders import trust
 from managers.deciders.gpu_slots import slots_per_device, uses_gpu
 from managers.deciders.job_memory import GB, job_bytes
-from managers.deciders.net_growth import rival_beside
 from managers.deciders.room import NodeCapacity
-from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.jobs.data_counter import count_pause_s
 from managers.jobs.gpu_grants import GpuGrants
 from managers.jobs.job_progress import JobGauge, JobProgress
@@ -24,7 +22,17 @@ from managers.state.commands import Complete, CountData, Fail, Join, Qualify, St
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.learners import DataCount
 from managers.state.members import Origin
-from managers.state.tasks import CanaryTask, GauntletTask, JobOutcome, TrainingOutcome, TrainingTask, nets_of
+from managers.state.tasks import (
+    CanaryTask,
+    GauntletTask,
+    JobOutcome,
+    RivalOutcome,
+    RivalTask,
+    TrainingOutcome,
+    TrainingTask,
+    is_child,
+    nets_of,
+)
 from p2p.exchange.retention import SPARE_GB
 from ringrift_core.selfplay.spool import PACK_S
 from tests.commanded import named_origin
@@ -32,7 +40,7 @@ from tests.sim.machines import AnyMachines, mean_sims
 from tests.sim.resources import Link, Volume
 from tests.sim.selfplay import Output
 from tests.sim.shards import Shard
-from tests.sim.training_runs import Run, start_run
+from tests.sim.training_runs import Run, start_run, train
 
 if TYPE_CHECKING:
     from tests.sim.loop import Client, Loop
@@ -84,8 +92,6 @@ class FakeNode:
     played_s: dict[str, float] = field(default_factory=dict)  # core-seconds of selfplay, by configuration
     canary_s: dict[str, float] = field(default_factory=dict)  # seconds of shadow tournaments, by configuration
     grants: GpuGrants = field(default_factory=lambda: GpuGrants(lambda _devices: 1))
-    _rival_run: TrainingTask | None = None
-    _rival_rows: Counter = field(default_factory=Counter)
     _changed: dict[str, None] = field(default_factory=dict)  # jobs that it has yet to look up in the state
     _is_woken: bool = False
     _count_t: float = 0.0  # when it may count again
@@ -156,7 +162,7 @@ class FakeNode:
             output.in_play = output.in_play_s = 0.0
         assert self._counter is not None
         self._counter.ended = True
-        self.up, self._rival_run = False, None
+        self.up = False
         if down_s < inf:
             self.sim.after(down_s, self.begin)
 
@@ -203,36 +209,19 @@ class FakeNode:
             if name not in self.running and state.halt is None:
                 self._prepare(job)
 
-    def train_rival(self, game: str) -> None:
-        """Do what RIVAL_TRAINING does."""
-        sim = self.sim
-        if self._rival_run or not self.up or any(attempt.run for attempt in self.running.values()):
-            return
-        task = TrainingCoordinator(sim.settings).rival_task(sim.state, game)
-        if task is not None and task.rows_made != self._rival_rows[game]:
-            self._rival_run, self._rival_rows[game] = task, task.rows_made
-            _, ready_t = sim.shards.fetch_window(task, [self])
-            seconds = ready_t - sim.t + self.machines.job_s(task, sim.rng, self.machines.cost(task.size))
-            sim.after(seconds, lambda: self._rival_done(task))
-
-    def _rival_done(self, task: TrainingTask) -> None:
-        if self._rival_run is task:
-            self._rival_run, rival = None, rival_beside(self.sim.state, task.game, self.sim.settings)
-            if rival is not None and rival.node == self.name:
-                self.sim.world.train_rival(task, self.name)
-                self.train_rival(task.game)
-
     def _prepare(self, job: Job) -> None:
         """Fetch the inputs of a job, then start it."""
         sim, client = self.sim, self._client(f"jobs/{job.id}/{job.fence}")
-        gpus = self.grants.take(job.id, job.kind) if uses_gpu(job.task) else ()
+        gpus = self.grants.take(job.id, job.process_kind) if uses_gpu(job.task) else ()
         attempt = self.running[job.id] = Attempt(job, client, sim.t, gpus[0].index if gpus else None)
         self._capacity = self._report = None
         ready_t = max((sim.nets.fetch(self, job.game, net) for net in nets_of(job.task)), default=sim.t)
         if job.kind == "training":
-            attempt.run, self._rival_run = start_run(self, job), None
+            attempt.run = start_run(self, job)
             self.volume.add(attempt.run.folder_bytes)
             ready_t = max(ready_t, attempt.run.ready_t)
+        elif is_child(job.task):
+            _, ready_t = sim.shards.fetch_window(job.task.training, self)
         self._later(attempt, ready_t - sim.t, lambda: self._start(attempt))
 
     def _start(self, attempt: Attempt) -> None:
@@ -250,11 +239,22 @@ class FakeNode:
             self._later(attempt, after_s, lambda: self._failed(attempt, why))
         elif bad:  # it hangs, and is ended for that
             self._later(attempt, settings.jobs.hang_seconds, lambda: self._failed(attempt, "no report"))
-        elif job.kind != "selfplay":
-            seconds = attempt.run.seconds if attempt.run else self.machines.job_s(job.task, rng, 1.0)
+        elif attempt.run:
+            self._advance(attempt, train(self, attempt))
+        elif job.kind == "rival":
+            seconds = self.machines.job_s(job.task.training, rng, self.machines.cost(job.task.training.size))
+            self._later(attempt, seconds, lambda: self._done(attempt))
+        elif job.kind not in {"selfplay", "helper"}:
+            seconds = self.machines.job_s(job.task, rng, 1.0)
             if isinstance(job.task, GauntletTask) and job.task.champion is not None:
                 self._later(attempt, seconds / 3, lambda: self._qualified(attempt))
             self._later(attempt, seconds, lambda: self._done(attempt))
+
+    def _advance(self, attempt: Attempt, phases: Iterator[float]) -> None:
+        if (seconds := next(phases, None)) is None:
+            self._done(attempt)
+        else:
+            self._later(attempt, seconds, lambda: self._advance(attempt, phases))
 
     def _later(self, attempt: Attempt, delay_s: float, what: Callable[[], None]) -> None:
         self.sim.after(delay_s, lambda: None if attempt.stopped else what())
@@ -329,6 +329,9 @@ class FakeNode:
                     rows=task.rows_made,
                     evaluations=0,
                 )
+            case RivalTask() as task:
+                world.train_rival(task.training, self.name)
+                return RivalOutcome(steps=task.training.steps)
             case GauntletTask() as task:
                 return world.gauntlet(task)
             case CanaryTask() as task:

@@ -16,7 +16,7 @@ from tests.sim.hidden_strengths import Strengths
 from tests.sim.sized_strengths import SizedStrengths, relative_cost
 
 JUDGED_PER_SIM = 756 / 16  # positions of a game of hex8, for each simulation of its searches
-HELPER_BEGIN_S = 45.0  # until helpers have their games and are ready
+HELPER_BEGIN_S = 45.0  # at least, until helpers have their games and are ready
 LINK_BYTES_S = 125e6  # of the machine that has a shared run
 HELPED_WORTH = 0.3  # of a helper's sample; about the least that `benchmarks.shared_runs` measures
 JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 45.0)}
@@ -113,11 +113,10 @@ def mean_sims(task: SelfplayTask) -> float:
     return full * task.sims + (1 - full) * cheap
 
 
-def helped_s(alone_s: float, machines: int, weights: int, link_bytes_s: float) -> float:
-    """How much of a run's time its helpers save; they wait while weights and changes pass through one link."""
+def shared_speed(alone_s: float, machines: int, weights: int, link_bytes_s: float) -> float:
+    """How many times as fast a run is with helpers; they wait while weights and changes pass through one link."""
     round_s, transfers_s = alone_s / ROUNDS / machines, 1 + 2 * (machines - 1) * 2 * weights / link_bytes_s
-    speed = 1 + (machines - 1) * round_s / (round_s + transfers_s)
-    return max(0.0, alone_s - HELPER_BEGIN_S) * (1 - 1 / speed)
+    return 1 + (machines - 1) * round_s / (round_s + transfers_s)
 
 
 SMALL = Learners(judged_per_s=4_400, samples_per_s=2_500, beside=0.3)  # two cores

@@ -112,8 +112,8 @@ class Shards:
         for shard in list(self.held[node.name]):
             self._delete(node, shard)
 
-    def fetch_window(self, task: TrainingTask, trainers: list["FakeNode"]) -> tuple[list[Shard], float]:
-        """Bring a run's shards to its machines; return its window, and when the first machine has what it reads."""
+    def fetch_window(self, task: TrainingTask, node: "FakeNode") -> tuple[list[Shard], float]:
+        """Bring a run's shards to a machine; return its window, and when the machine has what it reads."""
         sim, choice, listed = self._sim, ShardChoice.of(task), self._list_usable(task.game)
         chosen = choice.choose(choice.in_order(listed))
         window, rows = [], 0
@@ -122,14 +122,12 @@ class Shards:
                 break
             window.append(shard)
             rows += shard.rows
-        ready, listing_bytes = [], LISTING_BYTES * sum(shard.files * len(shard.holders) for shard in listed)
-        for node in trainers:
-            missing = [shard for shard in chosen if node.name not in shard.holders]
-            calls = len(sim.living.nodes) + 2 * sum(shard.files for shard in missing)
-            listed_t = node.link.down.carry(sim.t, listing_bytes, "lists")
-            arrived_t = max((self._copy(shard, node, "windows") for shard in missing), default=listed_t)
-            ready.append(max(arrived_t, listed_t + calls * sim.plan.round_trip_s / AT_ONCE))
-        return window, ready[0]
+        listing_bytes = LISTING_BYTES * sum(shard.files * len(shard.holders) for shard in listed)
+        missing = [shard for shard in chosen if node.name not in shard.holders]
+        calls = len(sim.living.nodes) + 2 * sum(shard.files for shard in missing)
+        listed_t = node.link.down.carry(sim.t, listing_bytes, "lists")
+        arrived_t = max((self._copy(shard, node, "windows") for shard in missing), default=listed_t)
+        return window, max(arrived_t, listed_t + calls * sim.plan.round_trip_s / AT_ONCE)
 
     def record_run(self, task: TrainingTask, window: list[Shard]) -> None:
         """A run has completed."""

@@ -27,6 +27,7 @@ from tests.unit.managers.told import A, B, Told, everything, regression, short
 
 # transitions that are told as no event, and why
 SILENT = {
+    TransitionKind.JOB_MEASURED: "the helper jobs that follow from it have events",
     TransitionKind.CANDIDATE_ADDED: "TRAINING_COMPLETED names it; a net that a person brings is told when it plays",
     TransitionKind.ROLLBACKS_HELD: "the documents name no event for it; outcomes, logs and status tell it",
     TransitionKind.MEMBER_JOINED: "the membership of a larger cluster tells it",

@@ -117,16 +117,18 @@ class FakeLauncher:
 class Node:
     """A job manager with all that is around it."""
 
-    def __init__(self, root: Path, cluster: Commanded, inputs: JobInputs | None = None, **sections: Any) -> None:
+    def __init__(
+        self, root: Path, cluster: Commanded, inputs: JobInputs | None = None, name="a", **sections: Any
+    ) -> None:
         self.consensus = State(cluster)
         self.launcher = FakeLauncher()
         self.reports: list[Report] = []
         self.manager = JobManager(
-            NodeIdentity("a", 1),
+            NodeIdentity(name, 1),
             LiveSettings(settings_of(**sections)),
             NodeFolder(root),
             self.launcher,
-            lambda name: Proposer(self.consensus, f"a/1/{name}", lambda: cluster.now),
+            lambda client: Proposer(self.consensus, f"{name}/1/{client}", lambda: cluster.now),
             lambda _, report: self.reports.append(report),
             GpuGrants(lambda _devices: 1),
         )

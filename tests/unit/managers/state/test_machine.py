@@ -131,7 +131,9 @@ def _train_everything(cluster: Commanded, net: str) -> None:
         **{**training_outcome(net).model_dump(), "arch": "micro", "losses": {"policy": 1.25, "value": 1 / 3}}
     )
     job = cluster.queued(task)
-    result = cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=made))
+    fence = cluster.leased(job)
+    cluster.do(asked.ReportPace(job=job, fence=fence, pace={"size": "nano", "alone_s": 9.5}))
+    result = cluster.do(asked.Complete(job=job, fence=fence, outcome=made))
     assert result.job is not None
     outcome = gauntlet_outcome(ratings=(rating(net),))
     cluster.do(asked.Complete(job=result.job, fence=cluster.leased(result.job), outcome=outcome))

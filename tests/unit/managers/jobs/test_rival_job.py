@@ -5,23 +5,25 @@ import json
 
 import pytest
 
+from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.net_growth import Rival, rival_beside
-from managers.jobs import own_training
-from managers.jobs.rival_training import RivalTraining
-from managers.state.commands import Cancel
+from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.runtime.gpu_probe import Gpu
+from managers.state.commands import Cancel, Complete
 from managers.state.ports import EndCause
-from tests.commanded import GAME, A, Commanded, training, training_outcome
+from tests.commanded import GAME, A, B, Commanded, training, training_outcome
+from tests.e2e.test_run_helpers import until
 from tests.game_settings import settings_of
 from tests.unit.managers.deciders.test_dispatcher import decide
-from tests.unit.managers.jobs.test_job_manager import Node, until
+from tests.unit.managers.jobs.test_job_manager import Node
 from tests.unit.managers.report.test_pace_text import said
 
 TWO = {"machines": 2}
 CONTEST = training().model_copy(update={"size": "nano", "rival_size": "micro"})
 
 
-def after_contest(winner="nano") -> Commanded:
-    cluster = Commanded("a")
+def after_contest(winner="nano", schema=2) -> Commanded:
+    cluster = Commanded("a", schema=schema)
     cluster.join()
     cluster.join("b")
     cluster.counted(10_000)
@@ -37,8 +39,6 @@ class Keeper(Node):
         self.loop = cluster = after_contest()
         super().__init__(root, cluster, training=TWO)
         self.job = cluster.queued(training(parent=A))
-        own = own_training.OwnTraining(self.manager, self.inputs, cluster, self.machine)
-        self.service = RivalTraining(own, lambda: cluster.now)
         self.kept = self.manager.host.folder.rival(GAME)
         self.kept.parent.mkdir(parents=True)
         self.kept.write_text("old")
@@ -50,30 +50,48 @@ class Keeper(Node):
     def succeed(self):
         (self.child.order.folder / "run").mkdir()
         (self.child.order.folder / "run" / "candidate.pth").write_text("new")
-        self.child.say({"event": "done"})
+        self.child.say({"event": "done", "steps": 100})
         self.child.end()
 
-    def trains(self, *meanwhile) -> bool:
-        async def look():
-            looking = asyncio.ensure_future(self.service.train_due())
-            await until(lambda: looking.done() or self.launcher.children)
-            for action in meanwhile if self.launcher.children else ():
-                action()
-            await looking
+    def queue(self, training=TWO):
+        if self.loop.job(self.job).node is None:
+            self.loop.running(self.job, "b")
+        settings = settings_of(training=training)
+        return self.loop.follow(decide_rivals(settings, TrainingCoordinator(settings), self.loop.state, self.loop.now))
 
-        self.launcher.children.clear()
-        asyncio.run(look())
-        return bool(self.launcher.children)
+    def reconcile(self):
+        self.manager.reconcile(self.loop.state, self.group)
+
+    def trains(self, *meanwhile) -> bool:
+        async def run():
+            async with asyncio.TaskGroup() as self.group:
+                self.reconcile()
+                await until(lambda: self.loop.job(self.rival).status != "leased")
+                for action in meanwhile:
+                    action()
+                    self.reconcile()
+
+        for job in (queued := self.queue()):
+            assert decide(self.loop, training=TWO) == [f"+{job.id} a"]
+            assert decide(self.loop, {"a": "silent"}, training=TWO) == []
+            self.rival = job.id
+            self.loop.leased(job.id)
+            asyncio.run(run())
+        return bool(queued)
+
+    def complete_run(self):
+        outcome = training_outcome(B).model_copy(update={"arch": "nano"})
+        self.loop.do(Complete(job=self.job, fence=self.loop.job(self.job).fence, outcome=outcome))
 
 
 @pytest.fixture
-def keeper(tmp_path, monkeypatch):
-    monkeypatch.setattr(own_training, "CHECK_S", 0.01)
+def keeper(tmp_path):
     return Keeper(tmp_path)
 
 
 def test_it_needs_a_lost_contest_a_second_machine_and_a_free_choice_of_size():
     assert rival_beside(after_contest().state, GAME, settings_of(training=TWO)) == Rival("a", "micro")
+    assert rival_beside(after_contest(schema=1).state, GAME, settings_of(training=TWO)) is None
     assert rival_beside(after_contest("micro").state, GAME, settings_of(training=TWO)) is None
     assert rival_beside(after_contest().state, GAME, settings_of()) is None
     assert rival_beside(after_contest().state, GAME, settings_of(training=TWO | {"size": "nano"})) is None
@@ -104,7 +122,8 @@ def test_the_kept_net_has_one_run_for_each_run_of_the_loop(keeper):
 
 @pytest.mark.parametrize("finishes", [False, True])
 def test_a_contest_gets_the_net_as_it_is(keeper, finishes):
-    assert keeper.trains(lambda: keeper.next_run(CONTEST), *[keeper.succeed] * finishes)
+    assert keeper.trains(keeper.complete_run, lambda: keeper.loop.queued(CONTEST), *[keeper.succeed] * finishes)
+    assert keeper.loop.job(keeper.rival).reason == "a contest needs the larger net"
     assert keeper.kept.read_text() == "old"
 
 
@@ -114,3 +133,30 @@ def test_a_failure_is_not_repeated_within_an_hour(keeper):
     assert not keeper.trains(keeper.succeed)
     keeper.loop.later(3601)
     assert keeper.trains(keeper.succeed)
+
+
+def test_a_started_rival_may_finish_after_its_run_has_succeeded(keeper):
+    assert keeper.trains(keeper.complete_run, keeper.succeed)
+    assert (keeper.loop.job(keeper.rival).status, keeper.kept.read_text()) == ("succeeded", "new")
+
+
+def test_a_queued_rival_ends_with_its_run(keeper):
+    (rival,) = keeper.queue()
+    keeper.complete_run()
+    assert keeper.loop.job(rival.id).status == "cancelled"
+
+
+@pytest.mark.parametrize("cause", ["run cancelled", "size fixed"])
+def test_a_rival_without_a_purpose_is_stopped(keeper, cause):
+    actions = {
+        "run cancelled": lambda: keeper.next_run(training(parent=A)),
+        "size fixed": lambda: keeper.queue(TWO | {"size": "nano"}),
+    }
+    assert keeper.trains(actions[cause])
+    assert (keeper.loop.job(keeper.rival).status, keeper.kept.read_text()) == ("cancelled", "old")
+
+
+def test_a_machine_with_a_full_gpu_does_not_train_the_rival_on_its_cores(keeper):
+    keeper.manager.gpus.devices = lambda: (Gpu(0, memory_free_bytes=2 << 30),)
+    assert keeper.trains()
+    assert keeper.loop.job(keeper.rival).reason == "no GPU is available"
