@@ -46,6 +46,9 @@ class PlainCluster:
         self.finished: dict[str, Plain] = {}
         self.learners: dict[str, Plain] = {game: blank(game) for game in GAMES}
         self.members: dict[str, Plain] = {}
+        self.tokens: dict[str, Plain] = {}  # invitations and view tokens
+        self.former: dict[str, str] = {}
+        self.admin_token: Plain | None = None
         self.roles: dict[str, Plain] = {}
         self.voters: list[str] = []
         self.halted: Plain | None = None
@@ -249,24 +252,58 @@ class PlainCluster:
                 games.update(next(({"node": job["node"]} for job in canaries if job["ended_at"] == games["at"]), {}))
 
     def join(self, body: asked.Join) -> None:
-        known = self.members.get(body.node)
-        need(known is not None or len(self.members) < LEAST["members"])
-        need(known is None or body.session > known["session"])
+        known = self.members.get(body.node) or self.tokens.pop(body.node, None)
+        need(known is not None or len(self.members) + len(self.tokens) < LEAST["members"])
+        need(known is None or ("public_key" in known and body.session > known.get("session", 0)))
         need(known is None or known["public_key"] in {"", body.public_key})
         draining = known is not None and known["draining"]
         self.members[body.node] = {**plain(body), "joined_at": self.now, "draining": draining}
         del self.members[body.node]["kind"]
+        if known is not None:
+            self.members[body.node].pop("origin", None)
+            self.members[body.node] |= {"origin": known["origin"]} if "origin" in known else {}
+        self.former.pop(body.node, None)
         self.lose(body.node, "node_restarted", before=body.session)
+
+    def invite(self, body: asked.Invite) -> None:
+        self.add_token(body.node, {**plain(body), "draining": False})
+
+    def add_view_token(self, body: asked.AddViewToken) -> None:
+        self.add_token(body.name, plain(body))
+
+    def add_token(self, name: str, token: Plain) -> None:
+        names = [*self.members, *self.tokens]
+        need(name not in names and len(names) < LEAST["members"])
+        self.tokens[name] = {**token, "created_at": self.now}
+        del self.tokens[name]["kind"]
+
+    def confirm_rentals(self, _body: asked.ConfirmRentals) -> None:
+        """It concerns only guests from schema 1, and this model has none."""
+
+    def set_admin_token(self, body: asked.SetAdminToken) -> None:
+        self.member(body.node, body.session)
+        self.admin_token = body.model_dump(exclude={"kind"})
+
+    def revoke_admin_token(self, body: asked.RevokeAdminToken) -> None:
+        if self.admin_token == body.model_dump(exclude={"kind"}):
+            self.admin_token = None
 
     def expire(self, body: asked.Expire) -> None:
         self.member(body.node, body.session)
         self.lose(body.node, "lease_expired", before=float("inf"))
 
     def drain(self, body: asked.Drain) -> None:
+        if "draining" in self.tokens.get(body.node, {}):
+            self.tokens[body.node]["draining"] = body.draining
+            return
         self.member(body.node)["draining"] = body.draining
 
     def leave(self, body: asked.Leave) -> None:
-        self.member(body.node)
+        if self.tokens.pop(body.node, None):
+            return
+        origin = self.member(body.node).get("origin", "own")
+        if any(body.node in learner["data"] for learner in self.learners.values()):
+            self.former[body.node] = origin
         need(body.node not in self.voters)
         del self.members[body.node]
         self.lose(body.node, "node_left", before=float("inf"))
@@ -498,6 +535,7 @@ def view_of_plain(cluster: PlainCluster) -> Plain:
         "cluster": cluster.cluster_id,
         "settings": (cluster.revision, cluster.settings) if cluster.revision else None,
         "active": list(cluster.active.items()), "finished": list(cluster.finished.items()),
+        "tokens": cluster.tokens, "former": cluster.former, "admin_token": cluster.admin_token,
         "members": cluster.members, "roles": cluster.roles, "voters": cluster.voters,
         "answers": [(client, number, *answer) for client, (number, answer) in cluster.answers.items()],
     }  # fmt: skip
@@ -515,6 +553,8 @@ def view_of(state: ClusterState) -> Plain:
         "cluster": state.cluster_id,
         "settings": state.settings and (state.settings.revision, state.settings.values),
         "active": list(jobs["active"].items()), "finished": list(jobs["finished"].items()),
+        "tokens": {name: plain(token) for name, token in (state.invitations | state.view_tokens).items()},
+        "former": state.former_members, "admin_token": state.admin_token and plain(state.admin_token),
         "members": {name: plain(it) for name, it in state.members.items()},
         "roles": {name: plain(it) for name, it in state.roles.items()}, "voters": list(state.voters),
         "answers": [(it, at.sequence, at.result.accepted, at.result.seq, at.result.job) for it, at in answered],

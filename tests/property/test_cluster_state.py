@@ -203,6 +203,29 @@ class Commands(RuleBasedStateMachine):
         self.ask(dice.one(bodies))
 
     @rule(seed=seeds)
+    def change_tokens(self, seed: int) -> None:
+        """Only in schema 2; test_identity.py compares schema 1 with the release that defined it."""
+        if self.state.schema_version == 1:
+            return
+        dice, guest = self.roll(seed), "guest.0123abcd"
+        node = dice.one(NODES)
+        self.ask(asked.Leave(node=dice.one(NODES)))  # frees a place
+        for _ in range(8):
+            key, origin = dice.one(KEYS), dice.one(("rented", "invited"))
+            admin = {"digest": dice.one("ab"), "node": node, "session": self.session(node)}
+            bodies = (
+                asked.Invite(node=guest, origin=origin, public_key=key, expires_at=2000),
+                asked.AddViewToken(name=guest, digest=key, expires_at=2000),
+                asked.Join(node=guest, session=self.session(guest) + 1, cores=4, public_key=key, origin=origin),
+                asked.Drain(node=guest),
+                asked.ConfirmRentals(nodes=()),
+                asked.SetAdminToken(**admin),
+                asked.RevokeAdminToken(**admin),
+            )
+            self.ask(dice.one(bodies))
+        self.ask(asked.Leave(node=guest))
+
+    @rule(seed=seeds)
     def change_roles(self, seed: int) -> None:
         dice = self.roll(seed)
         node, role = dice.one(NODES), dice.one((LEADER, LEADER, "T", "X"))

@@ -36,6 +36,7 @@ from managers.state.commands import Command, Complete, CountData, Join, Start, e
 from managers.state.jobs import JobStatus
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
+from managers.state.members import Origin
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.following import FollowingConsensus, FollowTiming
 from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, Heartbeat
@@ -128,7 +129,7 @@ class Guest:
     async def join(self) -> None:
         record = Join(
             node=self.name, session=self.session, cores=16, gpus=1, memory_bytes=64 * GB, public_key=self.key.text,
-            spot=True, protocol=PRESENT.protocol, rules=PRESENT.rules,
+            origin=Origin.INVITED, spot=True, protocol=PRESENT.protocol, rules=PRESENT.rules,
         )  # fmt: skip
         await self.propose("MEMBERSHIP", record)
 
