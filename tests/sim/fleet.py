@@ -131,7 +131,7 @@ class Fleet:
             elif name not in self._boots_t:
                 self._boots_t[name] = sim.t + self.rng.uniform(*BOOT_S)
                 self.nodes[name] = node or self._install(machine)
-            elif sim.t >= self._boots_t[name] and node.name in sim.state.members:
+            elif sim.t >= self._boots_t[name] and sim.state.find_node(node.name):
                 self._boots_t[name], node.session = inf, int(1000 * sim.now())
                 node.begin()
 
