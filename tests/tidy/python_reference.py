@@ -25,7 +25,8 @@ In a process that runs a node (`running_node`) these names use that node. Elsewh
 `http://localhost:8770`), with the token in `RINGRIFT_ADMIN_TOKEN`.
 
 * Coroutine functions of the documents are coroutine functions here. The others block, so they raise RulesError on the
-  thread of a node: use `asyncio.to_thread` there. `publish` may be awaited or not.
+  thread of a node: use `asyncio.to_thread` there. `should_rollback`, `last_evaluation`, `get_daemon_status` and
+  `get_all_daemon_status` work on any thread. `publish` may be awaited or not.
 * Event handlers run on a thread of the client, or in the node if the process runs one.
 * `status()` returns the answer of `GET /status` ([format](../formats/status.md)).
 
