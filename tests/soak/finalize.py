@@ -19,6 +19,7 @@ from time import sleep
 import psutil
 
 from managers.runtime.node_folder import NodeFolder
+from p2p.node.orchestrator import CONTACTS_S
 from p2p.rollout.rollback_check import read_needed_schema
 from tests.mesh_cluster import SETTINGS as QUIET
 from tests.soak.mixed_cluster import VOTERS, MixedCluster
@@ -179,6 +180,7 @@ def returning(cluster):
     for name in ("d", guest):
         cluster.launch(name, old=True)
     cluster.until(lambda statuses: all(status.get("alive_peer_count") == 4 for status in statuses))
+    sleep(CONTACTS_S + 1.0)  # the guest stores the addresses of all voters
     for name in ("d", guest, voter):
         cluster.kill(name)
     for name in VOTERS.replace(voter, ""):
@@ -218,7 +220,7 @@ def race(cluster):
         assert cluster.ask(leader, "POST", FINALIZE, {})["changed"]
         check_named(cluster, "d", leader)
         check_voter_is_fenced(cluster, "c", leader)
-        cluster.until(lambda _: f"{ADVICE} d" in json.dumps(cluster.ask("d", "GET", "/health")))
+        cluster.until(lambda _: all(ADVICE in json.dumps(cluster.ask(name, "GET", "/health")) for name in "cd"))
     assert all(peer["unfit"] for peer in cluster.ask(leader)["peers"] if peer["node_id"] in "cd")
     assert not any(b'"finalize"' in path.read_bytes() for path in NodeFolder(cluster.folder / "c").group.iterdir())
     cluster.kill(leader)

@@ -109,6 +109,7 @@ def test_every_module_is_used():
         "p2p.doctor.__main__",
         "p2p.doctor.gpu.bare_net",
         "p2p.local_cluster.tether",
+        "p2p.rollout.rollback_check",
         "ringrift_core.evaluation.book_maker",
         "ringrift_core.jobs.__main__",
         "ringrift_core.jobs.moved_training",

@@ -46,6 +46,7 @@ DOCUMENTED = {
     "ringrift_node_idle": ("gauge", {"host"}),
     "ringrift_troubles": ("gauge", {"kind"}),
     "ringrift_majority": ("gauge", set()),
+    "ringrift_schema_version": ("gauge", set()),
     "ringrift_gpu_efficiency_ratio": ("gauge", set()),
     "ringrift_gpu_waste_ratio": ("gauge", {"cause"}),
     "ringrift_node_info": ("gauge", {"host", "version"}),
