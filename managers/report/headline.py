@@ -82,7 +82,8 @@ def _paused(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
     if active_games(status):
         return None
     text = f"Training is paused for {listed([game.game for game in status.games])}."
-    return Headline(id="paused", level="quiet", text=text, second="To resume, remove a game from paused_games.")
+    second = "Resume in the dashboard's settings, or run `ringrift-p2p config unset paused_games`."
+    return Headline(id="paused", level="quiet", text=text, second=second)
 
 
 def _taken_back(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:

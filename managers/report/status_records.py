@@ -116,7 +116,7 @@ class GameStatus(StateRecord):
     blocked: int
     milestones: tuple[Milestone, ...]
     step: Step | None = None
-    paused: bool = Field(default=False, exclude_if=lambda paused: not paused)  # older clients refuse unknown fields
+    paused: bool = False
     tally: dict[str, int]  # all trainings, verdicts, promotions and rollbacks so far, counted (managers/state/tally.py)
 
 

@@ -9,7 +9,8 @@ let show = () => {};
 /**
  * Opens the dialog. `title`, `text` (what will happen, what is kept), `verb` (on the button), `method`, `path`, `body`;
  * `typed`: a name that must be typed first; `amount`: a number for the body (`name`, `label`, `value`); `done`: called
- * with the answer; `content`: something to show instead.
+ * with the answer; `content`: something to show instead; `fields`: more inputs, which `readFields` turns from FormData
+ * into a part of the body.
  */
 export const confirm = (request) => show(request);
 
@@ -43,7 +44,8 @@ function Request({ request, session, close }) {
     const given = new FormData(event.target);
     const token = given.get('token');
     const { amount } = request;
-    const body = { ...request.body, ...(amount && { [amount.name]: Number(given.get(amount.name)) }) };
+    const body = { ...request.body, ...request.readFields?.(given),
+      ...(amount && { [amount.name]: Number(given.get(amount.name)) }) };
     setBusy(true);
     setError('');
     try {
@@ -70,6 +72,7 @@ function Request({ request, session, close }) {
     html`<label>${request.amount.label}
       <input type="number" name=${request.amount.name} defaultValue=${request.amount.value} min="0" step="any" required
         /></label>`}
+    ${request.fields}
     ${needsToken &&
     html`<label>${request.signsIn ? 'Token' : 'Admin token'}
         <input type="password" name="token" required autocomplete="off" /></label>
@@ -89,7 +92,7 @@ export function Dialog({ session, say }) {
   useLayoutEffect(() => {
     if (request === null) return;
     if (!dialog.current.open) dialog.current.showModal();
-    dialog.current.querySelector('input, button')?.focus();
+    dialog.current.querySelector('input, select, button')?.focus();
   }, [request]);
   const close = (text) => {
     dialog.current.close();

@@ -69,7 +69,8 @@ function grouped(rows) {
 }
 
 /** The view that has more about an event. */
-function placeOf({ payload }) {
+function placeOf({ type, payload }) {
+  if (type === 'SETTINGS_CHANGED') return record ? null : 'settings/history';
   if (payload.work_id ?? payload.job_id) return `jobs/${payload.work_id ?? payload.job_id}`;
   if (payload.model_sha256 ?? payload.to_sha256) return `models/${payload.model_sha256 ?? payload.to_sha256}`;
   if (payload.node_id) return `machines/${payload.node_id}`;

@@ -16,11 +16,12 @@ const VIEWS = {
   models: { name: 'Models', sign: 'M10.5 3 18 7l-7.5 4L3 7zM3 11l7.5 4L18 11M3 14.5l7.5 4 7.5-4' },
   games: { name: 'Games', sign: 'M10.5 2 18 6.3v8.4L10.5 19 3 14.7V6.3z' },
   events: { name: 'Events', sign: 'M10.5 3a7.5 7.5 0 1 0 .1 0zM10.5 6v5l3 2' },
+  ...(!record && { settings: { name: 'Settings', sign: 'M3 6h15M3 15h15M8 3v6M13 12v6' } }),
 };
 const NAMES = Object.keys(VIEWS);
 const AGAIN_MS = 2500; // after scripts could not be loaded
 const KEYS = [
-  ['1 to 6', 'switch between views'],
+  [`1 to ${NAMES.length}`, 'switch between views'],
   ['/', 'search'],
   ['?', 'show this list'],
   ['← →', 'previous or next move, while a game is shown'],
@@ -50,6 +51,7 @@ function usePlace() {
 const loadViews = () =>
   Promise.all([
     import('./machines.js'), import('./jobs.js'), import('./models.js'), import('./games.js'), import('./events.js'),
+    import('./settings.js'),
   ]).then((modules) => Object.assign({ Overview }, ...modules));
 
 /** The components of the views, by name. The overview waits for no script of the others. */
@@ -75,7 +77,7 @@ function useKeys() {
     const press = (event) => {
       if (event.ctrlKey || event.metaKey || event.altKey) return;
       if (event.target.closest('input:not([type=range]), select, textarea, dialog')) return;
-      if (/^[1-6]$/.test(event.key)) {
+      if (NAMES[Number(event.key) - 1]) {
         location.hash = NAMES[Number(event.key) - 1];
       } else if (event.key === '?') {
         showKeys();

@@ -85,6 +85,7 @@ const Doing = ({ game }) => (game.step?.job ? html`<a href="#jobs/${game.step.jo
   : (game.step?.text ?? game.training));
 
 function forecast(game) {
+  if (game.paused) return !record && html`<a href="#settings">Resume it in Settings</a>`;
   const verdict = game.milestones.find((it) => it.what === 'verdict');
   if (!verdict) return 'No forecast yet.';
   const { in_s_low: low, in_s_high: high, chance } = verdict;

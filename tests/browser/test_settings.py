@@ -1,0 +1,141 @@
+"""The Settings view in a real browser, with a real node."""
+
+import asyncio
+
+import pytest
+from p2p.api.settings_records import ClusterConfig, ConfigHistory
+
+from tests.browser.test_dashboard import STRANGER, TOO_FAINT, WIDTHS, browse, go
+from tests.mesh_cluster import Cluster
+
+ADMIN_TOKEN = "an-admin-token-that-is-long-enough-0123456789"
+CHANGE_BUTTONS = "document.querySelectorAll('main button[aria-label]').length"
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    cluster = Cluster(tmp_path_factory.mktemp("node"), ["a"])
+    try:
+        cluster.start("a", (), "games=[square8_2p]", environment={"RINGRIFT_ADMIN_TOKEN": ADMIN_TOKEN})
+        cluster.until(lambda _: cluster.ask("a", path="/config/cluster").get("writable"))
+        yield cluster
+    finally:
+        cluster.end()
+
+
+async def get_value(node, key):
+    config = await asyncio.to_thread(node.ask, "a", path="/config/cluster")
+    return next(setting["value"] for setting in config["settings"] if setting["key"] == key)
+
+
+async def wait_for_text(page, text):
+    await page.until(f"document.body.innerText.includes({text!r})")
+
+
+async def open_dialog(page, label):
+    await page.click(f"document.querySelector('[aria-label=\"{label}\"]')")
+    await page.until("document.querySelector('dialog[open] form')")
+
+
+async def submit(page):
+    await page.click("document.querySelector('dialog .p:enabled')")
+    await page.until("!document.querySelector('dialog form')")
+
+
+async def post(page, path, body):
+    return await page.js(
+        f"import('./dashboard/node.js').then(it => it.ask('{path}', {{method: 'POST', body: {body}}}))"
+    )
+
+
+async def open_with_token(page, node, token):
+    url = f"http://127.0.0.1:{node.ports['a']}/dashboard#settings"
+    await page.open(url)
+    await post(page, "session", {"token": token})
+    await page.open(url)
+    await go(page, "settings")
+
+
+async def check_layout(page):
+    for width in WIDTHS:
+        for dark in (False, True):
+            await page.look(width, dark=dark)
+            assert await page.js("document.documentElement.scrollWidth") == width
+            assert await page.js(TOO_FAINT) == ""
+
+
+async def edit_reset_and_undo(page, node):
+    await page.press("/", *"training.steps")
+    await page.until("document.querySelectorAll('tbody tr').length === 1")
+    await open_dialog(page, "Edit training.steps")
+    await page.press(*"-5", "Enter")
+    assert "use a whole number" in await page.until("document.querySelector('dialog .error').innerText")
+    assert "400" in page.errors.pop()
+    assert await get_value(node, "training.steps") == "auto"
+    await page.js("document.querySelector('dialog input').select()")
+    await page.press(*"1500", "Tab")
+    await page.call("Input.insertText", text=STRANGER)
+    await submit(page)
+    assert await get_value(node, "training.steps") == 1500
+    await open_dialog(page, "Reset training.steps")
+    await submit(page)
+    await wait_for_text(page, "One setting is customized")
+    await go(page, "settings/history")
+    await open_dialog(page, "Undo revision 3")
+    await submit(page)
+    await wait_for_text(page, "Two settings are customized")
+    assert await get_value(node, "training.steps") == 1500
+    await wait_for_text(page, STRANGER.strip())
+    await check_layout(page)
+
+
+async def add_and_pause_games(page, node):
+    await go(page, "settings")
+    await page.look(390)
+    await open_dialog(page, "Add game")
+    await page.press("ArrowDown")
+    await submit(page)
+    await open_dialog(page, "Pause square8_4p")
+    await submit(page)
+    await page.until("document.querySelector('[aria-label=\"Resume square8_4p\"]')")
+    assert await get_value(node, "games") == ["square8_2p", "square8_4p"]
+    assert await get_value(node, "paused_games") == ["square8_4p"]
+    await check_layout(page)
+
+
+async def edit_after_another_admin(page, node):
+    await open_dialog(page, "Edit training.size")
+    await post(page, "admin/config", {"set": {"training.size": "small"}})
+    await page.click("document.querySelector('dialog .p')")
+    assert "revision" in await page.until("document.querySelector('dialog .error').innerText")
+    assert "409" in page.errors.pop()
+    assert await get_value(node, "training.size") == "small"
+
+
+def test_an_admin_changes_settings_and_a_viewer_only_reads_them(node):
+    async def use(page, _prepared):
+        await open_with_token(page, node, ADMIN_TOKEN)
+        await edit_reset_and_undo(page, node)
+        await add_and_pause_games(page, node)
+        await edit_after_another_admin(page, node)
+        created = await post(page, "admin/tokens", "{look: true}")
+        await open_with_token(page, node, created["tokens"][0]["token"])
+        await wait_for_text(page, "Sign in with the admin token to make changes")
+        assert await page.js(CHANGE_BUTTONS) == 0
+        await go(page, "overview")
+        await wait_for_text(page, "square8_4p is paused")
+
+    browse(use)
+
+
+def test_before_finalization_the_view_says_what_to_do(node):
+    unfinalized = {"revision": 0, "writable": False, "reason": "run `ringrift-p2p upgrade finalize`"}
+    config = ClusterConfig.model_validate(node.ask("a", path="/config/cluster") | unfinalized)
+
+    async def use(page, prepared):
+        prepared.cluster.on_config = lambda name, _query: config if name == "cluster" else ConfigHistory(revisions=())
+        await page.open(f"{prepared.url}#settings")
+        await wait_for_text(page, "Run ringrift-p2p upgrade finalize")
+        assert await page.js(CHANGE_BUTTONS) == 0
+
+    browse(use)
