@@ -6,6 +6,8 @@ Everything goes through the machine of bytes, as a consensus would hand it over.
     a net:  trained, or candidate -> decided -> promoted; judged and crowned take these steps at once
 """
 
+from typing import Any
+
 from managers.deciders.decision import Decision
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, Result, state_format
@@ -15,6 +17,7 @@ from managers.state.learners import DataCount, Learner
 from managers.state.machine import StateMachine
 from managers.state.members import Origin
 from managers.state.schema import SCHEMA_NEWEST
+from managers.state.settings import ChangeSource
 from managers.state.tasks import (
     AgentRating,
     CanaryBlocks,
@@ -111,6 +114,12 @@ class Commanded:
         """Carry out what was decided; the jobs that it queued."""
         names = [self.do(body).job for body in decision.bodies]
         return [self.state.jobs.active[name] for name in names if name]
+
+    def configure(self, values: dict[str, Any]) -> None:
+        """Seed or change the cluster-wide settings."""
+        revision = self.state.settings.revision if self.state.settings else 0
+        source = ChangeSource.SET if revision else ChangeSource.SEED
+        self.do(asked.ChangeSettings(expected=revision, values=values, by=self.node, source=source))
 
     def later(self, seconds: float) -> float:
         """Let time pass; the time then."""

@@ -82,7 +82,7 @@ def _paused(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
     if active_games(status):
         return None
     text = f"Training is paused for {listed([game.game for game in status.games])}."
-    second = "Resume in the dashboard's settings, or run `ringrift-p2p config unset paused_games`."
+    second = "Resume in the dashboard's settings, or run `ringrift-p2p config resume-game GAME`."
     return Headline(id="paused", level="quiet", text=text, second=second)
 
 

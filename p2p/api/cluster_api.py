@@ -11,6 +11,7 @@ from aiohttp import web
 from pydantic import BaseModel
 
 from managers.report.model_rows import elo_rows
+from managers.runtime.live_settings import list_cluster_games
 from p2p.api.answers import ConfigAnswer, EloAnswer
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
@@ -31,7 +32,8 @@ def cluster_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Hand
 
     async def elo(request: web.Request) -> web.Response:
         state, wanted = source.state, game_of(request)
-        games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*source.local.games, *state.learners)))
+        trained = list_cluster_games(state, source.settings)
+        games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*trained, *state.learners)))
         found = await kept.get(f"elo {wanted}", lambda: {game: elo_rows(state, game) for game in games})
         return await made(lambda: EloAnswer(games=found))
 

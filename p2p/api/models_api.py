@@ -13,6 +13,7 @@ from aiohttp import web
 from managers.files.ref import Kind, Ref
 from managers.report.model_history import Ancestor, GateReport, gate_of_file, gate_of_state, lineage
 from managers.report.model_rows import ModelRow, model_rows
+from managers.runtime.live_settings import list_cluster_games
 from managers.state.learners import NetStatus
 from p2p.api.answers import GateAnswer, LineageAnswer, ModelsAnswer
 from p2p.api.cluster_api import ResultCache, digits_of, game_of, in_thread, made
@@ -63,7 +64,7 @@ def model_handlers(
 
     async def all_models() -> tuple[ModelRow, ...]:
         state = source.state
-        games = tuple(dict.fromkeys((*source.local.games, *state.learners)))
+        games = tuple(dict.fromkeys((*list_cluster_games(source.state, source.settings), *state.learners)))
         return await kept.get("models", partial(model_rows, state, source.registry, games))
 
     return {

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from p2p.api.settings_records import ClusterConfig, ConfigHistory
 
+from p2p.api.settings_records import ClusterConfig, ConfigHistory
 from tests.browser.test_dashboard import STRANGER, TOO_FAINT, WIDTHS, browse, go
 from tests.mesh_cluster import Cluster
 

@@ -223,3 +223,16 @@ def test_a_guest_cannot_order_audits(tmp_path):
             await world[A].exchange.calls.ask(OWNER, "POST", "/cluster/audits", body, timeout_s=10, bytes_max=1000)
 
     run(tmp_path, test, (OWNER, A))
+
+
+def test_all_nodes_take_who_is_audited_from_the_cluster_settings(tmp_path):
+    async def test(world: World) -> None:
+        begin(world)
+        policies = [node.exchange.policy for node in world.nodes.values()]
+        for trusted, expected in (("own", False), ("rented", True)):
+            for policy in policies:
+                await policy.update()
+            world.mesh.cluster.configure({"jobs.trained_by": trusted})
+            assert {policy.is_audited(A) for policy in policies} == {expected}
+
+    run(tmp_path, test, (OWNER, A))

@@ -137,3 +137,9 @@ def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
     assert bool(counter.decide(cluster.state).bodies) != is_paced
     now[0] += 2 * members / data_counter.COUNTS_PER_S_MAX
     assert counter.decide(cluster.state).bodies
+
+
+def test_a_node_counts_whichever_game_the_leader_had_it_play(folder: NodeFolder):
+    settings, cluster = settings_of("square19_4p"), Commanded("a")
+    put_shard(folder.shards(GAME), b"games")
+    assert [body.game for body in counter_of(settings, folder).decide(cluster.state).bodies] == [GAME]

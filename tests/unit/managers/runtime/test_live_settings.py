@@ -9,9 +9,8 @@ from managers.rental.demand import DemandLimit, find_demand_limit
 from managers.report.advice import advice
 from managers.report.status import Sight, status_of
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
-from managers.state.commands import Cancel, ChangeSettings, TakeRole
+from managers.state.commands import Cancel, TakeRole
 from managers.state.members import LEADER
-from managers.state.settings import ChangeSource
 from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay
 
 
@@ -26,12 +25,6 @@ def follow(cluster, local=(), **options):
     return LiveSettings(
         load(overrides={"node.node_id": "b", **dict(local)}, environment={}).settings, cluster, **options
     )
-
-
-def change(cluster, values):
-    revision = cluster.state.settings.revision if cluster.state.settings else 0
-    source = ChangeSource.SET if revision else ChangeSource.SEED
-    cluster.do(ChangeSettings(expected=revision, values=values, by="a", source=source))
 
 
 def build_deciders(settings):
@@ -55,22 +48,22 @@ def list_jobs(cluster):
 def test_local_settings_apply_only_until_the_state_has_some(cluster):
     live = follow(cluster, {"seed": 5, "node.cores": 3})
     assert live.current is live.local
-    change(cluster, {})
+    cluster.configure({})
     assert (live.current.seed, live.current.node.cores) == (1, 3)
 
 
 def test_derived_objects_are_rebuilt_only_when_settings_change(cluster):
-    change(cluster, {})
+    cluster.configure({})
     live = follow(cluster)
     deciders = live.derive(build_deciders)
     cluster.counted(5)
     assert live.derive(build_deciders) is deciders
-    change(cluster, {"seed": 2})
+    cluster.configure({"seed": 2})
     assert live.derive(build_deciders) is not deciders
 
 
 def test_a_machine_override_applies_only_to_the_nodes_own_jobs(cluster):
-    change(cluster, {"jobs.gpu_slots_per_device": 8, "training.precision": "fp32"})
+    cluster.configure({"jobs.gpu_slots_per_device": 8, "training.precision": "fp32"})
     live = follow(cluster, {"jobs.gpu_slots_per_device": 2, "seed": 5})
     assert live.current.jobs.gpu_slots_per_device == 8
     own = live.for_own_jobs
@@ -78,13 +71,13 @@ def test_a_machine_override_applies_only_to_the_nodes_own_jobs(cluster):
 
 
 def test_the_options_of_a_one_off_command_win(cluster):
-    change(cluster, {"promotion.auto_promote": False, "seed": 7})
+    cluster.configure({"promotion.auto_promote": False, "seed": 7})
     settings = follow(cluster, {"promotion.auto_promote": True}, prefer_local=True).current
     assert (settings.promotion.auto_promote, settings.seed) == (True, 7)
 
 
 def test_unusable_values_are_reported_and_the_others_apply(cluster):
-    change(cluster, {"seed": 7, "training.size": "giant", "future.knob": 1, "slurm.enabled": True})
+    cluster.configure({"seed": 7, "training.size": "giant", "future.knob": 1, "slurm.enabled": True})
     live = follow(cluster)
     assert (live.current.seed, live.current.training.size, live.current.uses_slurm) == (7, "auto", False)
     (line,) = advice(status_of(Sight(cluster.state, live.current, cluster.now, (GAME,), findings=live.findings))).advice
@@ -98,7 +91,7 @@ def test_without_cluster_settings_a_follower_goes_by_the_games_that_are_played(c
     cluster.counted(5, game="hex8_3p", newest_at=cluster.now)
     cluster.queued(selfplay("square8_2p"))
     assert list_cluster_games(cluster.state, live.current) == ("hex8_3p", "square8_2p")
-    change(cluster, {"games": ("hex8_4p",)})
+    cluster.configure({"games": ("hex8_4p",)})
     assert list_cluster_games(cluster.state, live.current) == ("hex8_4p",)
 
 
@@ -109,11 +102,11 @@ def test_without_cluster_settings_a_follower_goes_by_the_games_that_are_played(c
 )  # fmt: skip
 def test_endless_selfplay_restarts_once_when_its_settings_change(cluster, name, value):
     cluster.crowned(A)
-    change(cluster, {})
+    cluster.configure({})
     run_deciders(cluster)
-    change(cluster, {"training.passes": 3})
+    cluster.configure({"training.passes": 3})
     assert run_deciders(cluster) == set()
-    change(cluster, {f"selfplay.{name}": value})
+    cluster.configure({f"selfplay.{name}": value})
     assert run_deciders(cluster) == {"the selfplay settings have changed"}
     assert ("selfplay", GAME) in list_jobs(cluster)
     assert run_deciders(cluster) == set()
@@ -123,10 +116,10 @@ def test_a_paused_game_gets_no_jobs_until_it_is_resumed(cluster):
     cluster.crowned(A)
     cluster.counted(100_000, newest_at=cluster.later(3600))
     cluster.queued(selfplay(model=A))
-    change(cluster, {"games": (GAME, OTHER_GAME), "paused_games": (GAME,)})
+    cluster.configure({"games": (GAME, OTHER_GAME), "paused_games": (GAME,)})
     assert run_deciders(cluster) == {f"{GAME} is paused"}
     assert list_jobs(cluster) == {("selfplay", OTHER_GAME)}
-    change(cluster, {"games": (GAME,), "paused_games": ()})
+    cluster.configure({"games": (GAME,), "paused_games": ()})
     assert run_deciders(cluster) == {f"{OTHER_GAME} is no longer trained"}
     assert list_jobs(cluster) == {("selfplay", GAME), ("training", GAME), ("canary", GAME)}
 
@@ -134,7 +127,7 @@ def test_a_paused_game_gets_no_jobs_until_it_is_resumed(cluster):
 def test_with_all_games_paused_nothing_is_rented_and_queued_work_finishes(cluster):
     cluster.crowned(A)
     cluster.queued_training()
-    change(cluster, {"paused_games": (GAME,)})
+    cluster.configure({"paused_games": (GAME,)})
     run_deciders(cluster)
     settings, state = follow(cluster).current, cluster.state
     assert list_jobs(cluster) == {("training", GAME)}

@@ -18,6 +18,7 @@ from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, Found, Join, TakeRole, encode
 from managers.state.machine import StateMachine
 from managers.state.members import LEADER
+from managers.state.settings import ClusterSettings
 from p2p.api.heartbeat_api import heartbeat_handlers
 from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, Heartbeat, HeartbeatAnswer, HeartbeatTimes
 from p2p.net.node_calls import CallRefused, Unreachable
@@ -375,3 +376,18 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
 
     asyncio.run(body())
     assert heard == ([("w", NodeReport(session=session, versions=PRESENT), 7.0)] if known else [])
+
+
+def test_a_shorter_lease_does_not_wait_for_the_end_of_the_old_interval():
+    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+        await cluster.do(leads("v", 1))
+        task = asyncio.ensure_future(heartbeat.run(lambda: None))
+        await asyncio.sleep(1.2)
+        heartbeat._get_lease_s, state = lambda: 8.0, cluster.consensus.state
+        heartbeat._applied(state, state.model_copy(update={"settings": ClusterSettings()}), None)
+        await asyncio.sleep(6.0)
+        assert len(cluster.asked) == 5
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+    run(test)
