@@ -59,7 +59,7 @@ class LiveSettings:
         node, (key, reason) = self.local.node.node_id, min(unusable.items())
         text = f"{node} is ignoring cluster settings that its release cannot use: {', '.join(unusable)}"
         advice = f"upgrade {node}, or run `ringrift-p2p config unset {key}`. Defaults apply until then ({reason})"
-        return (Finding("settings", text, advice=advice, node=node),)
+        return (Finding("unusable_settings", text, advice=advice, node=node),)
 
     def derive(self, factory: Callable[[Settings], T]) -> T:
         """`factory(current)`, cached until the settings change; pass a class or a method, not a new lambda."""

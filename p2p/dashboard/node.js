@@ -58,7 +58,8 @@ export async function ask(path, { method = 'GET', body } = {}) {
 function contentOf(status, content) {
   if (status < 300 && content !== null) return content;
   const said = content?.error?.message ?? `the node answered with status ${status}`;
-  throw new Refused(`${said.charAt(0).toUpperCase()}${said.slice(1)}${/[.!?]$/.test(said) ? '' : '.'}`, status);
+  const initial = /^\w+[._]\w/.test(said) ? said.charAt(0) : said.charAt(0).toUpperCase(); // a key keeps its case
+  throw new Refused(`${initial}${said.slice(1)}${/[.!?]$/.test(said) ? '' : '.'}`, status);
 }
 
 /** Has all views ask again, after this page has changed something. */

@@ -11,7 +11,7 @@ const GAME_ACTIONS = {
   resume: ['resumed', 'Selfplay and training continue where they stopped.'],
   remove: ['removed', 'The game is no longer trained or listed. Its champion and data are kept, so you can add it again.'],
 };
-const AUTHORSHIP = { seed: 'Initial settings from', restart: 'Restart of', set: 'Changed by', undo: 'Undone by' };
+const AUTHORSHIP = { seed: 'Initial settings from', restart: 'Restart of', set: 'Changed by', undo: 'Changed by' };
 
 /** A value as it is written in a settings file. */
 const formatValue = (value) => (Array.isArray(value) ? `[${value.join(', ')}]` : String(value));
@@ -56,7 +56,7 @@ function SettingRow({ setting, button }) {
     <td class="wy"><b>${key}</b><p class="s">${withCode(capital(setting.meaning))}</p></td>
     <td class="value"><span class=${isSet ? 'accent' : ''}>${formatValue(setting.value)}</span>
       <p class="t f">${isSet ? `Default: ${formatValue(setting.default)}` : 'Default'}</p>
-      ${isSet && html`<p class="t f">Source: ${setting.source}</p>`}</td>
+      ${isSet && setting.source !== 'set' && html`<p class="t f">Source: ${setting.source}</p>`}</td>
     <td class="buttons">${isSet && button('Reset', reset, 'q')} ${button('Edit', buildEditRequest(setting))}</td>
   </tr>`;
 }

@@ -69,7 +69,7 @@ async def edit_reset_and_undo(page, node):
     await page.until("document.querySelectorAll('tbody tr').length === 1")
     await open_dialog(page, "Edit training.steps")
     await page.press(*"-5", "Enter")
-    assert "use a whole number" in await page.until("document.querySelector('dialog .error').innerText")
+    assert "training.steps is -5; use" in await page.until("document.querySelector('dialog .error').innerText")
     assert "400" in page.errors.pop()
     assert await get_value(node, "training.steps") == "auto"
     await page.js("document.querySelector('dialog input').select()")
@@ -122,6 +122,7 @@ def test_an_admin_changes_settings_and_a_viewer_only_reads_them(node):
         await open_with_token(page, node, created["tokens"][0]["token"])
         await wait_for_text(page, "Sign in with the admin token to make changes")
         assert await page.js(CHANGE_BUTTONS) == 0
+        await check_layout(page)  # with the sign-in button in the header
         await go(page, "overview")
         await wait_for_text(page, "square8_4p is paused")
 
