@@ -75,6 +75,7 @@ EVERYTHING = EVALUATION | {
 }  # fmt: skip
 QUEUED_BY = {  # without the service, jobs of the kind stay in the queue
     "selfplay": "QUEUE_POPULATOR", "training": "TRAINING_COORDINATOR", "canary": "SHADOW_TOURNAMENT",
+    "rival": "RIVAL_TRAINING",
 }  # fmt: skip
 
 logger = logging.getLogger(__name__)

@@ -20,6 +20,7 @@ from p2p.net.errors import Handler, RequestError
 from p2p.net.json_answer import Handlers, json_answer, serialized_answer
 
 LEADER_S = 2.0  # for the leader's advice
+UPGRADE_LINES = frozenset({"helpers"})  # about the whole cluster, but unknown to a leader of an earlier release
 
 Wrap = Callable[[Handler], Handler]
 Machines = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
@@ -57,7 +58,7 @@ def advice_handlers(source: NodeFacade, by_leader: Wrap, machines: Machines) -> 
 def merged(from_leader: Advice, own: Advice, node: str) -> Advice:
     """The leader's advice as `node` shows it, with what is wrong with that node alone at the end."""
     known = {it.id for it in from_leader.advice}
-    mine = (it for it in own.advice if it.node == node and it.id not in known)
+    mine = (it for it in own.advice if (it.node == node or it.id in UPGRADE_LINES) and it.id not in known)
     return from_leader.model_copy(update={"advice": (*(_shown_at(node, it) for it in from_leader.advice), *mine)})
 
 

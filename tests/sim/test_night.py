@@ -21,7 +21,7 @@ def test_a_night_meets_its_targets():
 
 
 def test_games_are_wasted_if_the_owner_must_verify_them_all(monkeypatch):
-    monkeypatch.setattr(trust, "is_audited", lambda _node, _least: False)
+    monkeypatch.setattr(trust, "is_audited", lambda _state, _node, _least: False)
     assert REACHED in missed(simulate(SHORT))
 
 

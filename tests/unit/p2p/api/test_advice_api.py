@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 from aiohttp import web
 
+from managers.deciders.child_jobs import finalization_findings
 from managers.report.advice import advice
 from managers.report.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, Status
@@ -15,6 +16,7 @@ from p2p.net.errors import Handler, RequestError
 from p2p.net.json_answer import serialized_answer
 from tests.http_door import Client, FakeDoor, answering, ask
 from tests.prepared_status import board, status
+from tests.unit.managers.deciders.test_child_jobs import SharedRun
 
 
 async def no_leader(_request: web.Request) -> web.StreamResponse:
@@ -87,3 +89,11 @@ def test_a_node_without_a_leader_says_what_it_knows(
 ):
     monkeypatch.setattr(advice_api, "LEADER_S", 0.2)
     assert Advice.model_validate(asked(lambda _own: handler)) == advice(FakeDoor().status)
+
+
+def test_missing_helpers_are_reported_once_even_if_the_leader_is_too_old_to_know():
+    cluster = SharedRun(schema=1)
+    own = advice(status(findings=tuple(finalization_findings(cluster.state, cluster.settings))))
+    for from_leader in (advice(status()), own):
+        (line,) = merged(from_leader, own, "gpu-2").advice
+        assert "upgrade finalize" in line.why
