@@ -28,6 +28,11 @@ FINALIZE = encode_command(Command(client="new", sequence=1, at=0, body=Finalize(
 FINALIZE_EVERY = 50  # commands
 IN_FLIGHT = 15  # commands of version 1 that follow a finalization
 ENCODINGS = {  # how a snapshot shows each fact in schema 1 (None: only by inference) and in schema 2
+    "invited guest": (None, r'"origin":"invited"'),
+    "rented guest": (None, r'"origin":"rented"'),
+    "invitation": (None, r'"invitations":\{"'),
+    "view token": (None, r'"view_tokens":\{"'),
+    "admin token": (r'"name":"ADMIN_TOKEN\.a', r'"admin_token":\{'),
     "architecture": (None, r'"arch":"huge"'),
     "contest": (r'"size":"nano or micro"', r'"rival_size":"micro"'),
     "out of memory": (None, r'"cause":"out_of_memory","exhausted_node"'),

@@ -143,7 +143,7 @@ def test_a_run_from_a_parent_begins_with_its_weights(tmp_path, data):
 def test_a_run_with_a_larger_size_enlarges_its_parent_and_continues_its_lineage(tmp_path, data, straight):
     larger = {"parent": straight.out / "candidate.pth", "size": "micro", "steps": 4}
     asked = spec(data, tmp_path / "run", **larger, learning_rate=1e-9, ema=0.0)
-    train(asked)
+    assert train(asked)[-1]["arch"] == "micro"
     parent, made = candidate(straight), candidate(asked)
     assert (made.net.arch.name, made.head.version, made.head.parent) == ("micro", 2, parent.sha256)
     assert made.head.train["samples_total"] == parent.head.train["samples_total"] + 64
