@@ -25,11 +25,12 @@ from managers.state.schema import NotFinalizedError, require_schema
 from managers.state.settings import ChangeSource, ClusterSettings
 from p2p.api import settings_records as records
 from p2p.api.admin_api import ADMIN
-from p2p.api.forwarding import FORWARDED_BY
+from p2p.api.forwarding import FORWARDED_BY, Translation
 from p2p.api.guard import PRINCIPAL
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.node_errors import fault_in
 from p2p.net.principals import Principal
 from ringrift_core.game.config_key import ConfigKey
 
@@ -146,6 +147,17 @@ class SettingsApi:
         """All admins share one token, so the history names the node that received the request."""
         node = request.headers.get(FORWARDED_BY)
         return f"{ADMIN} at {node if node in self._node.state.members else self._node.local.name}"
+
+
+def settings_translations(node: NodeFacade) -> Mapping[str, Translation]:
+    """Before finalization the leader may lack these routes; replace its "not found" with what to do."""
+
+    async def explain(content: bytes) -> bytes:
+        if (fault := fault_in(content)) is not None and fault.code == "not_found":
+            _require_settings(node.state)
+        return content
+
+    return {f"POST /admin/config{suffix}": Translation(refusal=explain) for suffix in ("", "/undo", "/games")}
 
 
 def _require_settings(state: ClusterState) -> ClusterSettings:

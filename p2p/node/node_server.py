@@ -52,7 +52,7 @@ from p2p.api.run_copies_api import run_copies_handlers
 from p2p.api.run_helper_api import run_helper_handlers
 from p2p.api.server import ServerParts, listening
 from p2p.api.session_api import session_handlers
-from p2p.api.settings_api import SettingsApi
+from p2p.api.settings_api import SettingsApi, settings_translations
 from p2p.api.spread_api import spread_handlers
 from p2p.api.status_api import status_handlers
 from p2p.api.sync_api import sync_handlers
@@ -151,6 +151,7 @@ class NodeServer:
         translations = {
             **OrderTranslation(self._facade, self.node.exchange.catalogue).by_route,
             **upgrade_translations(self.node.upgrade),
+            **settings_translations(self._facade),
         }
         return own_first(forwarded(handlers, self._forwarder, translations), self.node.life)
 
