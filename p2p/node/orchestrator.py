@@ -232,7 +232,6 @@ class Node:
         # cluster-wide settings: what this start changes, and which local values differ
         self.settings_sync = _build_settings_sync(local, link, duty)
         self._settings_conflicts = SettingsConflicts(local, self.settings_sync, link.file_calls, time.monotonic)
-        pipeline.start_hooks.append(self.settings_sync.reconcile)
 
         # rented machines and backups
         keys = keys_of(process_environment()) if duty == EVERYTHING else {}
@@ -240,14 +239,19 @@ class Node:
         role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
         targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
         self._backups = tuple(ExternalSync(folder.root, it, hours, role, run.clock) for it in targets)
+        self._connect_listeners()
 
-        # what must not wait for the next pass of a service
+    def _connect_listeners(self) -> None:
+        """Connect what must not wait for the next pass of a service."""
+        link, consensus = self.link, self.link.consensus
+        local, pipeline, exchange = self.local, self.pipeline, self.exchange
+        pipeline.start_hooks.append(self.settings_sync.reconcile)
         link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
         consensus.on_applied(lambda _before, after, _result: local.observe_time(after.now))
         consensus.on_snapshot(lambda _version, _before, after: local.observe_time(after.now))
-        report.wakes(self._heartbeat.wake)
+        self._report.wakes(self._heartbeat.wake)
         local.report_listeners += [exchange.runs.on_report, exchange.shared_runs.on_report, exchange.helper.on_report]
-        if settings.node.spot:  # it may be gone before SHARD_SYNC looks
+        if local.settings.node.spot:  # it may be gone before SHARD_SYNC looks
             local.report_listeners.append(exchange.new_shards.on_report)
 
     @property
