@@ -16,7 +16,7 @@ from ringrift_core.storage import sync_folder
 
 NAME_FACT = "node_id"  # under which the name of the node is kept
 FOLLOWS_FACT = "follows"  # that the node has followed voters: it then has no log, and must not start one
-GUEST_FACT = "guest"  # that the node was invited: it is a member already, and does not ask to be admitted
+GUEST_FACT = "guest"  # that the node was invited: its key is known, so it does not ask to be admitted
 SCHEMA_FACT = "schema_version"  # of its cluster: it accepts no older snapshot from a voter that was locked out
 REMOVED_FACT = "removed"  # that a person has removed the node from its cluster: it must not rejoin automatically
 

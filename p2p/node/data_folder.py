@@ -50,7 +50,7 @@ class NodeBasics:
     kept: StateManager  # facts that it stores for itself
     key: NodeKey
     tls: ssl.SSLContext | None = None  # for calls to other nodes over https; None: plain HTTP
-    is_guest: bool = False  # invited with a token of its own: a member already, which never votes
+    is_guest: bool = False  # invited with a token of its own: it needs no admission, and never votes
     pins: Mapping[str, str] | None = None  # public keys by node, if its token had them (p2p/net/key_pins.py)
     last_schema: int = 1  # the state schema of its cluster in its last run
 
