@@ -11,7 +11,7 @@ from hypothesis import settings
 from config.environment import let_waiting_threads_sleep
 
 TESTS = Path(__file__).parent
-WAITING = ("e2e/", "deploy/", "browser/", "conformance/test_documents.py")  # for real processes, much of their time
+WAITING = ("contract/", "e2e/", "deploy/", "browser/", "conformance/test_documents.py")  # mostly for real processes
 LONGEST = ("test_train_command.py", "test_gpu_trial.py", "test_documents.py", "test_bootstrap.py")  # minutes each
 JOB_NICE = 10  # as in ringrift_core/priority.py, which is not imported before the variables below are set
 SHORT = ("unit/config/", "unit/managers/", "unit/p2p/")

@@ -1,8 +1,6 @@
 """Lists what the installed RingRift offers to users and their scripts, as one tree of names.
 
-    PYTHON tests/conformance/offered.py > tests/released/offered.json
-
-writes the list of a release; PYTHON is that of its virtual environment. `missing` compares two trees. An option that
+`tests.contract.record` stores the list of each release. `missing` compares two trees. An option that
 takes a value ends in `=`, so that an option which becomes a flag is noticed.
 """
 

@@ -1,0 +1,97 @@
+"""Runs parts of the scenario with the code of one source tree, each in a process and a folder of its own."""
+
+import gc
+import json
+import os
+import subprocess
+import sys
+import time
+import traceback
+from contextlib import redirect_stdout
+from dataclasses import asdict, dataclass
+from importlib import import_module
+from multiprocessing.connection import wait
+from pathlib import Path
+
+from tests.contract.processes import ENTRY_POINTS, FORK, kill_tree
+from tests.contract.releases import ROOT
+from tests.contract.user import User
+from tests.ports import free_ports
+from tests.unpacking import unpack
+
+PARALLEL = 4  # parts spend much of their time waiting
+PRELOADED = (*ENTRY_POINTS.values(), "p2p.orchestrator", "p2p.client", "ringrift_core.nn.checkpoint",
+             "ringrift_core.evaluation.gauntlet")  # fmt: skip
+
+
+@dataclass(frozen=True)
+class Part:
+    function: str  # MODULE.FUNCTION in the package `scenario`
+    release: str | None = None  # whose features are used; None: all
+    data: str | None = None  # an archive that is unpacked first
+
+
+class Clock:
+    """Replaces `time.time`, so that stored invitations and jobs do not expire as a recording ages."""
+
+    offset_s = 0.0
+
+    def __call__(self):
+        return time.time_ns() / 1e9 + self.offset_s
+
+
+def run_parts(source, folder, parts):
+    """For each name in `parts`: its observations, its return value, and the traceback if it ended early."""
+    environment = {
+        name: value
+        for name, value in os.environ.items()
+        if name == "RINGRIFT_CACHE_DIR" or not name.startswith(("RINGRIFT_", "P2P_", "VAST_", "RUNPOD_"))
+    }
+    environment["PYTHONPATH"] = os.pathsep.join(map(str, (source, ROOT, ROOT / "tests" / "quick_exit")))
+    environment |= {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": "", "NO_COLOR": "1"}
+    plan = json.dumps({name: asdict(part) for name, part in parts.items()})
+    with subprocess.Popen([sys.executable, "-m", __name__, source, plan], cwd=folder, env=environment) as runner:
+        try:
+            assert runner.wait() == 0
+        finally:
+            if runner.poll() is None:
+                kill_tree(runner.pid)
+    return {name: json.loads((folder / name / "result.json").read_text()) for name in parts}
+
+
+def run_part(name, part, ports, clock):
+    Path(name).mkdir()
+    os.chdir(name)
+    user, returned, error = User(part.release, ports), None, ""
+    if part.data:
+        unpack(Path(part.data), Path.cwd())
+        user.names |= json.loads(Path("names.json").read_text())
+        clock.offset_s = user.names["stopped_at"] + 60 - clock()
+    module, function = part.function.split(".")
+    with Path("steps.log").open("w", buffering=1) as log, redirect_stdout(log):
+        try:
+            returned = getattr(import_module(f"tests.contract.scenario.{module}"), function)(user)
+        except Exception:  # noqa: BLE001 - the steps so far usually show the cause
+            error = traceback.format_exc()
+    Path("result.json").write_text(json.dumps({"steps": user.observations, "returned": returned, "error": error}))
+
+
+def main(source, plan):
+    time.time = clock = Clock()  # before the imports, which bind it as a default argument
+    for module in PRELOADED:
+        assert Path(import_module(module).__file__).is_relative_to(source), f"{module} is not from {source}"
+    gc.freeze()
+    parts, running = json.loads(plan), {}
+    ports = free_ports(2 * len(parts))
+    for name, part in parts.items():
+        if len(running) == PARALLEL:
+            running.pop(wait(list(running))[0]).join()
+        process = FORK.Process(target=run_part, args=(name, Part(**part), (ports.pop(), ports.pop()), clock))
+        process.start()
+        running[process.sentinel] = process
+    for process in running.values():
+        process.join()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,43 @@
+"""A game server that gets its moves from `ringrift serve`."""
+
+import shutil
+from pathlib import Path
+
+from tests.contract.scenario.history import write_net
+from tests.contract.user import ADMIN_TOKEN
+
+GAME = {"game": "hex8_2p"}
+
+
+def run(user):
+    if not user.has("0.3.0"):
+        return
+    write_net(user, 1)
+    shutil.copy("node/models/net1.pth", "node/models/canonical_hex8_2p.pth")
+    Path("tokens").touch(0o600)
+    Path("tokens").write_text(f"game-server {ADMIN_TOKEN}\n")
+    with user.server("ringrift serve --workers 1 --tokens tokens --follow node") as server:
+        user.follow(moves, operation)
+        user.observe("ringrift serve", None, {"exit": server.stop()}, note="SIGTERM")
+
+
+def moves(user):
+    """A node has these routes too."""
+    user.post("/position", GAME | {"plies": ["P 0,0 2"]}, until=bool, values="to_move phase legal[].text")
+    user.post("/move", GAME | {"plies": ["P 0,0 2"]}, values="seat sims player.sha256 player.version end")
+    user.post("/move", GAME | {"player": "heuristic", "sims": 0}, values="ply.text sims", types=False)
+    user.post("/analysis", GAME, values="sims")
+    user.get("/players", token=ADMIN_TOKEN, values="rules")
+    user.post("/move", GAME | {"plies": ["P 9,9 1"]})
+    user.post("/move", GAME | {"level": "novice", "sims": 4})
+    user.post("/move", GAME | {"rules": "0" * 64})
+    user.post("/move", {"game": "square8_2p", "player": "champion"})
+
+
+def operation(user):
+    user.post("/move", GAME, token=None, note="no token")
+    user.post("/move", GAME, token="wrong-token-0123456789", note="wrong token")
+    user.post("/move", GAME, headers={"Origin": "http://other.example"}, note="another website")
+    user.get("/health", values="healthy workers")
+    user.get("/openapi.json", values="openapi", types=False)
+    user.metrics(token=ADMIN_TOKEN, values="ringrift_serve_workers ringrift_serve_champion_version")
