@@ -17,7 +17,7 @@ from managers.runtime.finding import Finding
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
-from managers.state.jobs import ASSIGNED, Job, JobStatus, RunPace
+from managers.state.jobs import ASSIGNED, Job, JobStatus, TrainingPace
 from managers.state.schema import FINALIZE_COMMAND
 from managers.state.tasks import ChildTask, HelperTask, RivalTask, TrainingTask
 
@@ -42,7 +42,7 @@ def decide_helpers(settings: Settings, state: ClusterState, _now: float) -> Deci
     )
 
 
-def _build_helper_tasks(state: ClusterState, settings: Settings, run: Job, pace: RunPace) -> Iterator[HelperTask]:
+def _build_helper_tasks(state: ClusterState, settings: Settings, run: Job, pace: TrainingPace) -> Iterator[HelperTask]:
     """A helper that failed is replaced; the rank of one that a person cancelled stays vacant."""
     assert isinstance(run.task, TrainingTask), "only training jobs have a pace"
     group = [

@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 from pydantic import Field, TypeAdapter
 
 from config.sections import NetSize
-from managers.state.jobs import ReportedCause, RunPace
+from managers.state.jobs import ReportedCause, TrainingPace
 from managers.state.learners import DataCount
 from managers.state.members import MEMBERS_MAX, Origin
 from managers.state.record import (
@@ -69,7 +69,7 @@ class ReportPace(StateRecord):
     kind: Literal["report_pace"] = "report_pace"
     job: Name
     fence: Count
-    pace: RunPace
+    pace: TrainingPace
 
 
 class Complete(StateRecord):

@@ -58,7 +58,7 @@ ReportedCause = Literal[JobCause.OUT_OF_MEMORY]  # a node may report these; only
 ASSIGNED = frozenset({JobStatus.LEASED, JobStatus.RUNNING})
 
 
-class RunPace(StateRecord):
+class TrainingPace(StateRecord):
     """What a training run has measured in its first steps; it determines how many helpers the run gets."""
 
     SINCE = 2
@@ -89,7 +89,7 @@ class Job(StateRecord):
     reason: Text = ""  # the message of the command that requeued or ended it; show it with `wording.job_reason`
     cause: JobCause | None = since(2, None)
     exhausted_node: Name | None = since(2, None)  # while it is queued: where its latest attempt ran out of memory
-    pace: RunPace | None = since(2, None)  # of a training job, in its present assignment
+    pace: TrainingPace | None = since(2, None)  # of a training job, in its present assignment
 
     @property
     def kind(self) -> str:
@@ -194,7 +194,7 @@ def start(jobs: Jobs, job: str, fence: int, now: float) -> Jobs:
     return _with(jobs, known, status=JobStatus.RUNNING, started_at=now)
 
 
-def record_pace(jobs: Jobs, job: str, fence: int, pace: RunPace) -> Jobs:
+def record_pace(jobs: Jobs, job: str, fence: int, pace: TrainingPace) -> Jobs:
     """Store the pace of a training run: once, and in a contest again for the larger net."""
     run = assigned_job(jobs, job, fence)
     if not isinstance(run.task, TrainingTask):

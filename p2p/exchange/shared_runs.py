@@ -8,7 +8,7 @@ from pydantic import ValidationError
 
 from managers.runtime.service import Beat, Service
 from managers.state.commands import ReportPace
-from managers.state.jobs import Job, RunPace
+from managers.state.jobs import Job, TrainingPace
 from managers.state.ports import Report
 from p2p.exchange.helper_team import CLIENT, HelperTeam
 from p2p.exchange.node_files import NodeFiles
@@ -32,7 +32,7 @@ class SharedRuns:
         """Take a report of a job."""
         if report.get("event") == "pace" and self._group is not None:
             try:
-                pace = RunPace.model_validate({name: report.get(name) for name in RunPace.model_fields})
+                pace = TrainingPace.model_validate({name: report.get(name) for name in TrainingPace.model_fields})
             except ValidationError:
                 logger.warning("%s reported an invalid pace and is continuing without helpers", job.id)
                 return
@@ -49,7 +49,7 @@ class SharedRuns:
             finally:
                 self._group = None
 
-    async def _attend(self, team: HelperTeam, pace: RunPace) -> None:
+    async def _attend(self, team: HelperTeam, pace: TrainingPace) -> None:
         name = team.job.id
         try:
             async with asyncio.TaskGroup() as group:
@@ -64,7 +64,7 @@ class SharedRuns:
                 del self._teams[name]
         await asyncio.to_thread(shutil.rmtree, team.folder, ignore_errors=True)
 
-    async def _share(self, team: HelperTeam, pace: RunPace) -> None:
+    async def _share(self, team: HelperTeam, pace: TrainingPace) -> None:
         job = team.job
         while self._node.state.schema_version < ReportPace.SINCE:  # noqa: ASYNC110 - /advice reports this wait
             await asyncio.sleep(CHECK_S)

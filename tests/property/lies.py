@@ -18,7 +18,7 @@ from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
 from managers.runtime.machine_lacks import Lack
 from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
-from managers.state.jobs import Job, RunPace
+from managers.state.jobs import Job, TrainingPace
 from managers.state.learners import DataCount
 from managers.state.members import RENTER, Origin
 from managers.state.schema import SCHEMA_NEWEST
@@ -200,7 +200,7 @@ class Member:
             case 2:
                 return asked.Release(job=job.id, fence=job.fence, reason="a break")
             case 3 if job.kind == "training":
-                return asked.ReportPace(job=job.id, fence=job.fence, pace=RunPace(size="nano", alone_s=500.0))
+                return asked.ReportPace(job=job.id, fence=job.fence, pace=TrainingPace(size="nano", alone_s=500.0))
             case 3 if job.kind == "gauntlet":
                 return asked.Qualify(job=job.id, fence=job.fence, games=64, wins=40)
         return asked.Complete(job=job.id, fence=job.fence, outcome=self._outcome(job))

@@ -336,7 +336,7 @@ class Commands(RuleBasedStateMachine):
             self.ask(asked.Assign(job=run.id, node=node, session=self.session(node)))
             fence = self.state.jobs.active[run.id].fence
             for size in ("nano", dice.one(("nano", "micro"))):
-                self.ask(asked.ReportPace(job=run.id, fence=fence, pace=jobs.RunPace(size=size, alone_s=9)))
+                self.ask(asked.ReportPace(job=run.id, fence=fence, pace=jobs.TrainingPace(size=size, alone_s=9)))
                 helper = HelperTask(run=run.id, training=task, run_fence=fence, rank=dice.one((1, 2)), world_size=3)
                 child = dice.one((helper, RivalTask(run=run.id, training=task, node=node)))
                 if (name := self.ask(asked.Enqueue(task=child, priority=5))) and dice.often():

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from managers.deciders.net_traffic import helper_bytes
 from managers.state.commands import ReportPace
-from managers.state.jobs import Job, JobStatus, RunPace
+from managers.state.jobs import Job, JobStatus, TrainingPace
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from tests.sim.machines import HELPED_WORTH, HELPER_BEGIN_S, LINK_BYTES_S, shared_speed
 from tests.sim.shards import Shard
@@ -45,13 +45,13 @@ def train(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
     yield slowdown * (machines.job_s(task, sim.rng, sum(costs)) - machines.steps_s(task, sum(costs)))
     for size, cost in zip(attempt.run.sizes, costs, strict=True):
         if alone_s := slowdown * machines.steps_s(task, cost):
-            yield from _make_steps(node, attempt, RunPace(size=size, alone_s=alone_s))
+            yield from _make_steps(node, attempt, TrainingPace(size=size, alone_s=alone_s))
     if task.rival_size:
         yield slowdown * machines.matches_s(*costs)
     sim.nets.copy_run(node, attempt.run.folder_bytes // RUN_FILES, sim.t - began_t)
 
 
-def _make_steps(node: "FakeNode", attempt: "Attempt", pace: RunPace) -> Iterator[float]:
+def _make_steps(node: "FakeNode", attempt: "Attempt", pace: TrainingPace) -> Iterator[float]:
     """Train one net, with the helper jobs that are running in each round."""
     sim, job, began_t = node.sim, attempt.job, node.sim.t
     attempt.client.propose(ReportPace(job=job.id, fence=job.fence, pace=pace))

@@ -4,7 +4,7 @@ from managers.events.event import Event
 from managers.events.event_source import events_of
 from managers.state import commands as asked
 from managers.state.cluster_state import Result, TransitionKind
-from managers.state.jobs import RunPace
+from managers.state.jobs import TrainingPace
 from managers.state.learners import DataCount
 from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import GateForm
@@ -82,7 +82,7 @@ def everything() -> Told:
     cluster.do(asked.Complete(job=job, fence=cluster.running(job), outcome=selfplay_outcome()))
     job = cluster.queued(training())
     fence = cluster.running(job)
-    cluster.do(asked.ReportPace(job=job, fence=fence, pace=RunPace(size="nano", alone_s=9)))
+    cluster.do(asked.ReportPace(job=job, fence=fence, pace=TrainingPace(size="nano", alone_s=9)))
     cluster.do(asked.Fail(job=job, fence=fence, reason="no", retry_after_s=None))
     for net in (A, B):
         cluster.crowned(net)

@@ -7,7 +7,7 @@ from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.report.job_view import Surroundings, why_of
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, Expire, Fail, HaltAll, Release, ReportPace
-from managers.state.jobs import RunPace
+from managers.state.jobs import TrainingPace
 from managers.state.schema import NotFinalizedError
 from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay, training, training_outcome
 from tests.game_settings import settings_of
@@ -28,7 +28,7 @@ class SharedRun(Commanded):
             self.do(self.pace("nano"))
 
     def pace(self, size):
-        return ReportPace(job=self.run, fence=self.fence, pace=RunPace(size=size, alone_s=500))
+        return ReportPace(job=self.run, fence=self.fence, pace=TrainingPace(size=size, alone_s=500))
 
     def decide(self, unfit=(), doubted=()):
         """One pass by a leader that remembers nothing; returns the helper jobs."""
