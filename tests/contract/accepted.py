@@ -17,7 +17,7 @@ ACCEPTED = {
         Accepted(
             ("0.2.0",),
             "Unsafe: an invited guest is a stranger's machine, whichever release created its token.",
-            {"invited_guest: the guest may train": {"value .": False}},
+            {"invited_guest: the guest trains or tests nets": {"value .": False}},
         ),
         Accepted(
             ("0.1.0", "0.2.0", "0.3.0"),

@@ -43,7 +43,8 @@ def run_to_end(source, parts):
 def create_data(source, version, archive):
     def anonymize(member):
         member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
-        return None if Path(member.name).name in {"coordination.log", "tensorboard", "state.pt"} else member
+        unneeded = Path(member.name).name in {"coordination.log", "tensorboard", "state.pt"}
+        return None if unneeded or member.linkname.startswith("/") else member  # such links are inputs of ended jobs
 
     run_to_end(source, {"history": Part("history.create", version)})
     with tarfile.open(archive, "w:xz") as pack:

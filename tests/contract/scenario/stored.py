@@ -213,7 +213,7 @@ def tokens(user):
 
 
 def invited_guest(user):
-    """A guest joins with a token of the release while a training job is waiting for a machine."""
+    """A guest joins with a token of the release while training and canary jobs, which precede selfplay, are waiting."""
     token = json.loads(base64.urlsafe_b64decode(user.names["guest_token"].removeprefix("rr1.") + "=="))
     token["contacts"] = [{"node": "one", "address": f"127.0.0.1:{user.port}"}]  # the port differs in every run
     user.names["guest_token"] = "rr1." + base64.urlsafe_b64encode(json.dumps(token).encode()).decode().rstrip("=")
@@ -223,7 +223,7 @@ def invited_guest(user):
     command = f"ringrift-p2p --data-dir guest --port {user.second_port} {NODE_OPTIONS} {SETTINGS} --set node.cores=1"
     with user.start(command, {"RINGRIFT_CLUSTER_AUTH_TOKEN": ""}):
         assigned = user.fetch("/jobs?node=$guest", lambda body: body["jobs"])["jobs"]
-        user.observe("the guest may train", any(job["kind"] == "training" for job in assigned), values=".")
+        user.observe("the guest trains or tests nets", any(job["kind"] != "selfplay" for job in assigned), values=".")
         user.post("/admin/halt", {"reason": "done"}, values="changed")
         user.post("/admin/nodes/$guest/drain", values="node")
     user.post("/admin/jobs/$queued/cancel", {"reason": "not needed"}, values="status", types=False)
