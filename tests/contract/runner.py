@@ -9,6 +9,7 @@ import time
 import traceback
 from contextlib import redirect_stdout
 from dataclasses import asdict, dataclass
+from datetime import datetime
 from importlib import import_module
 from multiprocessing.connection import wait
 from pathlib import Path
@@ -38,6 +39,14 @@ class Clock:
 
     def __call__(self):
         return time.time_ns() / 1e9 + self.offset_s
+
+
+class ShiftedDatetime(datetime):
+    """Follows the Clock. A node checks view tokens and signatures against `datetime.now`."""
+
+    @classmethod
+    def now(cls, tz=None):
+        return datetime.fromtimestamp(time.time(), tz)
 
 
 def run_parts(source, folder, parts):
@@ -80,6 +89,11 @@ def main(source, plan):
     time.time = clock = Clock()  # before the imports, which bind it as a default argument
     for module in PRELOADED:
         assert Path(import_module(module).__file__).is_relative_to(source), f"{module} is not from {source}"
+    if (Path(source) / "p2p" / "node").is_dir():  # since 0.2.0
+        import_module("p2p.node.running")
+    for name, module in list(sys.modules.items()):
+        if name.startswith("p2p.node") and vars(module).get("datetime") is datetime:
+            module.datetime = ShiftedDatetime
     gc.freeze()
     parts, running = json.loads(plan), {}
     ports = free_ports(2 * len(parts))
