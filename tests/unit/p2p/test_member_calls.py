@@ -123,7 +123,7 @@ def test_a_key_counts_as_soon_as_it_stands_in_the_state():
     keys = MemberKeys(lambda: cluster.state, "here")
     assert keys.known("other") is None
     cluster.do(Join(node="other", session=1, cores=1, public_key=OTHER_KEY.text))
-    assert keys.known("other") == (OTHER_KEY.public, Principal.WORKER)
+    assert keys.known("other") == (OTHER_KEY.public, Principal.WORKER, False)
 
 
 def test_a_voter_is_who_stands_among_the_voters_or_leads_where_there_are_none():

@@ -251,7 +251,7 @@ def test_the_last_command_decides_of_a_client_as_it_did_before(tmp_path: Path):
         state, encode(Command(client="late", sequence=1, at=2e3, body=ResumeAll(by="admin")))
     )
     assert again.halt is not None
-    assert "asked command 2 since" in result.reason
+    assert "already sent the later command 2" in result.reason
 
 
 def test_facts_are_kept_by_the_same_file_that_a_node_has(tmp_path: Path):
