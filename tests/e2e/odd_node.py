@@ -20,7 +20,7 @@ from p2p.consensus import raft_child
 
 def miss_a_halt() -> None:
     """Apply every command but the first halt."""
-    apply, missed = machine.apply, list[Command]()
+    apply, missed = machine.apply_command, list[Command]()
 
     def missing(state: ClusterState, command: Command) -> tuple[ClusterState, Result]:
         after, result = apply(state, command)
@@ -29,7 +29,7 @@ def miss_a_halt() -> None:
             after = after.model_copy(update={"halt": None})
         return after, result
 
-    setattr(machine, "apply", missing)  # noqa: B010 - mypy refuses to assign to a function
+    setattr(machine, "apply_command", missing)  # noqa: B010 - mypy refuses to assign to a function
 
 
 if __name__ == "__main__":
