@@ -38,6 +38,7 @@ from p2p.node.settings_sync import SettingsSync
 
 POLL_S = 5.0
 BACKOFF_MAX_S = 300.0
+WARN_AFTER_FAILURES = 4  # the first requests often fail while a node is starting
 REQUEST_S = 3.0
 REQUESTS_MAX = 8  # per poll
 RESPONSE_BYTES_MAX = 1 << 20
@@ -65,6 +66,7 @@ class _Fetch:
     values: NodeValues | None = None
     due_at: float = 0.0
     backoff_s: float = POLL_S / 2
+    failures: int = 0
 
 
 class SettingsConflicts:
@@ -111,7 +113,9 @@ class SettingsConflicts:
             content = await self._calls.ask(node, "GET", path, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
             fetch.values = parse(content)
         except (CallError, ValidationError) as error:
-            logger.debug("cannot compare settings with %s yet: %s", node, error)
+            fetch.failures += 1
+            level = logging.WARNING if fetch.failures == WARN_AFTER_FAILURES else logging.DEBUG
+            logger.log(level, "cannot compare settings with %s: %s; retrying", node, error)
 
     def _compare(self, others: dict[str, NodeValues], *, is_seeded: bool) -> Iterator[Finding]:
         """One finding for all nodes with the same differences."""

@@ -190,3 +190,19 @@ def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict
     texts = [[finding.text for finding in local.status.settings_conflicts] for local, _ in checks.values()]
     assert texts == [[voter, flagged], [voter], [], [flagged]]
     assert len(requests) == 6, "once per session"
+
+
+def test_a_comparison_that_keeps_failing_is_logged_once(tmp_path, caplog):
+    async def ask(*_, **__):
+        return b"not settings"
+
+    cluster = Nodes(tmp_path, schema=1)
+    cluster.create("b", {})
+    local, sync = cluster.create("a", {}, settings=load(environment={}).settings, status=LocalStatus())
+    check = SettingsConflicts(local, sync, SimpleNamespace(ask=ask), iter(range(0, 10**6, 1000)).__next__)
+    caplog.set_level("WARNING", "p2p.node.settings_conflicts")
+    warnings = []
+    for _ in range(6):
+        asyncio.run(check.poll())
+        warnings.append(caplog.text.count("cannot compare settings with b"))
+    assert warnings == [0, 0, 0, 1, 1, 1]
