@@ -1,4 +1,4 @@
-"""DeciderSet: the deciders that remember nothing between passes, so a node builds them anew when settings change."""
+"""DeciderSet: the deciders that remember nothing between passes, so a node rebuilds them when settings change."""
 
 from collections.abc import Callable, Mapping
 
