@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 import orjson
-from pydantic import BaseModel
+from pydantic import BaseModel, ValidationError
 from pydantic.json_schema import models_json_schema
 
 from p2p.api.answers import OpenApiAnswer
@@ -62,7 +62,7 @@ def _models(routes: Sequence[Route]) -> list[type[BaseModel]]:
 def _operation(route: Route) -> dict[str, object]:
     operation: dict[str, Any] = {
         "summary": route.summary,
-        "operationId": re.sub("[^a-z0-9]+", "_", f"{route.method} {route.pattern}".lower()).strip("_"),
+        "operationId": _operation_id(route),
         "parameters": [*_path_parameters(route), *map(_query, route.queries)],
         "responses": {
             **_responses(route),
@@ -75,8 +75,23 @@ def _operation(route: Route) -> dict[str, object]:
         "x-principals": sorted(route.principals),
     }
     if route.body is not None:
-        operation["requestBody"] = {"content": _content(route.body)}
+        operation["requestBody"] = {"content": _content(route.body), "required": _is_required(route.body)}
     return operation
+
+
+def _operation_id(route: Route) -> str:
+    """Unique in the document, also for paths that differ only by a trailing slash."""
+    name = re.sub("[^a-z0-9]+", "_", f"{route.method} {route.pattern}".lower()).strip("_")
+    return f"{name}_slash" if route.pattern != "/" and route.pattern.endswith("/") else name
+
+
+def _is_required(body: type[BaseModel]) -> bool:
+    """Handlers read a missing body as `{}`."""
+    try:
+        body.model_validate({})
+    except ValidationError:
+        return True
+    return False
 
 
 def _responses(route: Route) -> dict[str, object]:
