@@ -13,7 +13,7 @@ from ringrift_core.jobs.job_control import Emit
 from ringrift_core.players.roster import NamedEvaluator
 
 COMPILE_AFTER_S = 60.0  # shorter jobs would lose more time by compiling than they gain
-COMPILE_EVERY_S = 600.0  # between two looks at whether it pays: another job may have found out
+COMPILE_EVERY_S = 600.0  # between two checks: another job may have measured it, or the precision may have changed
 
 
 class DeviceReport:
@@ -45,6 +45,4 @@ class DeviceReport:
         evaluators = [it.evaluator for it in self._to_compile if isinstance(it.evaluator, NetEvaluator)]
         for evaluator in evaluators:
             compile_if_faster(evaluator, self._stopped)
-        if all(evaluator.compiled for evaluator in evaluators):
-            self._to_compile = []
         self._compile_at = monotonic() + COMPILE_EVERY_S

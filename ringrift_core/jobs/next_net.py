@@ -59,15 +59,22 @@ def successor(judge: NamedEvaluator, model: str, key: ConfigKey, device: str) ->
     """Load the net at `model` in place of that of `judge`; RulesError or StorageError if that is not possible.
 
     A net of the same size takes over the evaluator, with what was measured for it and a trunk that was compiled for it.
+    For another size, the old net's GPU memory is released first.
     """
-    from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415 - torch takes seconds to import
+    import torch  # noqa: PLC0415 - takes seconds to import
+
+    from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
+    from ringrift_core.nn.tuning import replace_net  # noqa: PLC0415
 
     loaded = judge_of(model, key, device="cpu", deterministic=True)  # so nothing is measured
     before, after = judge.evaluator, loaded.evaluator
     if not isinstance(before, NetEvaluator) or not isinstance(after, NetEvaluator):
         raise RulesError(f"cannot switch nets: {model} or the current player {judge.name} is not a net")
-    if before.net.arch != after.net.arch:
-        return judge_of(model, key, device=device)
-    before.net = after.net
-    before.__post_init__()
+    try:
+        if before.net.arch != after.net.arch:
+            before.release_memory()
+            return judge_of(model, key, device=device)
+        replace_net(before, after.net)
+    except torch.OutOfMemoryError as error:
+        raise StorageError(f"the GPU has too little free memory for {model}") from error
     return replace(loaded, evaluator=before, batch=judge.batch)

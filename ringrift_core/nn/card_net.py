@@ -2,6 +2,10 @@
 
 It is the only place that computes evaluations there. `NetEvaluator` looks the class up in this module at each use, so a
 test on a machine without a GPU can replace it: by a class with the same constructor, `__call__` and `computed_on`.
+`load_weights` and `compile_failed` are optional in such a class.
+
+Nothing in RingRift creates a CUDA stream. PyTorch reuses freed GPU memory only on the stream that allocated it, so each
+further stream would hold a cache of its own.
 
 A copy is asynchronous only from or to pinned memory. PyTorch reuses a pinned block only after the copies from it are
 done, so a sent block needs no further reference. A result may be read only after the stream has finished its copy.
@@ -24,7 +28,7 @@ Answer = tuple[npt.NDArray[np.float32], npt.NDArray[np.float32]]
 
 
 class CardNet:
-    """A copy of a net on a GPU, with its own stream; each batch takes one copy to the GPU and one wait."""
+    """A copy of a net on a GPU; each batch takes one copy to the GPU and one wait."""
 
     def __init__(self, net: Net, device: torch.device, dtype: torch.dtype, *, compiled: bool = False) -> None:
         """`compiled`: let torch.compile fuse operations; the first call can then take minutes (compiled_trunk.py)."""
@@ -34,9 +38,19 @@ class CardNet:
         # in the memory format of the inputs; otherwise each convolution would convert its weights
         self._net: Net = deepcopy(net).to(device, dtype).freeze().to(memory_format=torch.channels_last)  # type: ignore[call-overload]
         self._trunk = CompiledTrunk(self._net) if compiled else None
-        self._stream = self._module.Stream(device)
-        self._stream.wait_stream(self._module.current_stream(device))  # which copies the net to the device
+        self._stream = self._module.current_stream(device)
         self._fetched = self._module.Event(blocking=True)  # the waiting thread sleeps and leaves its core to others
+
+    @property
+    def compile_failed(self) -> bool:
+        """Whether the net runs uncompiled because the compiler failed."""
+        return self._trunk is not None and self._trunk.failed
+
+    def load_weights(self, net: Net) -> None:
+        """Copy in the weights of a net of the same game and size; a compiled trunk reads the same tensors."""
+        with self._module.stream(self._stream):
+            self._net.load_state_dict(net.state_dict())
+            self._net.freeze()
 
     def __call__(self, arrays: Mapping[str, npt.NDArray[Any]]) -> Answer:
         """Evaluate the arrays of `Encoder.encode`.

@@ -5,7 +5,10 @@ or single-entry lists; in the trunk's input only the number of positions varies.
 """
 
 import logging
+import shutil
+import sysconfig
 from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
 from subprocess import SubprocessError
 from typing import Any
 
@@ -23,6 +26,7 @@ BACKEND: dict[str, Any] = {
     "options": {"compile_threads": 1},  # otherwise it starts up to 32 processes, each with its own PyTorch
 }
 FAULTS = (RuntimeError, OSError, ImportError, SubprocessError)  # no C compiler, no Triton, an old GPU, a full disk
+REMEDY = "compiling needs Triton, a C compiler and Python's headers (Debian, Ubuntu: apt install gcc python3-dev)"
 
 logger = logging.getLogger(__name__)
 
@@ -34,6 +38,11 @@ class CompiledTrunk:
         self._plain: Trunk = net.trunk
         self._fused: Trunk | None = self._compile  # None once compiling has failed
 
+    @property
+    def failed(self) -> bool:
+        """Whether compiling has failed."""
+        return self._fused is None
+
     def __call__(self, x: Tensor) -> tuple[Tensor, Tensor]:
         """As `Net.trunk`; where compiling fails, the trunk runs uncompiled from then on."""
         if self._fused is None or len(x) < FEW:
@@ -43,7 +52,9 @@ class CompiledTrunk:
         except torch.OutOfMemoryError:
             raise
         except FAULTS as error:
-            logger.warning("torch.compile failed, so the net runs uncompiled: %s", reason_of(error))
+            logger.warning(
+                "torch.compile failed, so the net runs uncompiled: %s; %s", reason_of(error).rstrip("."), REMEDY
+            )
             self._fused = None
         return self._plain(x)
 
@@ -66,6 +77,13 @@ def compiler_cache() -> AbstractContextManager[None]:
     except StorageError:
         return nullcontext()
     return temporary_cache_dir(str(folder))
+
+
+def describe_toolchain() -> str:
+    """Which of the tools that Triton needs are installed; a cached failure is valid only while this stays the same."""
+    compiler = shutil.which("gcc") or shutil.which("clang") or "no C compiler"
+    has_headers = Path(sysconfig.get_path("include"), "Python.h").exists()
+    return f"{compiler} {'with' if has_headers else 'without'} Python.h"
 
 
 def reason_of(error: Exception) -> str:

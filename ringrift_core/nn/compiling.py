@@ -10,7 +10,8 @@ from dataclasses import replace
 from functools import partial
 from threading import Event, Thread
 
-from ringrift_core.nn.fastest import PRECISIONS, RunSettings, measure_speed, speed_factors
+from ringrift_core.nn.compiled_trunk import describe_toolchain
+from ringrift_core.nn.fastest import RunSettings, measure_speed, speed_factors
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.stored_choice import cached_choice
 from ringrift_core.nn.tuning import random_positions
@@ -26,10 +27,10 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
     """Change the evaluator to a compiled net if that was measured to be faster here; `beat` is called meanwhile."""
     if evaluator.compiled:
         return
-    precision = next(name for name, dtype in PRECISIONS.items() if dtype == evaluator.dtype)
+    precision = evaluator.precision
     plain = RunSettings(precision, 1, 0.0)  # for batches of any size
     net, device = evaluator.net, evaluator.device
-    question = f"compiling {net.key} {net.arch.name} in {precision}, {speed_factors(device)}"
+    question = f"compiling {net.key} {net.arch.name} in {precision}, {speed_factors(device)}, {describe_toolchain()}"
     with showing_work(beat):
         # `plain` is stored first: if compiling kills this process, the next ones do without for a while
         choice = cached_choice(question, device, partial(measure_compiled, evaluator, plain), meanwhile=plain)
@@ -39,10 +40,12 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
 
 
 def measure_compiled(evaluator: NetEvaluator, plain: RunSettings) -> RunSettings:
-    """Time the evaluator and a compiled copy of it."""
+    """Time the evaluator and a compiled copy of it; `plain` if the compiler fails."""
     positions = random_positions(evaluator.net, evaluator.batch)
     other = NetEvaluator(evaluator.net, evaluator.device, evaluator.dtype, evaluator.batch, compiled=True)
     fused, loose = (measure_speed(partial(it.evaluate, positions), len(positions)) for it in (other, evaluator))
+    if other.compile_failed:  # both ran uncompiled, so any difference is noise
+        return plain
     return replace(plain, positions_per_s=max(fused, loose), compiled=fused > COMPILED_GAIN * loose)
 
 

@@ -14,6 +14,10 @@ from ringrift_core.nn.device_link import CPU
 
 PRECISIONS = {"fp32": torch.float32, "bf16": torch.bfloat16}
 CPU_PRECISIONS = {"int8": torch.int8, **PRECISIONS}  # of evaluations; the one that is fastest on most CPUs first
+GPU_PRECISIONS = {**PRECISIONS, "fp16": torch.float16}
+PRECISION_NAMES = {dtype: name for name, dtype in (CPU_PRECISIONS | GPU_PRECISIONS).items()}
+NATIVE_BF16_GAIN = 1.5  # over fp32; a GPU that reaches it computes bf16 in hardware
+FP16_GAIN = 1.15  # fp16 can overflow, so it is chosen only if it is faster than the others by this factor
 PASSES = 3  # timed at least, unless they are long
 SHORT_S = 0.05  # short passes are repeated for at least this time
 LONG_S = 0.5  # after this time no further pass is timed
@@ -45,6 +49,17 @@ def speed_factors(device: torch.device) -> str:
         f"own kernels for {processor()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
         f"oneDNN up to {onednn_isa_max() or 'any'} on {get_host_cpu_name()}: {features}"
     )
+
+
+def fp16_if_faster(fp32: RunSettings, bf16: RunSettings, measure_fp16: Callable[[], RunSettings]) -> RunSettings | None:
+    """The settings for fp16 on a GPU whose bf16 is slow, if they are clearly faster.
+
+    This is measured because `torch.cuda.is_bf16_supported()` is also true where bf16 is emulated, as on a T4.
+    """
+    if bf16.positions_per_s >= NATIVE_BF16_GAIN * fp32.positions_per_s:
+        return None
+    fp16 = measure_fp16()
+    return fp16 if fp16.positions_per_s > FP16_GAIN * max(fp32.positions_per_s, bf16.positions_per_s) else None
 
 
 def measure_speed(once: Callable[[], object], positions: int, warm_up: Callable[[], object] | None = None) -> float:

@@ -114,6 +114,8 @@ class Grid(nn.Module):
         flat = x.permute(0, 2, 3, 1).flatten(1, 2)
         wide = flat.float() if flat.is_cpu else flat  # the maximum is ten times slower in bf16 on a CPU
         largest = wide.amax(1).to(flat.dtype)
+        if flat.dtype == torch.float16:  # the sum would overflow long before any of its terms
+            return torch.cat([(flat.sum(1, dtype=torch.float32) / self.cells).half(), largest], 1)
         return torch.cat([flat.sum(1) / self.cells, largest], 1)
 
     def cut(self, x: Tensor) -> Tensor:

@@ -5,6 +5,7 @@ gets back one logit per legal id and one win probability per seat, from one of t
 (cpu_net.py), PyTorch on a CPU, or a GPU (card_net.py).
 """
 
+import gc
 import logging
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -23,6 +24,7 @@ from ringrift_core.nn import card_net, cards
 from ringrift_core.nn.cpu_net import CpuNet
 from ringrift_core.nn.device_link import CPU, device_name
 from ringrift_core.nn.encoder import Encoder
+from ringrift_core.nn.fastest import PRECISION_NAMES
 from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.search.evaluator import Evaluation, Positions
 
@@ -46,7 +48,8 @@ class Traffic:
 class NetEvaluator:
     """Evaluates positions with a copy of a net in the given precision, `batch` positions at a time.
 
-    When the device has too little memory for a batch, `batch` is halved and stays so.
+    When the device has too little memory for a batch, `batch` is halved and stays so. When tuning has chosen fp16 and
+    a batch overflows, that batch and all later ones of this net are computed in fp32.
     """
 
     net: Net
@@ -56,6 +59,7 @@ class NetEvaluator:
     compiled: bool = False  # by torch.compile; on a GPU only
     may_compile: bool = False  # a job may find out whether that is faster (compiling.py)
     traffic: Traffic = field(default_factory=Traffic)
+    tuned_dtype: torch.dtype | None = None  # the fastest type, if measured; `dtype` differs if the net needs that
     computed_on: str = field(init=False, default="")  # device of the first evaluation: "cpu" or the UUID of a GPU
     _encoder: Encoder = field(init=False)
     _card_net: "card_net.CardNet | None" = field(init=False, default=None)
@@ -63,12 +67,31 @@ class NetEvaluator:
 
     def __post_init__(self) -> None:
         self._encoder = Encoder(Board.of(self.net.key.board_type))
+        self._build_backend()
+
+    def _build_backend(self) -> None:
         if self.device.type != CPU:
-            self._card_net = card_net.CardNet(self.net, self.device, self.dtype, compiled=self.compiled)
+            self._gpu_net()
             return
         self.net = deepcopy(self.net).to(self.device, self.float_type).freeze()
-        if self.float_type == torch.float32 and jit.COMPILED:
-            self._cpu_net = CpuNet(self.net, int8=self.dtype == torch.int8)
+        own_kernels = self.float_type == torch.float32 and jit.COMPILED
+        self._cpu_net = CpuNet(self.net, int8=self.dtype == torch.int8) if own_kernels else None
+
+    def _gpu_net(self) -> "card_net.CardNet":
+        """The copy of the net on the GPU, created if there is none."""
+        if self._card_net is None:
+            self._card_net = card_net.CardNet(self.net, self.device, self.dtype, compiled=self.compiled)
+        return self._card_net
+
+    @property
+    def precision(self) -> str:
+        """The name of `dtype`: int8, bf16, fp16 or fp32."""
+        return PRECISION_NAMES[self.dtype]
+
+    @property
+    def compile_failed(self) -> bool:
+        """Whether the net runs uncompiled despite `compiled`."""
+        return getattr(self._card_net, "compile_failed", False)
 
     @property
     def float_type(self) -> torch.dtype:
@@ -92,8 +115,33 @@ class NetEvaluator:
 
     def compile(self) -> None:
         """Use a compiled net from now on; the next call of `evaluate` compiles it."""
-        self.compiled = True
-        self._card_net = card_net.CardNet(self.net, self.device, self.dtype, compiled=True)
+        self.compiled, self._card_net = True, None
+
+    def load_weights(self, net: Net, dtype: torch.dtype) -> None:
+        """Continue with another net; RulesError unless it has the same game and size.
+
+        On a GPU the weights are copied into the existing tensors, unless the type changes.
+        """
+        if (net.key, net.arch) != (self.net.key, self.net.arch):
+            raise RulesError(
+                f"cannot load a {net.arch.name} net for {net.key} into a {self.net.arch.name} net for {self.net.key}"
+            )
+        if dtype != self.dtype:
+            self.release_memory()
+        self.net, self.dtype = net, dtype
+        if self.device.type == CPU:
+            self._build_backend()
+        elif self._card_net is not None and hasattr(self._card_net, "load_weights"):
+            self._card_net.load_weights(net)
+        else:
+            self._card_net = None
+
+    def release_memory(self) -> None:
+        """Return the net's GPU memory to the driver; a later evaluation makes a new, uncompiled copy there."""
+        if self._card_net is not None:
+            self.compiled, self._card_net = False, None
+            gc.collect()  # a compiled trunk is part of reference cycles
+            cards.release_memory()
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
         """The fields of `Inputs` as arrays."""
@@ -126,16 +174,29 @@ class NetEvaluator:
 
     def _compute(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.Answer:
         """Run the net: logits [legal] and win probabilities [k, players], with seats relative to the mover."""
-        if self._card_net is not None:
-            answer = self._card_net(arrays)
-            self.computed_on = self._card_net.computed_on
-            return answer
+        if self.device.type != CPU:
+            return self._compute_on_gpu(arrays)
         inputs = Inputs.of(arrays)
         with torch.inference_mode():
             compute = self.net if self._cpu_net is None or len(inputs.counts) < self._cpu_net.least else self._cpu_net
             outputs = compute(inputs)
             self.computed_on = self.computed_on or device_name(outputs.logits)
             return outputs.logits.numpy(), torch.softmax(outputs.win, 1).numpy()
+
+    def _compute_on_gpu(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.Answer:
+        outputs = self._gpu_net()(arrays)
+        # without normalisation nothing bounds the activations, so a check on sample positions is not enough
+        if self.dtype == torch.float16 and self.tuned_dtype is not None and not all_finite(*outputs):
+            logger.warning("this net for %s overflows in fp16: falling back to fp32", self.net.key)
+            self.load_weights(self.net, torch.float32)
+            outputs = self._gpu_net()(arrays)
+        self.computed_on = self._gpu_net().computed_on
+        return outputs
+
+
+def all_finite(*arrays: npt.NDArray[Any]) -> bool:
+    """Whether the arrays are free of infinities and NaNs."""
+    return all(np.isfinite(array).all() for array in arrays)
 
 
 def split(positions: Positions, batch: int) -> list[Positions]:

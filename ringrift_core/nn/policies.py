@@ -17,6 +17,10 @@ def policy(answer: Evaluation, positions: Positions) -> npt.NDArray[np.float64]:
 
 
 def policy_distance(one: Evaluator, other: Evaluator, positions: Positions) -> float:
-    """The share of probability that two evaluators give to different decisions, as a mean over the positions."""
-    first, second = (policy(it.evaluate(positions), positions) for it in (one, other))
-    return float(np.abs(first - second).sum() / (2 * len(positions)))
+    """The `total_variation` between the policies of two evaluators."""
+    return total_variation(one.evaluate(positions), other.evaluate(positions), positions)
+
+
+def total_variation(one: Evaluation, other: Evaluation, positions: Positions) -> float:
+    """The share of probability that two policies give to different decisions, as a mean over the positions."""
+    return float(np.abs(policy(one, positions) - policy(other, positions)).sum() / (2 * len(positions)))

@@ -26,7 +26,7 @@ from config.environment import cache_dir
 from ringrift_core.errors import StorageError
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import CPU_PRECISIONS, RunSettings
+from ringrift_core.nn.fastest import PRECISION_NAMES, RunSettings
 from ringrift_core.storage import make_folder, read_bounded, write_whole
 
 VALID_S = 600.0  # a choice that no second measurement has confirmed
@@ -150,7 +150,7 @@ def _read(path: Path, question: str) -> StoredChoice | None:
         case {"form": stored_format} if stored_format != FORMAT:
             return None
         case {"question": str(asked), "choice": [str(precision), int(batch), float(rate), int(threads), *more]}:
-            if asked != question or precision not in CPU_PRECISIONS or batch <= 0 or threads <= 0:
+            if asked != question or precision not in PRECISION_NAMES.values() or batch <= 0 or threads <= 0:
                 return None
             choice = RunSettings(precision, batch, rate, threads, compiled=more == [True])
         case _:

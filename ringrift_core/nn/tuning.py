@@ -1,11 +1,10 @@
 """Chooses the device of a net, and the precision and batch size with which it evaluates positions fastest there.
 
 bf16 and int8 are faster than fp32 on processors with instructions for them and slower on others, so all are measured.
+fp16 is for GPUs without fast bf16.
 """
 
-import itertools
 import re
-from dataclasses import replace
 from functools import partial
 
 import numba
@@ -16,10 +15,19 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game import GameBatch
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import CPU_PRECISIONS, GAIN, PRECISIONS, SLOW, RunSettings, measure_speed, speed_factors
+from ringrift_core.nn.fastest import (
+    CPU_PRECISIONS,
+    GAIN,
+    GPU_PRECISIONS,
+    SLOW,
+    RunSettings,
+    fp16_if_faster,
+    measure_speed,
+    speed_factors,
+)
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_evaluator import NetEvaluator, Traffic, split
-from ringrift_core.nn.policies import policy_distance
+from ringrift_core.nn.net_evaluator import NetEvaluator, split
+from ringrift_core.nn.precision_check import accurate_dtype
 from ringrift_core.nn.stored_choice import cached_choice
 from ringrift_core.search.evaluator import Positions
 
@@ -28,7 +36,7 @@ CPU_FIRST = 16  # positions of the first call on a CPU, where it does not matter
 CUDA_BATCHES = (256, 512, 1024, 2048)
 BATCH_LIMIT_S = 1.0  # expected duration above which a batch size is not tried: every game in a batch waits for it
 PLIES = 30  # length of the random games whose positions are used for measuring
-ROUNDED_MAX = 0.02  # of the policy distance between int8 and fp32; with more, honest guests could seem to lie
+ROUNDED_MAX = 0.02  # of the policy distance from fp32; with more, honest guests could seem to lie
 COMPARED = 64  # positions on which that is measured
 
 DETERMINISTIC = RunSettings("fp32", 256, 0.0)
@@ -45,7 +53,7 @@ def tuned(net: Net, device: torch.device) -> RunSettings:
 
 def precisions_on(device: torch.device) -> dict[str, torch.dtype]:
     """The precisions in which a device can evaluate positions, by name."""
-    return CPU_PRECISIONS if device.type == CPU else PRECISIONS
+    return CPU_PRECISIONS if device.type == CPU else GPU_PRECISIONS
 
 
 def measure(net: Net, device: torch.device) -> RunSettings:
@@ -55,17 +63,35 @@ def measure(net: Net, device: torch.device) -> RunSettings:
     """
     batches = CPU_BATCHES if device.type == CPU else CUDA_BATCHES
     positions, precisions = random_positions(net, batches[-1]), precisions_on(device)
-    found: list[RunSettings] = []
-    for precision, batch in itertools.product(precisions, batches):
-        before = [it.positions_per_s for it in found if it.precision == precision]
-        if before and (batch / before[-1] > BATCH_LIMIT_S or SLOW * before[0] < found[0].positions_per_s):
-            continue
-        evaluator = NetEvaluator(net, device, precisions[precision], batch)
-        part, first = split(positions, batch)[0], split(positions, CPU_FIRST if device.type == CPU else batch)[0]
-        speed = measure_speed(partial(evaluator.evaluate, part), len(part), partial(evaluator.evaluate, first))
-        found.append(RunSettings(precision, batch, speed))
-    enough = max(it.positions_per_s for it in found) / GAIN
-    return min((it for it in found if it.positions_per_s >= enough), key=lambda it: (it.batch, -it.positions_per_s))
+    timings: list[RunSettings] = []
+
+    def time_batches(precision: str) -> list[RunSettings]:
+        evaluator = NetEvaluator(net, device, precisions[precision])
+        results: list[RunSettings] = []
+        for batch in batches:
+            if results and batch / results[-1].positions_per_s > BATCH_LIMIT_S:
+                break
+            evaluator.batch = batch
+            part, first = split(positions, batch)[0], split(positions, CPU_FIRST if device.type == CPU else batch)[0]
+            speed = measure_speed(partial(evaluator.evaluate, part), len(part), partial(evaluator.evaluate, first))
+            results.append(RunSettings(precision, batch, speed))
+            if timings and SLOW * results[0].positions_per_s < timings[0].positions_per_s:
+                break
+        timings.extend(results)
+        return results
+
+    best = {precision: _best_settings(time_batches(precision)) for precision in precisions if precision != "fp16"}
+    choice = _best_settings(timings)
+    if "fp16" not in precisions:
+        return choice
+    return fp16_if_faster(best["fp32"], best["bf16"], lambda: _best_settings(time_batches("fp16"))) or choice
+
+
+def _best_settings(timings: list[RunSettings]) -> RunSettings:
+    """The smallest batch among the settings that are almost as fast as the fastest."""
+    enough = max(timing.positions_per_s for timing in timings) / GAIN
+    fast = (timing for timing in timings if timing.positions_per_s >= enough)
+    return min(fast, key=lambda timing: (timing.batch, -timing.positions_per_s))
 
 
 def random_positions(net: Net, count: int) -> Positions:
@@ -93,7 +119,7 @@ def choose_device(name: str) -> torch.device:
 def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = False) -> NetEvaluator:
     """Create the evaluator of a net, with measured settings or, if `deterministic`, fixed ones.
 
-    A net whose policy int8 would change too much runs in fp32.
+    A net whose policy the fastest precision would change too much runs in a higher one.
     Limits torch and numba to one thread, because several processes share the cores. numba comes first: both use one
     OpenMP runtime, and if numba started its threads later, torch would use as many from then on.
     """
@@ -101,9 +127,18 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     torch.set_num_threads(1)
     choice = DETERMINISTIC if deterministic else tuned(net, device)
     may_compile = device.type != CPU and not deterministic
-    fastest = NetEvaluator(net, device, precisions_on(device)[choice.precision], choice.batch, may_compile=may_compile)
-    if fastest.dtype != torch.int8:
+    fastest = precisions_on(device)[choice.precision]
+    dtype = _checked_dtype(net, device, fastest)
+    return NetEvaluator(net, device, dtype, choice.batch, may_compile=may_compile, tuned_dtype=fastest)
+
+
+def replace_net(evaluator: NetEvaluator, net: Net) -> None:
+    """Load a net of the same game and size into an evaluator, in the precision that `make_evaluator` would choose."""
+    evaluator.tuned_dtype = evaluator.tuned_dtype or evaluator.dtype
+    evaluator.load_weights(net, _checked_dtype(net, evaluator.device, evaluator.tuned_dtype))
+
+
+def _checked_dtype(net: Net, device: torch.device, fastest: torch.dtype) -> torch.dtype:
+    if fastest == torch.float32:
         return fastest
-    exact = NetEvaluator(net, device, batch=choice.batch)
-    is_near = policy_distance(fastest, exact, random_positions(net, COMPARED)) <= ROUNDED_MAX
-    return replace(fastest if is_near else exact, traffic=Traffic())
+    return accurate_dtype(net, device, fastest, random_positions(net, COMPARED), ROUNDED_MAX)

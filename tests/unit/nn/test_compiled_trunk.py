@@ -8,7 +8,7 @@ import torch
 from torch._dynamo.utils import counters
 
 from ringrift_core.nn import compiled_trunk
-from ringrift_core.nn.compiled_trunk import FEW, CompiledTrunk
+from ringrift_core.nn.compiled_trunk import FEW, REMEDY, CompiledTrunk
 from ringrift_core.nn.net import Net
 from tests.unit.nn.positions import random_net
 
@@ -69,7 +69,7 @@ def test_where_nothing_can_be_compiled_it_says_so_once_and_goes_on(monkeypatch, 
     monkeypatch.setattr(compiled_trunk, "BACKEND", {"backend": missing})
     net = frozen("hex8_2p")
     assert_same(net, CompiledTrunk(net), 0.0)
-    assert said(caplog) == ["torch.compile failed, so the net runs uncompiled: Failed to find C compiler."]
+    assert said(caplog) == [f"torch.compile failed, so the net runs uncompiled: Failed to find C compiler; {REMEDY}"]
 
 
 def test_too_little_memory_is_no_fault_of_the_compiler(monkeypatch, caplog):

@@ -95,15 +95,27 @@ def test_a_precision_whose_first_call_loads_kernels_is_not_slower_for_that(card,
 def test_a_card_gets_the_smallest_batch_that_keeps_it_busy(card, launch_s, position_s, batch):
     card.launch_s, card.position_s[torch.bfloat16] = launch_s, position_s
     card.position_s[torch.float32] = 2 * position_s
+    card.position_s[torch.float16] = position_s
     assert measure(random_net("hex8_2p"), CARD).batch == batch
 
 
-def test_a_job_on_a_card_uses_what_was_measured_there(card, tuning_folder):
+def test_a_job_on_a_card_uses_what_was_measured_there(card, tuning_folder, monkeypatch):
     net, device = random_net("hex8_2p"), choose_device("auto")
     assert device == CARD
     evaluator = make_evaluator(net, device)
     found = evaluator.evaluate(tuning.random_positions(net, 300))
     assert (evaluator.dtype, evaluator.computed_on, len(found.values)) == (torch.bfloat16, "GPU-timed", 300)
+    monkeypatch.setattr(tuning, "measure", lambda *_: pytest.fail("measured again"))
+    assert make_evaluator(net, device).dtype == torch.bfloat16
+
+
+@pytest.mark.parametrize(
+    ("bf16_s", "fp16_s", "precision"),
+    [(9e-5, 5e-6, "fp16"), (1.9e-5, 5e-6, "fp16"), (1.6e-5, 1.5e-5, "bf16"), (9e-5, 3e-5, "fp32")],
+)
+def test_fp16_is_chosen_and_cached_only_where_clearly_faster(card, tuning_folder, bf16_s, fp16_s, precision):
+    card.position_s |= {torch.bfloat16: bf16_s, torch.float16: fp16_s}
+    net = random_net("hex8_2p")
+    assert make_evaluator(net, CARD).precision == precision
     took_s = card.now_s
-    make_evaluator(net, device)
-    assert card.now_s == took_s
+    assert (tuned(net, CARD).precision, card.now_s) == (precision, took_s)

@@ -9,7 +9,7 @@ import torch
 from ringrift_core.nn import card_net, cards, fastest
 
 CARD = torch.device("cuda")
-BF16, FP32 = torch.bfloat16, torch.float32
+BF16, FP16, FP32 = torch.bfloat16, torch.float16, torch.float32
 
 
 class TimedCard:
@@ -40,7 +40,7 @@ class TimedCard:
 def plug_in(monkeypatch: pytest.MonkeyPatch) -> type[TimedCard]:
     """Give this test such a card, new and with bf16 twice as fast as fp32."""
     state = {"now_s": 0.0, "load_s": 0.0, "launch_s": 0.0, "compiled_gain": 1.0, "loaded": set()}
-    for name, value in (state | {"position_s": {FP32: 2e-5, BF16: 1e-5}}).items():
+    for name, value in (state | {"position_s": {FP32: 2e-5, BF16: 1e-5, FP16: 1e-5}}).items():
         monkeypatch.setattr(TimedCard, name, value)
     monkeypatch.setattr(card_net, "CardNet", TimedCard)
     monkeypatch.setattr(fastest, "perf_counter", lambda: TimedCard.now_s)
