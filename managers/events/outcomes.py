@@ -117,7 +117,7 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
 def _contest_text(smaller: str, larger: str, winner: str) -> str:
     if winner == larger:
         return f"the net grows from {smaller} to {larger}, which played better in the same time"
-    return f"the net stays {smaller}: a {larger} net played worse in the same time"
+    return f"the net stays {smaller}: a {larger} net was not clearly stronger in the same time"
 
 
 def verdict_text(outcome: GauntletOutcome) -> str:

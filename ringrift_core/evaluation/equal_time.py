@@ -1,29 +1,39 @@
 """Compares two nets of different sizes.
 
-At equal time for a decision the faster one searches more deeply; their speeds are measured first, with as many games at
-once as the match itself has. At equal simulations only what they have learned counts.
+At equal time for a decision the faster one searches more deeply. Their costs are measured first, with full batches as
+in selfplay. On a CPU the cost includes the search, which runs on the same core. On a GPU only evaluations count,
+because other processes use the GPU while one searches. At equal simulations only what the nets have learned counts.
 """
 
+import logging
 from collections.abc import Callable, Iterator, Sequence
+from copy import copy
 from dataclasses import dataclass, replace
+from math import sqrt
 from time import perf_counter
 
 import numpy as np
 
-from ringrift_core.evaluation.match import MatchInProgress, MatchResult, play_match
-from ringrift_core.evaluation.openings import openings_for
+from ringrift_core.evaluation.intervals import Z, design_effect
+from ringrift_core.evaluation.match import MatchResult, play_match
+from ringrift_core.evaluation.openings import openings_for, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.nn.net_evaluator import NetEvaluator, split
+from ringrift_core.nn.net_size import cost_of
+from ringrift_core.nn.tuning import random_positions
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer
 
-TIMED_GAMES = 128  # at once, while speeds are measured
+TIMED_GAMES = 128  # searched at once while a CPU is timed, unless a net's batch is larger
 TIMED_DECISIONS = 6  # of each player; the first does not count
+TIMED_BATCHES = 12  # of each size on a GPU; the fastest counts, because other work can only slow a batch down
 SIMS_LEAST = 4  # even for a net that is very slow
 SHORT_GAMES, SHORT_SIMS = 200, 16  # of a match at equal simulations
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +42,7 @@ class EqualTimeResult:
 
     share: float
     sims: tuple[int, int]
+    design_effect: float = 1.0  # above 1 if the games of an opening tend to have the same winner
 
 
 class TimedPlayer(SearchPlayer):
@@ -55,7 +66,13 @@ def equal_time_match(
     """Play `one` against copies of `other`; `beat` is called after each decision, and may end the match."""
     sims = min((equal_sims(key, one, it, seed, beat) for it in _ways(other, one)), key=lambda it: it[0] / it[1])
     result = _match(key, [(one, sims[0]), (other, sims[1])], games, seed, beat)
-    return EqualTimeResult(result.share(0)[0], sims)
+    return EqualTimeResult(result.share(0)[0], sims, design_effect(result.blocks()))
+
+
+def required_share(players: int, games: int, effect: float = 1.0) -> float:
+    """The share of wins that shows a net to be stronger: a one-sided score test at 2.5 %, with a design effect."""
+    even = 1 / players
+    return even + Z * sqrt(effect * even * (1 - even) / games)
 
 
 def _ways(judge: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:
@@ -92,13 +109,51 @@ def equal_sims(
     key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]
 ) -> tuple[int, int]:
     """Simulations that take both nets equally long: NET_SIMS for the faster one."""
-    rngs = map(np.random.default_rng, np.random.SeedSequence([seed, 2]).spawn(2))
-    timed = [TimedPlayer(judge, rng) for judge, rng in zip((one, other), rngs, strict=True)]
-    openings, _ = openings_for(key, TIMED_GAMES, seed)
-    table = MatchInProgress(str(key), timed[:1] + timed[1:] * (key.players - 1), openings)
-    while min(len(player.calls) for player in timed) < TIMED_DECISIONS and table.step():
-        beat()
-    each_s = [float(np.median(player.calls[1:])) for player in timed]
-    fastest_s = min(each_s)
-    first, second = (max(SIMS_LEAST, round(NET_SIMS * fastest_s / taken_s)) for taken_s in each_s)
+    on_gpu = [net.evaluator for net in (one, other) if net.on_card and isinstance(net.evaluator, NetEvaluator)]
+    costs = _gpu_costs(on_gpu, beat) if len(on_gpu) == 2 else _search_costs(key, (one, other), seed, beat)
+    first, second = (max(SIMS_LEAST, round(NET_SIMS * min(costs) / cost)) for cost in costs)
     return first, second
+
+
+def _search_costs(key: ConfigKey, nets: Sequence[NamedEvaluator], seed: int, beat: Callable[[], None]) -> list[float]:
+    """Seconds per decision. The nets take turns on the same positions, so other load slows them down alike."""
+    players = [TimedPlayer(net, np.random.default_rng([seed, 2])) for net in nets]
+    games = max(TIMED_GAMES, *(net.batch for net in nets))
+    batch = GameBatch.start(key, games)
+    play_openings(batch, openings_for(key, games * key.players, seed)[0])
+    for _ in range(TIMED_DECISIONS):
+        batch.advance()
+        active = np.flatnonzero(~batch.over)
+        for player in players:
+            decisions = player.choose(batch, active)
+            beat()
+        batch.apply(decisions, active)
+    return [float(np.median(player.calls[1:])) for player in players]
+
+
+def _gpu_costs(evaluators: Sequence[NetEvaluator], beat: Callable[[], None]) -> list[float]:
+    """The relative costs of a position in a full batch."""
+    costs = [_marginal_position_s(evaluator, beat) for evaluator in evaluators]
+    if min(costs) > 0:
+        return costs
+    logger.warning("the GPU's speed varies too much to time the nets; comparing their operation counts instead")
+    return [cost_of(str(evaluator.net.key), evaluator.net.arch.name) for evaluator in evaluators]
+
+
+def _marginal_position_s(evaluator: NetEvaluator, beat: Callable[[], None]) -> float:
+    """Seconds that one more position adds to a full batch.
+
+    The difference between two batch sizes leaves out what every call costs: kernel launches and the wait for the GPU.
+    """
+    unsplit = copy(evaluator)  # shares the net on the GPU
+    unsplit.batch = 2 * evaluator.batch
+    double = random_positions(evaluator.net, unsplit.batch)
+    full = split(double, len(double) // 2)[0]
+    times_s = np.zeros((TIMED_BATCHES, 2))
+    for repeat, size in np.ndindex(times_s.shape):
+        began = perf_counter()
+        unsplit.evaluate((full, double)[size])
+        times_s[repeat, size] = perf_counter() - began
+        beat()
+    full_s, double_s = times_s.min(axis=0)
+    return float(double_s - full_s) / (len(double) - len(full))

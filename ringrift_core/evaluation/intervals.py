@@ -1,4 +1,4 @@
-"""Confidence intervals of win rates, for reports only; decisions are made by the sequential test in sprt.py.
+"""Confidence intervals of win rates, for reports and matches of fixed length; gauntlets decide by sprt.py.
 
 The intervals assume a number of games that was fixed beforehand; after a test that stopped early they are too narrow.
 """
@@ -30,11 +30,24 @@ def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tup
 def block_interval(counts: Sequence[int]) -> tuple[float, float]:
     """Two-sided 95 % interval of the mean win rate; counts[k]: number of blocks with k of P games won, [P + 1].
 
-    This is Wilson's interval for the effective number of independent games: all games divided by the design effect,
-    which is the variance of the block shares over that of independent games. The effect is clamped to 1..P, so that the
-    interval is never narrower than for independent games and never has zero width. If all games had the same result,
-    the dependence within a block cannot be estimated, and a block counts as one game. Student's quantile accounts for
-    the estimated variance.
+    This is Wilson's interval for the effective number of independent games: all games divided by the design effect.
+    Student's quantile accounts for the estimated variance.
+    """
+    effect = design_effect(counts)
+    games, number = len(counts) - 1, float(sum(counts))
+    mean = float(np.array(counts, np.float64) @ (np.arange(games + 1) / games)) / number
+    worth = number * games / effect
+    square = float(t.ppf((1 + CONFIDENCE) / 2, max(number - 1, 1))) ** 2
+    middle = (mean + square / (2 * worth)) / (1 + square / worth)
+    half = sqrt(square * (mean * (1 - mean) / worth + square / (4 * worth * worth))) / (1 + square / worth)
+    return max(0.0, middle - half), min(1.0, middle + half)
+
+
+def design_effect(counts: Sequence[int]) -> float:
+    """The variance of the block shares over that of independent games; `counts` as in `block_interval`.
+
+    It is clamped to 1..P, so that an interval is never narrower than for independent games and never has zero width.
+    If all games had the same result, the dependence within a block cannot be estimated, and a block counts as one game.
     """
     blocks = np.array(counts, np.float64)
     games, number = len(blocks) - 1, float(blocks.sum())
@@ -42,12 +55,7 @@ def block_interval(counts: Sequence[int]) -> tuple[float, float]:
         raise RulesError(f"cannot compute a win rate from the block counts {list(counts)}")
     shares = np.arange(games + 1) / games
     mean = float(blocks @ shares) / number
-    effect = float(games)
-    if number > 1 and 0 < mean < 1:
-        variance = float(blocks @ (shares - mean) ** 2) / (number - 1)
-        effect = min(max(1.0, variance / (mean * (1 - mean) / games)), games)
-    worth = number * games / effect
-    square = float(t.ppf((1 + CONFIDENCE) / 2, max(number - 1, 1))) ** 2
-    middle = (mean + square / (2 * worth)) / (1 + square / worth)
-    half = sqrt(square * (mean * (1 - mean) / worth + square / (4 * worth * worth))) / (1 + square / worth)
-    return max(0.0, middle - half), min(1.0, middle + half)
+    if number <= 1 or not 0 < mean < 1:
+        return float(games)
+    variance = float(blocks @ (shares - mean) ** 2) / (number - 1)
+    return min(max(1.0, variance / (mean * (1 - mean) / games)), games)

@@ -1,8 +1,8 @@
 """A training run in which two sizes of net compete (docs/design/training.md).
 
-The parent and a larger net are trained on the same batches. The larger one becomes the candidate if it wins its share
-of a match in which both have equal time for a decision; else the smaller one does, so no step is lost. The larger one
-begins as the parent, and is kept on this machine until it wins or falls behind.
+The parent and a larger net are trained on the same batches. The larger one becomes the candidate if it wins
+significantly more than its share of a match in which both have equal time for a decision; else the smaller one does, so
+no step is lost. The larger one begins as the parent, and is kept on this machine until it wins or falls behind.
 """
 
 from collections.abc import Callable, Sequence
@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.equal_time import equal_time_match, is_weaker
+from ringrift_core.evaluation.equal_time import equal_time_match, is_weaker, required_share
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
 from ringrift_core.jobs.ranks import ranks
@@ -104,10 +104,10 @@ class Relay:
 
 
 def _wins(spec: TrainingSpec, reports: Sequence[Relay], emit: Emit, beat: Callable[[], None]) -> bool:
-    """Whether the larger net wins its share of the match."""
+    """Whether the larger net wins the match by a margin: nets never shrink, so luck must not make one grow."""
     key = ConfigKey.parse(spec.game)
     smaller, larger = (judge_of(str(it.done["candidate"]), key, device=spec.device) for it in reports)
     result = equal_time_match(key, larger, smaller, GAMES, spec.seed, beat)
     sims = dict(zip(("larger_sims", "smaller_sims"), result.sims, strict=True))
     emit({"event": "contest", "games": GAMES, "share": round(result.share, 4), **sims})
-    return result.share >= 1 / key.players
+    return result.share >= required_share(key.players, GAMES, result.design_effect)

@@ -1,14 +1,17 @@
 """Matches in which both nets have the same time: the slower one searches less."""
 
 import time
+from itertools import cycle
 
 import numpy as np
 import pytest
 import torch
 
+from benchmarks.contest_statistics import growth_rates
 from ringrift_core.evaluation import equal_time
 from ringrift_core.evaluation.equal_time import equal_sims, equal_time_match, is_weaker
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn import card_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.player import RandomPlayer
 from ringrift_core.players.roster import BATCH, NamedEvaluator, judge_of
@@ -73,3 +76,57 @@ def test_a_net_wins_half_of_the_games_against_itself():
     assert result.share == pytest.approx(0.5, abs=0.2)
     assert min(result.sims) > 32
     assert np.sum(calls) > 40
+
+
+def sims_on_gpu(monkeypatch, game, waits_s):
+    """Micro costs four times as much as nano, but batches below 200 positions take both equally long to launch."""
+    clock, waits = [0.0], cycle(waits_s)
+
+    class Gpu:
+        computed_on = "GPU-0"
+
+        def __init__(self, net, *_, **__):
+            self.position_s, self.players = {"nano": 1e-6, "micro": 4e-6}[net.arch.name], net.key.players
+
+        def __call__(self, arrays):
+            count = len(arrays["counts"])
+            clock[0] += next(waits) + (count * self.position_s if count >= 200 else 2e-4)
+            return np.zeros(len(arrays["ids"]), "f"), np.full((count, self.players), 1 / self.players, "f")
+
+    monkeypatch.setattr(card_net, "CardNet", Gpu)
+    monkeypatch.setattr(equal_time, "perf_counter", lambda: clock[0])
+    nets = [judge(size, NetEvaluator(random_net(game, size), torch.device("cuda"))) for size in ("micro", "nano")]
+    return equal_sims(ConfigKey.parse(game), *nets, 1, lambda: None)
+
+
+@pytest.mark.parametrize("game", ["hex8_2p", "square8_4p"])
+@pytest.mark.parametrize("waits_s", [[0.0], [0.04], [0.6, 0.01, 0.03]])
+def test_costs_on_a_gpu_are_those_of_full_batches_without_the_wait_for_it(monkeypatch, game, waits_s):
+    assert sims_on_gpu(monkeypatch, game, waits_s) == (16, 64)
+
+
+def test_impossible_times_are_replaced_by_operation_counts_with_a_warning(monkeypatch, caplog):
+    assert sims_on_gpu(monkeypatch, "hex8_2p", [0.04, 0.0]) == (11, 64)
+    assert "operation counts" in caplog.text
+
+
+def test_a_cpu_is_timed_with_full_batches_of_both_nets_whatever_their_number_of_seats(monkeypatch):
+    sizes = set()
+
+    def choose(_player, batch, rows):
+        sizes.add(len(rows))
+        return RandomPlayer(np.random.default_rng(1)).choose(batch, rows)
+
+    monkeypatch.setattr(SearchPlayer, "choose", choose)
+    net = judge("net", UniformEvaluator())
+    equal_sims(ConfigKey.parse("hex8_4p"), net, net, 1, lambda: None)
+    assert sizes == {BATCH}
+
+
+@pytest.mark.parametrize("players", [2, 3, 4])
+def test_the_margin_rejects_an_equal_net_and_accepts_a_stronger_one(players):
+    for dependence in ("independent", "all alike"):
+        with_margin, without = growth_rates(players, 0, dependence, trials=2000)
+        assert with_margin < 0.04
+        assert without > 0.45
+    assert growth_rates(players, 70, "independent", trials=2000)[0] > 0.9

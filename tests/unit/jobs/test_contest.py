@@ -45,13 +45,13 @@ def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     return run
 
 
-def test_the_larger_net_is_kept_until_it_wins(compete, parent, tmp_path):
+def test_the_larger_net_is_kept_until_it_wins_by_a_margin(compete, parent, tmp_path):
     kept = tmp_path / "rivals" / "hex8_2p.pth"
-    first = compete(1, share=0.49)
+    first = compete(1, share=0.545)
     assert load_checkpoint(Path(first[-1]["candidate"])).net.arch.name == "nano"
     assert load_checkpoint(kept).net.arch.name == "micro"
     before = load_checkpoint(kept).head
-    second = compete(2, share=0.5)
+    second = compete(2, share=0.55)
     made = load_checkpoint(Path(second[-1]["candidate"]))
     assert (made.net.arch.name, kept.exists()) == ("micro", False)
     assert made.head.train["samples_total"] > before.train["samples_total"]
@@ -69,8 +69,8 @@ def test_a_kept_net_that_has_fallen_behind_gives_way_to_the_enlarged_parent(comp
 def test_a_kept_net_stays_once_its_training_has_begun(compete, tmp_path):
     compete(1, share=0.1)
     kept = load_checkpoint(tmp_path / "rivals" / "hex8_2p.pth")
-    assert compete(2, share=0.5, stopped=(tmp_path / "2" / "larger").exists)[-1]["event"] == "stopped"
-    done = compete(2, share=0.5, behind=lambda: True)[-1]
+    assert compete(2, share=0.55, stopped=(tmp_path / "2" / "larger").exists)[-1]["event"] == "stopped"
+    done = compete(2, share=0.55, behind=lambda: True)[-1]
     assert load_checkpoint(Path(done["candidate"])).head.parent == kept.sha256
 
 
@@ -110,9 +110,9 @@ def test_both_nets_learn_from_the_same_games_while_new_ones_arrive(compete, pare
 
 def test_a_contest_that_was_stopped_goes_on(compete):
     calls = iter(range(1000))
-    stopped = compete(1, share=0.5, stopped=lambda: next(calls) > 8)
+    stopped = compete(1, share=0.55, stopped=lambda: next(calls) > 8)
     assert stopped[-1]["event"] == "stopped"
-    assert compete(1, share=0.5)[-1]["event"] == "done"
+    assert compete(1, share=0.55)[-1]["event"] == "done"
 
 
 def test_a_damaged_net_that_was_kept_is_replaced(compete, tmp_path):

@@ -99,7 +99,7 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
 @pytest.mark.parametrize(
     ("winner", "wanted"),
     [
-        ("nano", "the net stays nano: a micro net played worse in the same time"),
+        ("nano", "the net stays nano: a micro net was not clearly stronger in the same time"),
         ("micro", "the net grows from nano to micro, which played better in the same time"),
     ],
 )
