@@ -9,10 +9,11 @@ own files.
 from typing import Annotated, Literal, Self, get_args
 from urllib.parse import urlsplit
 
-from pydantic import AfterValidator, Field, SecretStr, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
 from config.auto_number import Nominal
 from config.hyperparameters import Hyperparameters
+from config.networks import parse_private_network
 from config.paths import Folder
 from config.section_base import DAY_S, Section
 
@@ -25,6 +26,7 @@ Trusted = Literal["own", "rented", "invited"]  # machines, each with those befor
 Sims = Annotated[int, Field(ge=0, le=100_000)]
 Steps = Annotated[int, Field(ge=0, le=10_000_000)]
 BatchSize = Annotated[int, Field(ge=2, le=1 << 16)]
+Network = Annotated[str, Field(json_schema_extra={"allowed": "a private network in CIDR notation"})]
 SlurmOption = Annotated[str, Field(pattern=r"^-[A-Za-z-][^\s]*$", max_length=1000)]
 
 
@@ -102,7 +104,21 @@ class TrainingSettings(Hyperparameters, Section):
     )
     machines: Annotated[int, Field(ge=1, le=MACHINES_MAX)] | Literal["auto"] = Field(
         default="auto",
-        description="machines that share a training run; auto: as many as a long run needs, up to a fifth of the GPUs",
+        description=(
+            "machines that share a training run, by DiLoCo unless trusted_network is set; auto: one, or as many as a "
+            "long run needs if trusted_network or diloco is set"
+        ),
+    )
+    trusted_network: Annotated[Network | None, BeforeValidator(parse_private_network)] = Field(
+        default=None,
+        description=(
+            "private network, such as 192.168.1.0/24, in which your own machines train together through "
+            "torch.distributed, whose ports have no authentication; null: none"
+        ),
+    )
+    diloco: bool = Field(
+        default=False,
+        description="let machines without a trusted network share runs by DiLoCo (weight averaging); untested on GPUs",
     )
     size: NetSize | Literal["auto"] = Field(
         default="auto",
@@ -150,6 +166,11 @@ class TrainingSettings(Hyperparameters, Section):
         le=256,
         description="threads that the first training run may use, even with fewer cores; null: one per core",
     )
+
+    @property
+    def allows_diloco(self) -> bool:
+        """Whether DiLoCo is requested: by name, or by a number of machines that have no other way to share a run."""
+        return self.diloco or (self.machines != "auto" and self.trusted_network is None)
 
     @property
     def concurrency_limit(self) -> int | None:

@@ -391,6 +391,13 @@ def _join(change: WorkingState, body: asked.Join) -> None:
     _lose(change, body.node, body.session, JobCause.NODE_RESTARTED)
 
 
+def _report_network(change: WorkingState, body: asked.ReportNetwork) -> None:
+    member = people.known_member(change.state.members, body.node, body.session)
+    member = member.model_copy(update={"trusted_address": body.address, "gpu_model": body.gpu_model})
+    change.update(members={**change.state.members, body.node: member})
+    change.note(TransitionKind.MEMBER_CHANGED, node=body.node)
+
+
 def _drain(change: WorkingState, body: asked.Drain) -> None:
     change.state = identity.drain(change.state, body.node, draining=body.draining)
     change.note(TransitionKind.MEMBER_CHANGED, node=body.node)
@@ -480,6 +487,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.Found: _found,
     asked.Finalize: _finalize,
     asked.Join: _join,
+    asked.ReportNetwork: _report_network,
     asked.Invite: _without_transitions(identity.invite),
     asked.ConfirmRentals: _without_transitions(identity.confirm_rentals),
     asked.AddViewToken: _without_transitions(identity.add_view_token),

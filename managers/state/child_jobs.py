@@ -16,6 +16,16 @@ def require_parent(jobs: Jobs, task: ChildTask) -> None:
         raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=task.run)
 
 
+def assigned_helpers(jobs: Jobs, run: Job) -> list[Job]:
+    """The helpers of a run's present assignment that have a node, by rank."""
+    by_rank = {
+        job.task.rank: job
+        for job in jobs.active.values()
+        if job.task.kind == "helper" and job.task.run_fence == run.fence and job.status in ASSIGNED
+    }
+    return [by_rank[rank] for rank in sorted(by_rank)]
+
+
 def find_orphans(jobs: Jobs) -> Iterator[tuple[Job, str]]:
     """The child jobs that must end, each with the reason."""
     for job in jobs.active.values():

@@ -18,6 +18,7 @@ from managers.state.record import (
     Count,
     Digest,
     Game,
+    IpAddress,
     Name,
     PublicKey,
     StateRecord,
@@ -142,6 +143,18 @@ class Join(StateRecord):
     protocol: Count = 0
     rules: Name | Literal[""] = ""
     origin: Origin = since(2, Origin.OWN)  # applies only to a node that is neither a member nor invited
+
+
+class ReportNetwork(StateRecord):
+    """Report a member's address in `training.trusted_network`, and the GPUs that it would train with there."""
+
+    SINCE = 2
+
+    kind: Literal["report_network"] = "report_network"
+    node: Name
+    session: Count
+    address: IpAddress
+    gpu_model: Name | Literal[""] = ""
 
 
 class Invite(StateRecord):
@@ -354,7 +367,7 @@ class ChangeSettings(StateRecord):
 
 Body = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave | ReportPace
-    | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken
+    | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork
     | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
     | HaltAll | ResumeAll | ChangeSettings | Finalize,
     Field(discriminator="kind"),

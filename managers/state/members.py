@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.state.bounds import are_real, excess_of
-from managers.state.record import Address, Count, Name, PublicKey, StateRecord, Text, Time
+from managers.state.record import Address, Count, IpAddress, Name, PublicKey, StateRecord, Text, Time
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.schema import since
 
@@ -46,6 +46,8 @@ class Member(StateRecord):
     protocol: Count = 0  # version of the protocol that it uses with other nodes
     rules: Name | Literal[""] = ""  # digest of the rules it plays by
     origin: Origin = since(2, Origin.OWN)
+    trusted_address: IpAddress = since(2, "")  # in `training.trusted_network`, as last reported in this session
+    gpu_model: Name | Literal[""] = since(2, "")  # reported with that address
 
     @property
     def is_guest(self) -> bool:

@@ -18,6 +18,7 @@ WORLD_SIZE_MAX = 1024  # machines in a group
 CHILD_KINDS = frozenset({"helper", "rival"})
 Model = Annotated[str, Field(pattern="^(heuristic|random|[0-9a-f]{64})$")]
 Share = Annotated[float, Field(ge=0, le=1)]
+Engine = Literal["ddp", "diloco"]  # gradients through torch.distributed in each step, or weight averaging in rounds
 Seed = Annotated[int, Field(ge=0, lt=1 << 62)]
 
 
@@ -100,12 +101,14 @@ class ChildTask(StateRecord):
 
 
 class HelperTask(ChildTask):
-    """Make some of the steps of a run, as one rank of a group in which the run itself has rank 0."""
+    """Share the work of a run, as one machine of a group in which that of the run has rank 0."""
 
     kind: Literal["helper"] = "helper"
     run_fence: Count  # a group belongs to one assignment of the run
     rank: Annotated[int, Field(ge=1, lt=WORLD_SIZE_MAX)]
-    world_size: Annotated[int, Field(ge=2, le=WORLD_SIZE_MAX)]
+    world_size: Annotated[int, Field(ge=2, le=WORLD_SIZE_MAX)]  # machines planned; fewer may take part
+    engine: Engine = "diloco"
+    devices: Annotated[int, Field(ge=0, le=256)] = 0  # with DDP, the GPUs on each machine; 0: all train on CPUs
 
 
 class RivalTask(ChildTask):

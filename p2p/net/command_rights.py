@@ -35,6 +35,11 @@ def _about_itself(body: asked.YieldRole | asked.RevokeAdminToken, node: str, _: 
     return body.node == node
 
 
+def _about_itself_unless_guest(body: asked.ReportNetwork, node: str, state: ClusterState) -> bool:
+    """A guest's private address belongs to another network, even if it lies in the trusted range."""
+    return body.node == node and not state.is_guest(node)
+
+
 def _made_there(body: asked.CountData, node: str, state: ClusterState) -> bool:
     return body.node == node or (not state.is_guest(node) and state.is_known_guest(body.node))
 
@@ -113,6 +118,7 @@ def _about_its_job_or_helper(body: asked.Fail, node: str, state: ClusterState) -
 
 RIGHTS: Mapping[type, Right] = {
     asked.Join: _joins_itself,
+    asked.ReportNetwork: _about_itself_unless_guest,
     asked.Invite: _is_renting,
     asked.ConfirmRentals: _is_latest_renter,
     asked.RevokeAdminToken: _about_itself,

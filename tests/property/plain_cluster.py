@@ -292,6 +292,12 @@ class PlainCluster:
         self.member(body.node, body.session)
         self.lose(body.node, "lease_expired", before=float("inf"))
 
+    def report_network(self, body: asked.ReportNetwork) -> None:
+        member = self.member(body.node, body.session)
+        for name, value in (("trusted_address", body.address), ("gpu_model", body.gpu_model)):
+            member.pop(name, None)
+            member |= {name: value} if value else {}
+
     def drain(self, body: asked.Drain) -> None:
         if "draining" in self.tokens.get(body.node, {}):
             self.tokens[body.node]["draining"] = body.draining

@@ -221,6 +221,7 @@ class Commands(RuleBasedStateMachine):
                 asked.ConfirmRentals(nodes=()),
                 asked.SetAdminToken(**admin),
                 asked.RevokeAdminToken(**admin),
+                asked.ReportNetwork(node=node, session=dice.one((1, 2)), address=dice.one(("", "10.0.0.1"))),
             )
             self.ask(dice.one(bodies))
         self.ask(asked.Leave(node=guest))

@@ -43,7 +43,8 @@ def test_declarations_name_only_real_settings():
 
 
 def test_no_free_text_is_cluster_wide_because_it_may_be_a_secret_a_path_or_a_command():
-    assert [key for key in cluster_keys() if catalog()[key].types & {"string", "array"}] == ["games", "paused_games"]
+    validated = ["games", "paused_games", "training.trusted_network"]
+    assert [key for key in cluster_keys() if catalog()[key].types & {"string", "array"}] == validated
 
 
 def test_explicit_values_include_the_profile_and_values_equal_to_the_default():
