@@ -12,7 +12,7 @@ from time import perf_counter
 
 import torch
 
-from ringrift_core.nn.fastest import PRECISIONS, SLOW, RunSettings
+from ringrift_core.nn.fastest import GPU_PRECISIONS, PRECISIONS, SLOW, RunSettings
 from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.training.batches import Targets
 from ringrift_core.training.trainer import Trainer
@@ -34,8 +34,11 @@ class TrainingSpeed:
 
 def compare(net: Net, device: torch.device, batches: Batches, threads_max: int, runs: int) -> list[TrainingSpeed]:
     """Measure all combinations in turns, `runs` times each."""
-    ways = [(precision, threads) for threads in doubling(threads_max) for precision in PRECISIONS]
-    trainers = {way: Trainer(deepcopy(net), SETTINGS, device, bf16=way[0] == "bf16") for way in ways}
+    precisions = PRECISIONS if device.type == "cpu" else GPU_PRECISIONS
+    ways = [(precision, threads) for threads in doubling(threads_max) for precision in precisions]
+    trainers = {
+        way: Trainer(deepcopy(net), SETTINGS, device, bf16=way[0] == "bf16", fp16=way[0] == "fp16") for way in ways
+    }
     for way in ways:
         rate(trainers[way], way[1], batches[:1], 0.0)  # the first step also sets things up
     first = {way: rate(trainers[way], way[1], batches) for way in ways}

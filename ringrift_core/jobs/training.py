@@ -105,7 +105,14 @@ class Run:
         way = self._tuned()
         alone_on_cores = rank.of == 1 and self._device.type == "cpu"
         self._threads = ThreadTuner(way.threads, self._cores if alone_on_cores else 1)
-        self.trainer = Trainer(self._net, settings, self._device, bf16=way.precision == "bf16", distributed=rank.of > 1)
+        self.trainer = Trainer(
+            self._net,
+            settings,
+            self._device,
+            bf16=way.precision == "bf16",
+            fp16=way.precision == "fp16",
+            distributed=rank.of > 1,
+        )
         if (spec.out / STATE).exists():
             self._resume()
 

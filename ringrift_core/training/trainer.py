@@ -7,7 +7,6 @@ at the clock: the same net, settings and batches give the same weights, on one t
 import logging
 from collections import OrderedDict
 from collections.abc import Mapping, Sequence
-from contextlib import nullcontext
 from copy import deepcopy
 from dataclasses import fields
 from math import cos, pi
@@ -28,6 +27,7 @@ from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.training.batch_parts import parts_of
 from ringrift_core.training.batches import Targets
 from ringrift_core.training.losses import Losses, losses_of
+from ringrift_core.training.mixed_precision import MixedPrecision
 
 CLIP = 2.0  # largest norm of a gradient
 WARMUP_STEPS = 100
@@ -54,6 +54,7 @@ class Trainer:
         device: torch.device,
         *,
         bf16: bool = False,
+        fp16: bool = False,
         distributed: bool = False,
     ) -> None:
         """`distributed` needs an initialised process group; every rank makes each step with its part of the batch."""
@@ -66,7 +67,10 @@ class Trainer:
         self.gain = 1.0  # factor on the learning rate while other machines help
         self.settings = settings
         self._parts = 1  # number of parts into which a batch is split
-        own_kernels = device.type == "cpu" and not bf16 and jit.COMPILED and net.arch.channels % LANES == 0
+        if distributed:
+            fp16 = agree_on_fp16(wanted=fp16)
+        self._precision = MixedPrecision(device, torch.float16 if fp16 else torch.bfloat16 if bf16 else torch.float32)
+        own_kernels = device.type == "cpu" and not (bf16 or fp16) and jit.COMPILED and net.arch.channels % LANES == 0
         self._forward: nn.Module = CpuLearner(self.net) if own_kernels else self.net
         self._alone = self._forward  # without the other ranks
         self._distributed = distributed
@@ -79,8 +83,6 @@ class Trainer:
         self._optimiser = torch.optim.AdamW(
             parameter_groups(self.net, settings.weight_decay), lr=settings.learning_rate, betas=(0.9, 0.99)
         )
-        # bf16 has the range of fp32, so it needs no loss scaling
-        self._precision = torch.autocast(device.type, torch.bfloat16) if bf16 else nullcontext()
 
     @property
     def computed_on(self) -> str:
@@ -90,7 +92,7 @@ class Trainer:
     def step(
         self, inputs: Inputs, targets: Targets, starts: IntArray | None = None, *, rate: float | None = None
     ) -> Losses:
-        """Learn from one batch; returns its losses, detached. Given its `row_starts`, a step never waits for a GPU.
+        """Learn from one batch; returns its losses, detached. Given its `row_starts`, only fp16 waits for a GPU.
 
         `rate` replaces the learning rate of the schedule.
         """
@@ -98,8 +100,8 @@ class Trainer:
         for group in self._optimiser.param_groups:
             group["lr"] = self.learning_rate
         losses = self._differentiate(inputs, targets, starts)
-        nn.utils.clip_grad_norm_(self.net.parameters(), CLIP)
-        self._optimiser.step()
+        while not self._precision.try_step(self._optimiser, self.net.parameters(), CLIP):
+            losses = self._differentiate(inputs, targets, starts)
         self.step_number += 1
         self._follow()
         return losses
@@ -147,10 +149,10 @@ class Trainer:
             logger.warning("the GPU is low on memory: splitting each batch into %d parts from now on", self._parts)
 
     def _add_gradients(self, forward: nn.Module, inputs: Inputs, targets: Targets, share: float) -> Losses:
-        with self._precision:
+        with self._precision.autocast():
             outputs = forward(inputs, auxiliary=True)
         losses = self._losses(outputs, inputs, targets)
-        (losses.total * share).backward()  # type: ignore[no-untyped-call]
+        self._precision.backward(losses.total * share)
         return detached(losses, share)
 
     @torch.no_grad()
@@ -171,12 +173,14 @@ class Trainer:
             "net": contiguous(self.net.state_dict()),
             "average": contiguous(self.average.state_dict()),
             "optimiser": {**optimiser, "state": {key: dict(contiguous(it)) for key, it in optimiser["state"].items()}},
+            **self._precision.state(),
         }
 
     def resume(self, state: dict[str, Any]) -> None:
         """Load a state; KeyError, RuntimeError or ValueError when it does not fit this net."""
         if int(state["step"]) < 0:
             raise ValueError("its step is negative")
+        self._precision.resume(state)
         self.net.load_state_dict(state["net"])
         self.average.load_state_dict(state["average"])
         self._optimiser.load_state_dict(state["optimiser"])
@@ -200,6 +204,15 @@ class Trainer:
         """Move the average towards the trained weights; in early steps it follows them faster than `ema` says."""
         kept = min(self.settings.ema, (1 + self.step_number) / (10 + self.step_number))
         torch._foreach_lerp_(list(self.average.parameters()), list(self.net.parameters()), 1 - kept)
+
+
+def agree_on_fp16(*, wanted: bool) -> bool:
+    """Whether all ranks want fp16: scaled and unscaled gradients cannot be averaged."""
+    unanimous = torch.tensor(int(wanted))
+    dist.all_reduce(unanimous, dist.ReduceOp.MIN)
+    if wanted and not unanimous:
+        logger.warning("another rank does not use fp16, so this rank trains in fp32")
+    return bool(unanimous)
 
 
 def weight_format(device: torch.device) -> torch.memory_format:

@@ -1,7 +1,7 @@
 """Finds the precision and number of threads that train a net fastest on this machine, by timing real steps.
 
 bf16 is about twice as fast as fp32 on processors that support it and ten times slower on others. More threads are
-slower when a net is small or a core is busy with something else.
+slower when a net is small or a core is busy with something else. fp16 is for GPUs without fast bf16.
 """
 
 from collections.abc import Callable
@@ -16,7 +16,7 @@ import torch
 
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import GAIN, PRECISIONS, RunSettings, measure_speed, speed_factors
+from ringrift_core.nn.fastest import GAIN, PRECISIONS, RunSettings, fp16_if_faster, measure_speed, speed_factors
 from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.nn.stored_choice import cached_choice, kept_choice
 from ringrift_core.training.batches import BatchBuilder, Targets
@@ -56,6 +56,10 @@ class TuningChoices:
         """The precisions to time."""
         return tuple(PRECISIONS) if self.precision == "auto" else (self.precision,)
 
+    def allows_fp16(self, device: torch.device) -> bool:
+        """Whether fp16 is timed as well if bf16 is slow."""
+        return self.precision == "auto" and device.type != CPU
+
 
 @dataclass(frozen=True, slots=True)
 class StepTimer:
@@ -69,7 +73,7 @@ class StepTimer:
     def timed(self, precision: str, threads: int, rows: int) -> RunSettings:
         """Measure the speed of steps with `rows` rows."""
         torch.set_num_threads(threads)
-        trainer = Trainer(deepcopy(self.net), SETTINGS, self.device, bf16=precision == "bf16")
+        trainer = Trainer(deepcopy(self.net), SETTINGS, self.device, bf16=precision == "bf16", fp16=precision == "fp16")
         on_card = self.device.type != CPU
         first, sample = self.sample(rows if on_card else 1), self.sample(rows)
 
@@ -145,8 +149,9 @@ def fastest_steps(steps: StepTimer, allowed: TuningChoices, path: Path) -> RunSe
     """The fastest precision and number of threads for a run; the file at `path` keeps the choice for a resumed run."""
     if allowed.precision != "auto" and allowed.threads == 1:
         return RunSettings(allowed.precision, steps.batch, 0.0)
+    precisions = (*allowed.precisions, "fp16") if allowed.allows_fp16(steps.device) else allowed.precisions
     question = (
-        f"training {steps.net.key} {steps.net.arch.name} in {' or '.join(allowed.precisions)}, batch {steps.batch}, "
+        f"training {steps.net.key} {steps.net.arch.name} in {' or '.join(precisions)}, batch {steps.batch}, "
         f"threads up to {allowed.threads}, {speed_factors(steps.device)}"
     )
     return kept_choice(path, question, lambda: cached_choice(question, steps.device, lambda: measure(steps, allowed)))
@@ -154,14 +159,12 @@ def fastest_steps(steps: StepTimer, allowed: TuningChoices, path: Path) -> RunSe
 
 def measure(steps: StepTimer, allowed: TuningChoices) -> RunSettings:
     """Time each precision on one thread, then double the threads with the faster one as long as that is a gain."""
-    first, *others = allowed.precisions
-    few = steps.timed(first, 1, min(ROWS_LEAST, steps.batch))
+    few = steps.timed(allowed.precisions[0], 1, min(ROWS_LEAST, steps.batch))
     rows = min(steps.batch, max(ROWS_LEAST, int(STEP_S * few.positions_per_s)))
-    best = steps.timed(first, 1, rows)
-    for precision in others:
-        found = steps.timed(precision, 1, rows)
-        if found.positions_per_s > best.positions_per_s:
-            best = found
+    timings = {precision: steps.timed(precision, 1, rows) for precision in allowed.precisions}
+    best = max(timings.values(), key=lambda timing: timing.positions_per_s)
+    if allowed.allows_fp16(steps.device):
+        best = fp16_if_faster(timings["fp32"], timings["bf16"], partial(steps.timed, "fp16", 1, rows)) or best
     while best.threads < allowed.threads:
         more = steps.timed(best.precision, min(2 * best.threads, allowed.threads), rows)
         if more.positions_per_s <= GAIN * best.positions_per_s:

@@ -119,16 +119,19 @@ for step in range(2):
         it._differentiate(*batch)
     split, whole = (torch.cat([weight.grad.flatten() for weight in it.net.parameters()]) for it in trainers)
     print([it._parts for it in trainers], float((split - whole).norm() / whole.norm()) < 0.02)
+from tests.unit.training.test_mixed_precision import check_rank
+check_rank(number, builder.assemble(rows.take(np.arange(number, number + 1)), np.zeros(1, np.int64)))
 dist.destroy_process_group()
 """
 
 
 def test_ranks_split_their_batches_as_the_smallest_gpu_needs_it(tmp_path):
-    """The gradients are those of ranks with enough memory, up to the precision of bf16."""
+    """The gradients are those of ranks with enough memory, up to the precision of bf16; also runs `check_rank`."""
     shard(tmp_path, games(count=6))
     command = [sys.executable, "-c", RANK]
     ranks = [subprocess.Popen([*command, str(it), tmp_path], stdout=subprocess.PIPE, text=True) for it in range(2)]
     assert [rank.communicate(timeout=120)[0].splitlines() for rank in ranks] == [["[4, 1] True"] * 2] * 2
+    assert [rank.returncode for rank in ranks] == [0, 0]
 
 
 def test_a_batch_is_split_in_the_same_way_with_and_without_its_row_starts(batches):

@@ -47,6 +47,15 @@ def test_the_faster_precision_is_taken_unless_one_is_asked_for(monkeypatch, step
 
 
 @pytest.mark.parametrize(
+    ("speeds", "allowed", "chosen"), [(OLD, "auto", "fp16"), (NEW, "auto", "bf16"), (OLD, "fp32", "fp32")]
+)
+def test_a_gpu_with_slow_bf16_trains_in_fp16(monkeypatch, steps, speeds, allowed, chosen):
+    machine(monkeypatch, speeds | {"fp16": 200.0}, FOUR_CORES)
+    on_gpu = StepTimer(steps.net, torch.device("cuda"), steps.batch, steps.sample)
+    assert measure(on_gpu, TuningChoices(allowed, 1)).precision == chosen
+
+
+@pytest.mark.parametrize(
     ("allowed", "speeds", "chosen"),
     [
         (1, FOUR_CORES, 1),
