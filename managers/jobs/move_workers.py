@@ -24,7 +24,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.serving.orders import Task
 from ringrift_core.serving.records import MS_MAX
 
-COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by the device and the niceness
+COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by device, niceness and worker index
 OPEN_MAX = 512  # requests for each worker
 UNEVEN_MAX = 2  # a worker keeps its games while it has at most this many times the open requests of the idlest one
 WAIT_S = 30.0  # of a request for a worker that is starting
@@ -147,16 +147,17 @@ class MoveWorkers:
 
     async def _run(self, _beat: Beat) -> None:
         async with asyncio.TaskGroup() as group:
-            for _ in range(self.count):
-                group.create_task(self._keep_running())
+            for index in range(self.count):
+                group.create_task(self._keep_running(index))
 
-    async def _keep_running(self) -> None:
+    async def _keep_running(self, index: int) -> None:
+        command = (*self._command, str(index))  # the index selects the GPU, so a restarted worker gets the same one
         while True:
             if self._on_demand:
                 await self._wanted.wait()
                 self._wanted.clear()
             try:
-                async with connected_process(self._command, self._variables, self._log, END_S) as process:
+                async with connected_process(command, self._variables, self._log, END_S) as process:
                     await self._use(_Worker(process))
             except StorageError as error:
                 self.failures += 1

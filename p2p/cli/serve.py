@@ -24,7 +24,9 @@ def serve(
     workers: Annotated[
         int | None, typer.Option(min=1, max=256, help="Search processes (default: one per core, at most 8).")
     ] = None,
-    device: Annotated[str, typer.Option(help="Where nets run: cpu, cuda or cuda:1.")] = "cpu",
+    device: Annotated[
+        str, typer.Option(help="Where nets run: cpu, cuda (all GPUs), cuda:1 (one GPU) or auto (GPUs, if any).")
+    ] = "cpu",
     tokens: Annotated[
         Path | None, typer.Option(help="File with a caller's name and token on each line; changes apply at once.")
     ] = None,

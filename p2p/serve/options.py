@@ -36,8 +36,8 @@ class ServeOptions:
                 f"other machines can reach {self.host}, and no tokens are set; use --tokens FILE, or --public to "
                 "allow anyone"
             )
-        if re.fullmatch(r"cpu|cuda(:[0-9]+)?", self.device) is None:
-            raise ConfigError(f"unknown device {for_message(self.device)}; use cpu, cuda or cuda:0")
+        if re.fullmatch(r"auto|cpu|cuda(:[0-9]+)?", self.device) is None:
+            raise ConfigError(f"unknown device {for_message(self.device)}; use auto, cpu, cuda or cuda:0")
         for origin in self.origins:
             if ORIGIN.fullmatch(origin) is None:
                 raise ConfigError(

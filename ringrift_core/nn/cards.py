@@ -26,6 +26,12 @@ def uuid_of(device: torch.device) -> str:
     return f"GPU-{torch.get_device_module(device).get_device_properties(device).uuid}"
 
 
+def set_current(device: torch.device) -> None:
+    """Make a GPU this thread's default, so that the process gets no CUDA context on the first GPU as well."""
+    if torch.cuda.is_available():
+        torch.cuda.set_device(device)
+
+
 def wait_for(device: torch.device) -> None:
     """Wait until a GPU has finished everything that this process has asked of it."""
     torch.get_device_module(device).synchronize(device)

@@ -138,10 +138,13 @@ class NetEvaluator:
 
     def release_memory(self) -> None:
         """Return the net's GPU memory to the driver; a later evaluation makes a new, uncompiled copy there."""
-        if self._card_net is not None:
-            self.compiled, self._card_net = False, None
+        if self.device.type == CPU:
+            return
+        self._card_net = None
+        if self.compiled:
+            self.compiled = False
             gc.collect()  # a compiled trunk is part of reference cycles
-            cards.release_memory()
+        cards.release_memory()
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
         """The fields of `Inputs` as arrays."""

@@ -128,17 +128,18 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     choice = DETERMINISTIC if deterministic else tuned(net, device)
     may_compile = device.type != CPU and not deterministic
     fastest = precisions_on(device)[choice.precision]
-    dtype = _checked_dtype(net, device, fastest)
+    dtype = checked_dtype(net, device, fastest)
     return NetEvaluator(net, device, dtype, choice.batch, may_compile=may_compile, tuned_dtype=fastest)
 
 
 def replace_net(evaluator: NetEvaluator, net: Net) -> None:
     """Load a net of the same game and size into an evaluator, in the precision that `make_evaluator` would choose."""
     evaluator.tuned_dtype = evaluator.tuned_dtype or evaluator.dtype
-    evaluator.load_weights(net, _checked_dtype(net, evaluator.device, evaluator.tuned_dtype))
+    evaluator.load_weights(net, checked_dtype(net, evaluator.device, evaluator.tuned_dtype))
 
 
-def _checked_dtype(net: Net, device: torch.device, fastest: torch.dtype) -> torch.dtype:
+def checked_dtype(net: Net, device: torch.device, fastest: torch.dtype) -> torch.dtype:
+    """`fastest` if this net stays within the error limit in it, else a more precise type."""
     if fastest == torch.float32:
         return fastest
     return accurate_dtype(net, device, fastest, random_positions(net, COMPARED), ROUNDED_MAX)

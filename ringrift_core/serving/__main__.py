@@ -1,4 +1,4 @@
-"""`python -m ringrift_core.serving DEVICE NICE`: a worker that answers requests for moves, many at a time.
+"""`python -m ringrift_core.serving DEVICE NICE [INDEX]`: a worker that answers requests for moves, many at a time.
 
 A request on standard input is a line `NUMBER TASK BYTES`, followed by as many bytes: an order as JSON, or for the task
 `net` the name of a game, a line end and the file of its champion. An answer is a line `NUMBER STATUS BYTES`, followed
@@ -78,6 +78,7 @@ class Worker:
         for number, result in self._searches.step():
             self._attempt(number, partial(self._continue, number, self._searching.pop(number), result))
         self._answers.flush()
+        self._judges.release_retired(self._searches.uses)
 
     def send(self, number: int, status: int, content: bytes) -> None:
         """Write an answer; the next step flushes it."""
@@ -87,7 +88,7 @@ class Worker:
         if task == "net":
             game, _, net = content.partition(b"\n")
             key = ConfigKey.parse(game.decode())
-            return self._judges.load_champion(key, Path(f"canonical_{key}.pth"), net)
+            return self._judges.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses)
         if task == "position":
             return position_answer(self._replays.game(PositionForm.model_validate(json.loads(content))))
         order = MoveOrder.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
@@ -136,13 +137,13 @@ def rehearse(judges: Judges) -> None:
 
 def main() -> None:
     """Answer the requests on the standard streams."""
-    device, nice = sys.argv[1:]
+    device, nice, *index = sys.argv[1:]
     os.nice(int(nice))
     let_waiting_threads_sleep()
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # so that nothing else gets between the answers
     ensure_compiled(KernelSet.ALL, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
-    judges = Judges(device)
+    judges = Judges(device, int(index[0]) if index else 0)
     rehearse(judges)
     worker = Worker(judges, answers)
     worker.send(0, 200, b"{}")

@@ -1,14 +1,16 @@
 """Judges: the evaluators of a worker: one champion for each game, the expert and the heuristic."""
 
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
-
-import numpy as np
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn import cards
 from ringrift_core.nn.checkpoint import parse_checkpoint
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positions
+from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
+from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positions, replace_net
 from ringrift_core.players.levels import CHAMPION
 from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.serving.orders import MoveOrder
@@ -16,15 +18,22 @@ from ringrift_core.serving.records import ServedPlayer
 
 TRIAL_POSITIONS = 16
 
+InUse = Callable[[NetEvaluator], bool]  # whether a search still needs an evaluator
+
 
 class Judges:
     """Loads evaluators when they are first needed. Nets run in fp32: measuring other ways would hold up requests."""
 
-    def __init__(self, device: str) -> None:
-        """StorageError if this machine has no such device."""
+    def __init__(self, device: str, worker_index: int = 0) -> None:
+        """Workers take the GPUs in turn, unless `device` names one. StorageError if there is no such device."""
         self._device = choose_device(device)
+        if self._device.type == "cuda":
+            if self._device.index is None:
+                self._device = choose_device(f"cuda:{worker_index % cards.count()}")
+            cards.set_current(self._device)
+        self._retired: list[NetEvaluator] = []  # of earlier champions, until their searches end
         self._loaded: dict[tuple[ConfigKey, str], NamedEvaluator] = {}  # by game and name in orders
-        self._tried(Net(ConfigKey("hex8", 2), "nano"), "")  # loads the kernels of nets before the first request
+        self._create_evaluator(Net(ConfigKey("hex8", 2), "nano"))  # loads the kernels of nets before the first request
 
     def of(self, order: MoveOrder) -> NamedEvaluator:
         """The evaluator for an order; StorageError if its champion is not the one that was loaded last."""
@@ -36,16 +45,50 @@ class Judges:
             judge = self._loaded[key, name] = judge_of(name, key, device=str(self._device), deterministic=True)
         return judge
 
-    def load_champion(self, key: ConfigKey, path: Path, content: bytes) -> ServedPlayer:
-        """Replace the champion of a game; running searches keep the old one. StorageError if the net is unusable."""
+    def load_champion(self, key: ConfigKey, path: Path, content: bytes, in_use: InUse = lambda _: True) -> ServedPlayer:
+        """Replace the champion of a game; running searches keep the old one. StorageError if the net is unusable.
+
+        The weights are copied into the old champion's evaluator if it has the same size and is not in use.
+        """
         checkpoint = parse_checkpoint(path, content, key)
-        self._loaded[key, CHAMPION] = self._tried(checkpoint.net, checkpoint.sha256)
+        previous = self._loaded.get((key, CHAMPION))
+        old = previous.evaluator if previous is not None and isinstance(previous.evaluator, NetEvaluator) else None
+        if old is not None and old.net.arch == checkpoint.net.arch and not in_use(old):
+            evaluator = old
+            _replace_or_restore(evaluator, checkpoint.net)
+        else:
+            evaluator = self._create_evaluator(checkpoint.net)
+            if old is not None:
+                self._retired.append(old)
+        self._loaded[key, CHAMPION] = NamedEvaluator(CHAMPION, checkpoint.sha256, evaluator, evaluator.batch)
         head = checkpoint.head
         return ServedPlayer(name=CHAMPION, sha256=checkpoint.sha256, version=head.version, elo=head.elo)
 
-    def _tried(self, net: Net, sha256: str) -> NamedEvaluator:
+    def release_retired(self, in_use: InUse) -> None:
+        """Free the GPU memory of earlier champions whose searches have ended."""
+        retired, self._retired = self._retired, []
+        for evaluator in retired:
+            if in_use(evaluator):
+                self._retired.append(evaluator)
+            else:
+                evaluator.release_memory()
+
+    def _create_evaluator(self, net: Net) -> NetEvaluator:
         evaluator = make_evaluator(net, self._device, deterministic=True)
-        found = evaluator.evaluate(random_positions(net, TRIAL_POSITIONS))
-        if not (np.isfinite(found.logits).all() and np.isfinite(found.values).all()):
-            raise StorageError(f"the net for {net.key} is broken: its outputs are not finite")
-        return NamedEvaluator(CHAMPION, sha256, evaluator, evaluator.batch)
+        _require_finite(evaluator)
+        return evaluator
+
+
+def _replace_or_restore(evaluator: NetEvaluator, net: Net) -> None:
+    """Load a net into an evaluator; after any error the evaluator has its previous weights."""
+    with ExitStack() as rollback:
+        rollback.callback(replace_net, evaluator, evaluator.net)
+        replace_net(evaluator, net)
+        _require_finite(evaluator)
+        rollback.pop_all()
+
+
+def _require_finite(evaluator: NetEvaluator) -> None:
+    evaluation = evaluator.evaluate(random_positions(evaluator.net, TRIAL_POSITIONS))
+    if not all_finite(evaluation.logits, evaluation.values):
+        raise StorageError(f"the net for {evaluator.net.key} is broken: its outputs are not finite")

@@ -13,7 +13,7 @@ import numpy as np
 from ringrift_core.game import Game
 from ringrift_core.game.batch import IntArray
 from ringrift_core.players.roster import NamedEvaluator
-from ringrift_core.search.evaluator import Float32Array
+from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
 from ringrift_core.search.lines import Branch, branches_of
 from ringrift_core.serving.records import SIMS_MAX
@@ -63,7 +63,7 @@ class Lane:
         slots = SLOTS[longest] // (1 if first.game.board.cell_count <= SMALL_CELLS else LARGE_SHARE)
         settings = SearchSettings(cache_entries=CACHED_SEARCHES * (longest + 1) * slots)
         self._search = GumbelSearch(first.game.board, first.game.variant.players, slots, settings)
-        self._evaluator = first.judge.evaluator
+        self.evaluator = first.judge.evaluator
         self._running: dict[int, tuple[int, Question]] = {}  # by slot
         self.waiting: deque[tuple[int, Question]] = deque()
         self.used_s = 0.0  # time that it has had, compared with the other busy lanes
@@ -80,7 +80,7 @@ class Lane:
         self._begin_waiting()
         slots = np.fromiter(self._running, np.int64)
         if len(positions := search.collect(slots)):
-            search.feed(self._evaluator.evaluate(positions))
+            search.feed(self.evaluator.evaluate(positions))
         now = clock()
         if late := [slot for slot, (_, it) in self._running.items() if it.until <= now]:
             search.stop(np.array(late))
@@ -122,17 +122,22 @@ class Searches:
     def __init__(self, clock: Callable[[], float]) -> None:
         """`clock` gives the time in which questions state their end."""
         self._clock = clock
-        self._lanes: dict[tuple[str, str, int], Lane] = {}  # by game, digest of the evaluator and longest search
+        # by game, evaluator, digest and longest search: an evaluator can get new weights, which need a new cache
+        self._lanes: dict[tuple[str, int, str, int], Lane] = {}
 
     @property
     def is_busy(self) -> bool:
         """Whether `step` has something to do."""
         return any(lane.is_busy for lane in self._lanes.values())
 
+    def uses(self, evaluator: Evaluator) -> bool:
+        """Whether a running or waiting search needs this evaluator."""
+        return any(lane.is_busy and lane.evaluator is evaluator for lane in self._lanes.values())
+
     def add(self, number: int, question: Question) -> None:
         """Queue a search for the request with this number."""
         longest = min(it for it in SLOTS if it >= question.sims)
-        name = str(question.game.config_key), question.judge.sha256, longest
+        name = str(question.game.config_key), id(question.judge.evaluator), question.judge.sha256, longest
         lane = self._lanes.get(name)
         if lane is None:
             lane = self._lanes[name] = Lane(question, longest)

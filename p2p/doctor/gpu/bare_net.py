@@ -25,7 +25,7 @@ from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.nn import card_net, cards
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointHead
-from ringrift_core.nn.fastest import PRECISIONS
+from ringrift_core.nn.fastest import GPU_PRECISIONS
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.policies import policy
@@ -78,8 +78,8 @@ def measured(spec: NetSpec) -> BareNet:
         return BareNet(
             computed_on=evaluator.computed_on,
             differences=differences(key, net, device),
-            precision=next(name for name, dtype in PRECISIONS.items() if dtype == evaluator.dtype),
-            positions_per_s={name: positions_per_s(evaluator, positions, name) for name in PRECISIONS},
+            precision=evaluator.precision,
+            positions_per_s={name: positions_per_s(evaluator, positions, name) for name in GPU_PRECISIONS},
             samples_per_s=training_speeds(spec, net, device),
         )
     except RuntimeError as error:
@@ -119,7 +119,7 @@ def differences(key: ConfigKey, net: Net, device: torch.device) -> dict[str, flo
     positions = random_positions(net, COMPARED)
     expected = NetEvaluator(net).evaluate(positions)
     found = {}
-    for name, dtype in PRECISIONS.items():
+    for name, dtype in GPU_PRECISIONS.items():
         answer = NetEvaluator(net, device, dtype, COMPARED).evaluate(positions)
         policies = np.abs(policy(answer, positions) - policy(expected, positions)).max()
         found[name] = float(max(policies, np.abs(answer.values - expected.values).max()))
@@ -129,10 +129,10 @@ def differences(key: ConfigKey, net: Net, device: torch.device) -> dict[str, flo
 def positions_per_s(evaluator: NetEvaluator, positions: Positions, precision: str) -> float:
     """The speed of the net on encoded positions, with the copies to the GPU and back.
 
-    Several threads call it, so that the GPU computes for one while it copies for another.
+    Several threads call it, so that the GPU computes for one while another prepares its batch.
     """
     arrays = evaluator.encode(positions)
-    nets = [card_net.CardNet(evaluator.net, evaluator.device, PRECISIONS[precision]) for _ in range(CALLERS)]
+    nets = [card_net.CardNet(evaluator.net, evaluator.device, GPU_PRECISIONS[precision]) for _ in range(CALLERS)]
     with ThreadPoolExecutor(CALLERS) as callers:
         speeds = callers.map(lambda net: per_s(lambda: net(arrays), len(positions), lambda: None), nets)
         return round(sum(speeds), 1)
@@ -145,8 +145,10 @@ def training_speeds(spec: NetSpec, net: Net, device: torch.device) -> dict[str, 
     with feed(stream, BatchBuilder(key, device), Rank(), 0, loaders=0) as made:
         ready = list(itertools.islice(made, READY))
     found = {}
-    for precision in PRECISIONS:
-        trainer = Trainer(net, TrainerSettings(steps=1 << 30), device, bf16=precision == "bf16")
+    for precision in GPU_PRECISIONS:
+        trainer = Trainer(
+            net, TrainerSettings(steps=1 << 30), device, bf16=precision == "bf16", fp16=precision == "fp16"
+        )
         batches = itertools.cycle(ready)
         found[precision] = per_s(lambda: trainer.step(*next(batches)), spec.batch, lambda: cards.wait_for(device))  # noqa: B023 - called at once
     return found

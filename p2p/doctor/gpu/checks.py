@@ -8,8 +8,10 @@ from p2p.doctor.gpu.measured import Measured, MeasuredGpu, Work
 
 SELFPLAY_BUSY = 0.9  # pass marks: share of the time in which the GPU computes
 TRAINING_BUSY = 0.7
-TOLERANCES = {"fp32": 0.01, "bf16": 0.05}  # of probabilities; with shipped nets bf16 differs by up to 0.012 on a CPU
-FASTER = 1.1  # bf16 is worth a line if it is faster by this factor
+# of probabilities; with shipped nets bf16 differs by up to 0.012 on a CPU
+TOLERANCES = {"fp32": 0.01, "bf16": 0.05, "fp16": 0.05}
+FASTER = 1.1  # another precision is worth a line if it is faster by this factor
+FP16_FASTER = 1.25  # the same for fp16, which tuning chooses only for a clear gain
 FOREIGN_LOAD = 0.05  # share of the time in which other programs may compute
 FOREIGN_BYTES = 500_000_000  # of memory that another program may have
 RESERVED_BYTES = 2_000_000_000  # that a driver may keep for itself
@@ -128,7 +130,7 @@ def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> CheckResult:
 
 
 def check_precision(name: str, gpu: MeasuredGpu, found: Measured) -> Iterator[CheckResult]:
-    """Lines for jobs that compute in fp32 although bf16 is faster there."""
+    """Lines for jobs that compute in fp32 although bf16 or fp16 is faster there."""
     for what, used, speeds, advice in (
         (
             "selfplay",
@@ -138,11 +140,14 @@ def check_precision(name: str, gpu: MeasuredGpu, found: Measured) -> Iterator[Ch
         ),
         ("training", found.precision, gpu.net.samples_per_s, "set training.precision to auto"),
     ):
-        fp32, bf16 = speeds.get("fp32", 0.0), speeds.get("bf16", 0.0)
-        if used == "fp32" and bf16 > FASTER * fp32 > 0:
+        fp32 = speeds.get("fp32", 0.0)
+        reduced = "fp16" if speeds.get("fp16", 0.0) > FP16_FASTER * max(fp32, speeds.get("bf16", 0.0)) else "bf16"
+        speed = speeds.get(reduced, 0.0)
+        if used == "fp32" and speed > FASTER * fp32 > 0:
             unit = "positions" if what == "selfplay" else "samples"
             text = (
-                f"{what} uses fp32 ({fp32:,.0f} {unit}/s), but bf16 is {bf16 / fp32:.1f} times as fast ({bf16:,.0f}/s)"
+                f"{what} uses fp32 ({fp32:,.0f} {unit}/s), "
+                f"but {reduced} is {speed / fp32:.1f} times as fast ({speed:,.0f}/s)"
             )
             yield fail(name, text, advice)
 

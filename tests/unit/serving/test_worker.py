@@ -21,6 +21,7 @@ from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.orders import order_of
 from ringrift_core.serving.records import MoveForm, ServedPlayer
 from tests.tidy import ROOT
+from tests.unit.nn.cpu_as_gpu import CpuAsGpu
 
 GAME = "hex8_2p"
 KEY = ConfigKey.parse(GAME)
@@ -32,9 +33,9 @@ RECORDS = [it for _, it in read_records(ROOT / "tests/conformance/parity/hex8-2p
 class Asked:
     """A worker, and its answers by the number of their requests."""
 
-    def __init__(self) -> None:
+    def __init__(self, device: str = "cpu") -> None:
         self._ticks, self._numbers, self._out = count(), count(1), io.BytesIO()
-        self.worker = Worker(Judges("cpu"), self._out, self.now)
+        self.worker = Worker(Judges(device), self._out, self.now)
         self.answers: dict[int, tuple[int, dict]] = {}
 
     def now(self) -> float:
@@ -172,6 +173,50 @@ def test_a_search_ends_with_the_champion_that_began_it(asked: Asked, tmp_path: P
     assert "cannot load the champion" in asked.move(503, champion=old, game=GAME)["message"]
     assert "config_key" in asked.load(expert_net(ConfigKey.parse("hex8_3p")), 503)["message"]
     assert asked.move(champion=new, game=GAME, sims=0)["player"]["sha256"] == new.sha256
+
+
+def save_champion(path: Path, win_bias: float) -> Path:
+    checkpoint = load_checkpoint(expert_net(KEY))
+    checkpoint.net.win.bias.data[0] += win_bias
+    save_checkpoint(path, checkpoint.net, checkpoint.head)
+    return path
+
+
+def test_champions_share_one_net_on_the_gpu_unless_a_search_needs_the_old_one(monkeypatch, tmp_path):
+    gpu, asked = CpuAsGpu(monkeypatch), Asked("cuda")
+    paths = [save_champion(tmp_path / f"{bias}.pth", bias) for bias in (50, -50)]
+    for index in (0, 1, 0):
+        champion = ServedPlayer(**asked.load(paths[index]))
+        assert asked.move(champion=champion, game=GAME, sims=0)["chances"][index] == 1
+    assert len(gpu.devices) == 2, "one for the warm-up, one for all champions"
+    running = asked.order(champion=champion, game=GAME, sims=8)
+    asked.load(paths[1])
+    assert len(gpu.nets) == 2
+    assert asked.answer(running)["player"]["sha256"] == champion.sha256
+    assert (len(gpu.nets), gpu.nets_at_release) == (1, [1])
+
+
+def test_an_expert_with_the_digest_of_a_replaced_champion_keeps_its_weights(asked: Asked, tmp_path):
+    asked.move(champion=ServedPlayer(**asked.load(expert_net(KEY))), game=GAME, sims=0)
+    asked.load(save_champion(tmp_path / "new.pth", 50))
+    assert max(asked.move(game=GAME, plies=OPENING, sims=0)["chances"]) < 1
+
+
+def test_a_broken_champion_leaves_the_old_weights(asked: Asked, tmp_path):
+    champion = ServedPlayer(**asked.load(save_champion(tmp_path / "old.pth", 50)))
+    broken = load_checkpoint(expert_net(KEY))
+    broken.net.hidden.weight.data.fill_(3e38)
+    save_checkpoint(tmp_path / "broken.pth", broken.net, broken.head)
+    assert "outputs are not finite" in asked.load(tmp_path / "broken.pth", 503)["message"]
+    assert asked.move(champion=champion, game=GAME, sims=0)["chances"] == [1, 0]
+
+
+@pytest.mark.parametrize(("device", "indices"), [("cuda", [0, 1, 0]), ("auto", [0, 1, 0]), ("cuda:1", [1, 1, 1])])
+def test_workers_take_the_gpus_in_turn(monkeypatch, device, indices):
+    gpu = CpuAsGpu(monkeypatch, count=2)
+    for worker_index in range(3):
+        Judges(device, worker_index)
+    assert [device.index for device in gpu.devices] == indices
 
 
 @pytest.mark.parametrize(

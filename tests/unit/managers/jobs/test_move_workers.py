@@ -23,7 +23,7 @@ for line in read:
     if task == b"net":
         nets.append(content.split()[1])
     if content != b"hang":
-        told = b" ".join(nets)
+        told = sys.argv[3].encode() if content == b"index" else b" ".join(nets)
         write.write(b"%s 200 %d\n%s" % (number, len(told), told)), write.flush()
 """
 OLD, NEW = (ChampionFile("hex8_2p", name, name.encode()) for name in ("old", "new"))
@@ -45,6 +45,19 @@ def with_worker(use: Callable[[MoveWorkers], Awaitable[None]], count: int = 1, *
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(move_workers, "PAUSE_S", 0.0)
+
+
+def test_a_restarted_worker_keeps_the_index_that_selects_its_gpu():
+    async def use(workers: MoveWorkers) -> None:
+        for _ in range(3):
+            async with asyncio.timeout(60):
+                while len(workers.pids) < 2:  # noqa: ASYNC110 - no event says that all have started
+                    await asyncio.sleep(0.01)
+            assert {(await workers.ask("move", b"index", game=game)).content for game in (0, 1)} == {b"0", b"1"}
+            with pytest.raises(StorageError):
+                await workers.ask("move", b"crash")
+
+    with_worker(use, 2)
 
 
 def test_a_worker_is_sent_each_champion_once_and_again_after_it_has_failed():

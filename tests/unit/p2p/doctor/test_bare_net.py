@@ -30,18 +30,18 @@ def spec(tmp_path: Path) -> NetSpec:
     return made
 
 
-def test_training_is_timed_in_both_precisions(spec: NetSpec, monkeypatch: pytest.MonkeyPatch):
+def test_training_is_timed_in_each_precision(spec: NetSpec, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(bare_net, "MEASURE_S", 0.01)
     monkeypatch.setattr(cards, "wait_for", lambda _device: None)
-    speeds = training_speeds(spec, load_checkpoint(spec.net).net, CPU)
-    assert speeds.keys() == {"fp32", "bf16"}
+    speeds = training_speeds(spec.model_copy(update={"batch": 2}), load_checkpoint(spec.net).net, CPU)
+    assert speeds.keys() == {"fp32", "bf16", "fp16"}
     assert min(speeds.values()) > 0
 
 
 def test_a_correct_device_is_within_the_tolerance(spec: NetSpec):
     key = ConfigKey.parse(GAME)
     found = differences(key, load_checkpoint(spec.net).net, CPU)
-    assert found["fp32"] < found["bf16"] < TOLERANCES["bf16"] / 2
+    assert found["fp32"] < found["fp16"] < found["bf16"] < TOLERANCES["bf16"] / 2
 
 
 def test_chances_of_a_position_sum_to_one(spec: NetSpec):
