@@ -1,6 +1,7 @@
 """Parses the private network in which machines may open unauthenticated ports to each other."""
 
 import re
+from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from config.addresses import parts_of
@@ -39,6 +40,7 @@ def parse_private_network(value: object) -> object:
     return str(network)
 
 
+@lru_cache(maxsize=16_384)  # deciders check all members in each pass
 def is_in_network(address: str, network: str | None) -> bool:
     """Whether a text is an IP address inside a network."""
     try:

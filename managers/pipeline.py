@@ -20,7 +20,7 @@ from config.schema import Settings
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.own_record import join_of
 from managers.cluster.size import SMALL_MAX
-from managers.deciders.child_jobs import decide_helpers, decide_rivals, finalization_findings
+from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, Wait
@@ -30,6 +30,7 @@ from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.training_groups import decide_helpers
 from managers.deciders.voter_policy import VoterPolicy, better_leader, waits_for
 from managers.jobs.data_counter import DataCounter
 from managers.jobs.distillation import Distillation
@@ -42,6 +43,7 @@ from managers.promotion.first_nets import FirstNets
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.net_intake import NetIntake
+from managers.report.training_groups import group_findings
 from managers.runtime.every import every
 from managers.runtime.finding import FINE, Finding
 from managers.runtime.gpu_probe import own_probe
@@ -220,7 +222,7 @@ class Pipeline:
         yield from self.files.findings
         yield from self.node.live_settings.findings
         yield from lost_findings(self.node.state, self.lost)
-        yield from finalization_findings(self.node.state, self.node.settings)
+        yield from group_findings(self.node.state, self.node.settings, self.node.clock())
 
     def _note_write_problem(self, why: str) -> None:
         if why and not self._write_problem:

@@ -32,6 +32,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.selfplay_teams import is_open_ended, processes_of
 from managers.deciders.training_machines import RUN_S, helpers_for
 from managers.deciders.trust import Trust
+from managers.deciders.trusted_network import TrustedNetwork, local_devices
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Cancel, Release
 from managers.state.jobs import Job, JobStatus
@@ -269,17 +270,31 @@ class RoomTable:
         return None
 
     def _reorder(self, job: Job, ranked: Sequence[Ranked], with_gpu: Set[str]) -> Sequence[Ranked]:
-        """Move nodes back, but not behind those without a GPU, that would download the nets or train twice."""
-        foreign, busy, rivals = self._assigned_elsewhere(job), set[str](), set[str]()
+        """Move nodes back, but not behind those without a GPU, that would download the nets or train more slowly."""
+        foreign, busy, rivals, widths = self._assigned_elsewhere(job), set[str](), set[str](), self._widths(job)
         if job.kind == "training":
             busy = {node for node in with_gpu if not self._rooms[node].has_gpu_without_training}
             beside = (rival_beside(self._state, game, self._settings) for game in self._settings.active_games)
             rivals = {rival.node for rival in beside if rival is not None}
-        if not (foreign or busy or rivals):
+        if not (foreign or busy or rivals or len(set(widths.values())) > 1):
             return ranked
-        return sorted(
-            ranked, key=lambda it: (it.node not in with_gpu, it.node in busy, it.node in foreign, it.node in rivals)
-        )
+
+        def penalties(candidate: Ranked) -> tuple[int, ...]:
+            node = candidate.node
+            ranks, local_ranks = widths.get(node, (0, 0))
+            return node not in with_gpu, node in busy, node in foreign, -ranks, -local_ranks, node in rivals
+
+        return sorted(ranked, key=penalties)
+
+    def _widths(self, job: Job) -> Mapping[str, tuple[int, int]]:
+        """How many ranks a training run could have on each node: with a DDP group, and on that machine alone."""
+        if job.task.kind != "training":
+            return {}
+        network, batch = TrustedNetwork(self._state, self._settings), job.task.batch
+        return {
+            node: (network.ranks(room.member, batch, job.cores), max(1, local_devices(room.member, batch)))
+            for node, room in self._rooms.items()
+        }
 
     def _assigned_elsewhere(self, job: Job) -> set[str]:
         """The rented machines that play other configurations than a job's."""

@@ -16,6 +16,7 @@ from config.schema import Settings
 from managers.deciders.gpu_slots import ROWS_PER_DEVICE, devices_of
 from managers.deciders.net_traffic import net_interval_s
 from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs, machines_max, training_gpus
+from managers.deciders.trusted_network import DDP_SHARE_S, TrustedNetwork
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, Jobs, JobStatus
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
@@ -33,6 +34,7 @@ STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
 STEPS_LEAST = 100  # that a run keeps when its batch is enlarged for more GPUs
 GPUS_PER_TRAINER = 20  # of the cluster for each one that trains; KataGo had 10, AlphaZero 80
 TRAINERS = (2, 4, 8)  # numbers of GPUs that divide a batch
+GROUP_BATCH_MAX = TRAINERS[-1] * ROWS_PER_DEVICE
 SIMS_LEAST, SIMS_MAX = 16, 2048
 BEHIND = 1.5  # searches get deeper when training would have to be this many times faster
 AHEAD = 1.0  # and less deep when even then it would need less than this part of its speed
@@ -100,15 +102,22 @@ class LearningPace:
         samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained.rows)
         if cost > 1:
             # Helpers start again for each net, so two shared runs are slower than the measured one.
-            starting_s = SHARE_S if machines_max(state, self.settings) > 1 else 0.0
+            starting_s = SHARE_S if speed is not None and self.machines_per_run(state, speed.batch) > 1 else 0.0
             most *= (CONTEST_S - starting_s) / RUN_S / cost
             samples = min(most, max(samples, window_rows(learner.total.rows)))
         batch = training.batch_size
         if batch == "auto":
             # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
             steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, most / speed.batch)
-            batch = _batch(samples, steps_max, _trainers(state, self.settings))
+            is_long = speed is not None and cost * samples > DDP_SHARE_S * speed.samples_per_s
+            grouped = TrustedNetwork(state, self.settings).gpus_max(GROUP_BATCH_MAX) if is_long else 0
+            batch = _batch(samples, steps_max, max(_trainers(state, self.settings), _round_trainers(grouped)))
         return RunSize(max(1, round(samples / batch)), batch)
+
+    def machines_per_run(self, state: ClusterState, batch: int) -> int:
+        """How many machines may share a long run with this batch size."""
+        grouped = TrustedNetwork(state, self.settings).machines_max(batch)
+        return grouped if grouped > 1 else machines_max(state, self.settings, max(1, batch // ROWS_PER_DEVICE))
 
     def sims(self, state: ClusterState, game: str) -> int:
         """Simulations of a full search in a configuration's selfplay by nets."""
@@ -164,8 +173,11 @@ def _trainers(state: ClusterState, settings: Settings) -> int:
     Measured speeds cannot tell this: a run on one GPU has few samples, so a small batch, and so one GPU again.
     """
     gpus = training_gpus(state, settings)
-    most = min(max(gpus, default=0), sum(gpus) // GPUS_PER_TRAINER)
-    return max((count for count in TRAINERS if count <= most), default=1)
+    return _round_trainers(min(max(gpus, default=0), sum(gpus) // GPUS_PER_TRAINER))
+
+
+def _round_trainers(gpus: int) -> int:
+    return max((count for count in TRAINERS if count <= gpus), default=1)
 
 
 def _reserve(state: ClusterState, settings: Settings, job: Job, task: TrainingTask) -> float:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from config.schema import Settings
 from config.sections import NET_SIZES
-from managers.deciders.training_machines import concurrent_runs, machines_max
+from managers.deciders.training_machines import concurrent_runs, trainers_max
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
@@ -47,7 +47,7 @@ def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings
     if asked != "auto":
         return NetSizes(asked if asked in larger else None)
     learner = state.learner(game)
-    is_due = _has_stalled(learner, net) or (_has_doubled(learner, net) and machines_max(state, settings) > 1)
+    is_due = _has_stalled(learner, net) or (_has_doubled(learner, net) and trainers_max(state, settings) > 1)
     if not larger or not is_due:
         return NetSizes()
     taking_turns = ceil(max(1, len(settings.active_games)) / concurrent_runs(state, settings))
@@ -60,7 +60,7 @@ def rival_beside(state: ClusterState, game: str, settings: Settings) -> Rival | 
         return None
     learner = state.learner(game)
     net = learner.nets.get(learner.player or "")
-    if net is None or settings.training.size != "auto" or machines_max(state, settings) == 1:
+    if net is None or settings.training.size != "auto" or trainers_max(state, settings) == 1:
         return None
     latest = _latest_contest(state, game)
     if latest is None or latest.outcome is None or latest.node not in state.members or not is_contest(latest.task):

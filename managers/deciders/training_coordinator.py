@@ -8,10 +8,9 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 from config.schema import Settings
 from managers.deciders.decision import Decision, Wait, failure_streak, pause_after_failures
 from managers.deciders.gauntlet_pace import ALWAYS
-from managers.deciders.gpu_slots import devices_of
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
 from managers.deciders.net_growth import FIRST_SIZE, NetSizes, larger_size, next_size, rival_beside, run_cost
-from managers.deciders.training_machines import concurrent_runs, machines_max
+from managers.deciders.training_machines import concurrent_runs
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
@@ -110,7 +109,7 @@ class TrainingCoordinator:
         if rival is None or not isinstance(task, TrainingTask):
             return None
         run = self._pace.run_size(state, game, run_cost(game, learner.nets[learner.player or ""], rival.size))
-        steps = run.steps * run.batch // (task.batch * machines_max(state, self._settings, devices_of(task)))
+        steps = run.steps * run.batch // (task.batch * self._pace.machines_per_run(state, task.batch))
         changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}
         return RivalTask(run=job.id, training=task.model_copy(update=changes), node=rival.node)
 

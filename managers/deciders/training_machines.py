@@ -1,4 +1,4 @@
-"""How many training runs there are at a time, how many machines share each, and which may help; pure."""
+"""How many training runs there are at a time, how many machines may train, and which help by DiLoCo; pure."""
 
 from math import ceil
 
@@ -33,21 +33,26 @@ def concurrent_runs(state: ClusterState, settings: Settings) -> int:
 
 
 def machines_max(state: ClusterState, settings: Settings, devices: int = 1) -> int:
-    """How many machines may share a run that can use this many GPUs on each."""
+    """How many machines may share a run by DiLoCo, with this many GPUs on each; 1 unless DiLoCo is requested."""
+    return trainers_max(state, settings, devices) if settings.training.allows_diloco else 1
+
+
+def trainers_max(state: ClusterState, settings: Settings, devices: int = 1) -> int:
+    """How many machines selfplay can spare for training one configuration, whether or not they can share a run."""
     gpus = training_gpus(state, settings)
     if settings.training.machines != "auto":
         return max(1, min(settings.training.machines, len(gpus)))
-    runs = _runs_at_once(state, settings)
+    runs = runs_at_once(state, settings)
     each = min(devices, max(gpus, default=1))
     return max(1, min(MACHINES_MAX, len(gpus), sum(gpus) // (GPUS_PER_SHARE * each * runs)))
 
 
 def machines_for(state: ClusterState, settings: Settings, job: Job, alone_s: float) -> int:
-    """How many machines should share a run that would take its own node `alone_s`."""
+    """How many machines should share a run by DiLoCo that would take its own node `alone_s`."""
     most = machines_max(state, settings, devices_of(job.task))
-    if settings.training.machines != "auto":
+    if most == 1 or settings.training.machines != "auto":
         return most
-    learner, runs = state.learner(job.game), _runs_at_once(state, settings)
+    learner, runs = state.learner(job.game), runs_at_once(state, settings)
     net = learner.nets.get(learner.player or "")
     wanted = max(1, min(most, ceil(alone_s / SHARE_S)))
     run_s = max(net_interval_s(state, job.game), min(alone_s, RUN_S))
@@ -62,8 +67,8 @@ def helpers_for(state: ClusterState, settings: Settings, job: Job) -> list[str]:
     return [it.node for it in free]
 
 
-def _runs_at_once(state: ClusterState, settings: Settings) -> int:
-    """At least one: a run can outlast the pause of all games."""
+def runs_at_once(state: ClusterState, settings: Settings) -> int:
+    """The number of runs that share the machines; at least one, as a run can outlast the pause of all games."""
     return max(1, min(concurrent_runs(state, settings), len(settings.active_games)))
 
 

@@ -14,6 +14,7 @@ from managers.events.outcomes import verdict_text
 from managers.report.milestones import Outlook
 from managers.report.status import JobActivity, job_row, net_of, outlook_of, running_first
 from managers.report.status_records import JobStatusRow
+from managers.report.training_groups import ENGINE_NAMES, describe_group
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.line import Line
@@ -46,7 +47,7 @@ class JobDetail(JobStatusRow):
     outcome: dict[str, object] | None
     history: tuple[EventRow, ...]  # events of it that are still kept, the oldest first
     why: Line
-    cause: str | None = None  # `reason` for programs: out_of_memory, lease_expired, node_restarted or node_left
+    cause: str | None = None  # `reason` for programs: a JobCause
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +111,8 @@ def why_of(job: Job, around: Surroundings) -> str:
         case JobStatus.LEASED:
             return f"assigned to {job.node}, not confirmed yet"
         case JobStatus.RUNNING:
-            return f"running on {job.node}: {_aim(job)}{_helped(job, around.state)}"
+            group = describe_group(around.state, around.settings, job)
+            return f"running on {job.node}: {_aim(job)}{_helped(job, around.state)}{group and f'; {group}'}"
         case JobStatus.SUCCEEDED:
             found = job.outcome
             if isinstance(found, GauntletOutcome):
@@ -171,7 +173,7 @@ def _aim(job: Job) -> str:
         case PartTask() as task:
             return f"part of {task.gauntlet}, played here so that the gauntlet finishes sooner"
         case HelperTask() as task:
-            return f"helper {task.rank} of {task.world_size - 1} for {task.run}"
+            return f"helper {task.rank} of {task.world_size - 1} for {task.run}, through {ENGINE_NAMES[task.engine]}"
         case RivalTask() as task:
             return f"{task.training.steps} steps for the {task.training.size} net that will compete in the next contest"
         case task:

@@ -1,9 +1,11 @@
 """Says in a few sentences how a configuration learns, and why; pure."""
 
 from config.schema import Settings
-from managers.deciders.learning_pace import SIMS_LEAST, LearningPace
+from managers.deciders.learning_pace import GROUP_BATCH_MAX, SIMS_LEAST, LearningPace
 from managers.deciders.net_growth import rival_beside
 from managers.deciders.training_machines import machines_max
+from managers.deciders.trusted_network import TrustedNetwork
+from managers.report.training_groups import ENGINE_NAMES
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import ChildTask
 
@@ -27,9 +29,14 @@ def pace_text(state: ClusterState, pace: LearningPace, game: str) -> str:
 
 def _machines_text(state: ClusterState, settings: Settings, game: str) -> str:
     """Further sentences where more than one machine trains."""
-    most, rival = machines_max(state, settings), rival_beside(state, game, settings)
-    if most == 1 or state.schema_version < ChildTask.SINCE:
+    if state.schema_version < ChildTask.SINCE:
         return ""
+    batch = GROUP_BATCH_MAX if settings.training.batch_size == "auto" else settings.training.batch_size
+    most, engine = TrustedNetwork(state, settings).machines_max(batch), "ddp"
+    if most == 1:
+        most, engine = machines_max(state, settings), "diloco"
     when = " when it would take one machine too long" if settings.training.machines == "auto" else ""
+    shared = "" if most == 1 else f" Up to {most} machines share a run through {ENGINE_NAMES[engine]}{when}."
+    rival = rival_beside(state, game, settings)
     larger = "" if rival is None else f" A {rival.size} net on {rival.node} will take over if it becomes stronger."
-    return f" Up to {most} machines share a run{when}.{larger}"
+    return shared + larger

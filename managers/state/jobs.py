@@ -5,7 +5,9 @@ from an outdated assignment and are refused. A job returns to the queue in three
 loss of its node is counted as a loss, a release costs nothing.
 """
 
+from collections.abc import Iterator
 from enum import StrEnum
+from itertools import chain, takewhile
 from typing import Annotated, Literal
 
 from pydantic import Field
@@ -52,9 +54,11 @@ class JobCause(StrEnum):
     LEASE_EXPIRED = "lease_expired"
     NODE_RESTARTED = "node_restarted"
     NODE_LEFT = "node_left"
+    SLOW_GROUP = "slow_group"
 
 
-ReportedCause = Literal[JobCause.OUT_OF_MEMORY]  # a node may report these; only the state finds that a node is lost
+# A command may name these; only the state finds that a node is lost
+ReportedCause = Literal[JobCause.OUT_OF_MEMORY, JobCause.SLOW_GROUP]
 ASSIGNED = frozenset({JobStatus.LEASED, JobStatus.RUNNING})
 
 
@@ -120,6 +124,11 @@ class Jobs(StateRecord):
     def of_game(self, game: str, kind: str | None = None) -> tuple[Job, ...]:
         """The jobs of a configuration that have not ended."""
         return tuple(job for job in self.active.values() if job.game == game and kind in {None, job.kind})
+
+    def recent(self, start: float) -> Iterator[Job]:
+        """The active jobs, then those that have ended since a time, the latest first."""
+        ended = takewhile(lambda job: (job.ended_at or 0.0) >= start, reversed(self.finished.values()))
+        return chain(self.active.values(), ended)
 
     def judging(self, candidate: str, result: str | None) -> Job | None:
         """The finished gauntlet in which a net got this stored result; None if the state has forgotten it."""

@@ -87,6 +87,7 @@ JOB_CAUSES: Mapping[JobCause | None, str] = {
     JobCause.LEASE_EXPIRED: "the node did not renew its lease",
     JobCause.NODE_RESTARTED: "the node was restarted",
     JobCause.NODE_LEFT: "the node has left",
+    JobCause.SLOW_GROUP: "the group was training more slowly than one machine",
 }
 
 

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.deciders.child_jobs import decide_helpers
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.training_groups import decide_helpers
 from managers.state.commands import Cancel, HaltAll, TakeRole
 from managers.state.ports import EndCause, LaunchError
 from managers.state.proposer import Proposer

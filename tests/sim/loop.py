@@ -21,7 +21,7 @@ from config.schema import Settings
 from managers.cluster.reliance import Reliance
 from managers.cluster.silence import NoGossip, Silence
 from managers.cluster.size import is_large
-from managers.deciders.child_jobs import decide_helpers, decide_rivals
+from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.decision import Decision, Wait
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
@@ -33,6 +33,7 @@ from managers.deciders.room import NodeCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.training_groups import decide_helpers
 from managers.pipeline import PASS_S, ROLLBACK_S
 from managers.runtime.live_settings import LiveSettings
 from managers.state.apply import apply

@@ -2,10 +2,12 @@
 
 import pytest
 
-from managers.deciders.child_jobs import EXCLUDED_S, HELPERS_MAX, decide_helpers, finalization_findings
+from managers.deciders.child_jobs import EXCLUDED_S
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.training_groups import HELPERS_MAX, decide_helpers
 from managers.report.job_view import Surroundings, why_of
+from managers.report.training_groups import group_findings
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, Expire, Fail, HaltAll, Release, ReportPace
 from managers.state.jobs import TrainingPace
 from managers.state.schema import NotFinalizedError
@@ -155,7 +157,7 @@ def test_helpers_need_finalization_and_a_finding_says_so():
     with pytest.raises(NotFinalizedError):
         cluster.do(cluster.pace("nano"))
     assert cluster.decide() == ()
-    (finding,) = finalization_findings(cluster.state, cluster.settings)
+    (finding,) = group_findings(cluster.state, cluster.settings, cluster.now)
     assert "upgrade finalize" in finding.advice
-    assert not [*finalization_findings(cluster.state, settings_of())]
-    assert not [*finalization_findings(SharedRun().state, cluster.settings)]
+    assert not [*group_findings(cluster.state, settings_of(), cluster.now)]
+    assert not [*group_findings(SharedRun().state, cluster.settings, cluster.now)]

@@ -31,7 +31,9 @@ def test_a_long_run_gets_a_fifth_of_the_gpus_unless_a_person_has_chosen(gpus, ba
     for number, count in enumerate(gpus):
         cluster.join(f"n{number}", gpus=count)
     job = cluster.job(cluster.queued(training().model_copy(update={"batch": batch})))
-    assert machines_for(cluster.state, settings_of(training={"machines": asked}), job, alone_s) == machines
+    request = {"diloco": True} if asked == "auto" else {"machines": asked}
+    assert machines_for(cluster.state, settings_of(training=request), job, alone_s) == machines
+    assert machines_for(cluster.state, settings_of(), job, alone_s) == 1, "DiLoCo runs only on request"
 
 
 def test_only_free_nodes_that_are_trusted_with_training_help():
@@ -80,4 +82,4 @@ def test_rented_helpers_are_limited_by_their_traffic(prefix, machines):
     for number in range(100):
         cluster.join(f"{prefix}{number:06x}", gpus=1, session=CLOCK_SESSION_MIN)
     job = cluster.job(cluster.queued(training(parent=A)))
-    assert machines_for(cluster.state, settings_of(), job, 9999) == machines
+    assert machines_for(cluster.state, settings_of(training={"diloco": True}), job, 9999) == machines

@@ -98,7 +98,7 @@ def test_it_needs_a_lost_contest_a_second_machine_and_a_free_choice_of_size():
 
 
 def test_the_status_names_the_net_and_its_node():
-    text = "Up to 2 machines share a run. A micro net on a will take over if it becomes stronger."
+    text = "Up to 2 machines share a run through DiLoCo. A micro net on a will take over if it becomes stronger."
     assert said(after_contest(), training=TWO).endswith(text)
 
 

@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable
 import pytest
 from aiohttp import web
 
-from managers.deciders.child_jobs import finalization_findings
 from managers.report.advice import advice
 from managers.report.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, Status
+from managers.report.training_groups import group_findings
 from p2p.api import advice_api
 from p2p.api.advice_api import advice_handlers, merged
 from p2p.net.errors import Handler, RequestError
@@ -93,7 +93,7 @@ def test_a_node_without_a_leader_says_what_it_knows(
 
 def test_missing_helpers_are_reported_once_even_if_the_leader_is_too_old_to_know():
     cluster = SharedRun(schema=1)
-    own = advice(status(findings=tuple(finalization_findings(cluster.state, cluster.settings))))
+    own = advice(status(findings=tuple(group_findings(cluster.state, cluster.settings, cluster.now))))
     for from_leader in (advice(status()), own):
         (line,) = merged(from_leader, own, "gpu-2").advice
         assert "upgrade finalize" in line.why

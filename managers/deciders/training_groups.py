@@ -1,0 +1,124 @@
+"""Chooses the engine and the size of each training run's group, and queues its helper jobs; pure.
+
+Groups are elastic: a run starts alone and never waits for a queued helper, so two groups cannot deadlock. All inputs
+are in the replicated state, so a new leader continues where the old one stopped.
+"""
+
+from collections.abc import Iterator
+from math import ceil
+from typing import NamedTuple
+
+from config.schema import Settings
+from managers.deciders.child_jobs import CHILD_PRIORITY, FAILURES
+from managers.deciders.decision import Decision, Wait
+from managers.deciders.training_machines import machines_for
+from managers.deciders.trusted_network import TrustedNetwork, local_devices
+from managers.state.apply import seed_of
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import Cancel, Enqueue, Fail
+from managers.state.jobs import Job, JobCause, TrainingPace
+from managers.state.tasks import Engine, HelperTask, TrainingTask
+
+HELPERS_MAX = 32  # for one net of a run, replacements included
+RESTARTS_S = 30.0  # that a run may spend on admitting and losing helpers before its group counts as slow
+
+
+class GroupPlan(NamedTuple):
+    """How a run is shared."""
+
+    engine: Engine
+    machines: int
+    devices: int = 0  # as in HelperTask
+    reason: str = ""  # why a run is alone although a trusted network is set
+
+
+def plan_group(state: ClusterState, settings: Settings, run: Job, pace: TrainingPace) -> GroupPlan:
+    """DDP where the trusted network allows it, else DiLoCo if that is requested, else one machine."""
+    assert isinstance(run.task, TrainingTask), "only training jobs have a pace"
+    reason = ""
+    if settings.training.trusted_network:
+        host, batch = state.members[run.node or ""], run.task.batch
+        machines, reason = TrustedNetwork(state, settings).group_size(host, batch, run.cores, pace.alone_s)
+        if machines > 1:
+            return GroupPlan("ddp", machines, local_devices(host, batch))
+    machines = machines_for(state, settings, run, pace.alone_s)
+    return GroupPlan("diloco", machines, reason=reason if machines == 1 else "")
+
+
+def decide_helpers(settings: Settings, state: ClusterState, now: float) -> Decision:
+    """Fill the vacant ranks of all runs that have reported their pace, and end helpers that must not continue."""
+    decision = Decision()
+    for run in state.jobs.active.values() if state.halt is None else ():
+        if run.pace is not None:
+            endings = tuple(_end_helpers(state, settings, run, run.pace, now))
+            decision += Decision(endings) if endings else _fill_group(state, settings, run, run.pace, now)
+    return decision
+
+
+def _end_helpers(
+    state: ClusterState, settings: Settings, run: Job, pace: TrainingPace, now: float
+) -> Iterator[Cancel | Fail]:
+    for job in state.jobs.of_game(run.game, "helper"):
+        assert isinstance(job.task, HelperTask)
+        is_overdue = job.started_at is not None and now - job.started_at > pace.alone_s + RESTARTS_S
+        if reason := _prohibition(state, settings, job.task.engine, run.node, job.node):
+            yield Cancel(job=job.id, reason=reason)
+        elif is_overdue and _is_speed_checked(settings, job.task.engine):
+            yield Fail(job=job.id, fence=job.fence, reason="", retry_after_s=None, cause=JobCause.SLOW_GROUP)
+
+
+def _prohibition(state: ClusterState, settings: Settings, engine: Engine, *nodes: str | None) -> str:
+    """Why the present settings and addresses rule out an engine on these nodes; "" if they allow it."""
+    if engine == "diloco":
+        return "" if settings.training.allows_diloco else "DiLoCo has been turned off"
+    network = TrustedNetwork(state, settings)
+    exclusions = ((node, network.exclusion(state.members[node])) for node in nodes if node is not None)
+    return next((f"{node} {reason}" for node, reason in exclusions if reason), "")
+
+
+def _is_speed_checked(settings: Settings, engine: Engine) -> bool:
+    """A DiLoCo run never waits for its helpers, so they cannot slow it down."""
+    return engine == "ddp" and settings.training.machines == "auto"
+
+
+def _fill_group(state: ClusterState, settings: Settings, run: Job, pace: TrainingPace, now: float) -> Decision:
+    """A helper that failed is replaced; the rank of one that was cancelled stays vacant."""
+    group = [
+        (job, job.task)
+        for job in state.jobs.recent(run.queued_at)
+        if job.task.kind == "helper" and (job.task.run_fence, job.task.training.size) == (run.fence, pace.size)
+    ]
+    if group:
+        first, task = min(group, key=lambda helper: helper[0].queued_at)
+        plan = GroupPlan(task.engine, task.world_size, task.devices)
+        is_futile = now - first.queued_at > pace.alone_s or any(job.cause is JobCause.SLOW_GROUP for job, _ in group)
+        if is_futile and _is_speed_checked(settings, plan.engine):
+            return Decision()
+    else:
+        plan = plan_group(state, settings, run, pace)
+    if plan.reason:
+        return Decision(waits=(Wait(run.game, "helper", f"{run.id} is training on one machine: {plan.reason}"),))
+    if _prohibition(state, settings, plan.engine, run.node):
+        return Decision()
+    taken = {task.rank for job, task in group if job.status not in FAILURES}
+    vacant = (rank for rank in range(1, plan.machines) if rank not in taken)
+    numbered = zip(vacant, range(len(group), HELPERS_MAX), strict=False)
+    return Decision(tuple(_enqueue_helper(run, pace, plan, rank, number) for rank, number in numbered))
+
+
+def _enqueue_helper(run: Job, pace: TrainingPace, plan: GroupPlan, rank: int, number: int) -> Enqueue:
+    """DDP ranks split the same batches; each DiLoCo helper draws its own."""
+    assert isinstance(run.task, TrainingTask), "only training jobs have a pace"
+    changes: dict[str, object] = {"parent": None, "gate": None, "rival_size": None, "size": pace.size}
+    if plan.engine == "diloco":
+        changes |= {"seed": seed_of(f"{run.id}/{number}", run.fence), "steps": ceil(run.task.steps / plan.machines)}
+    task = HelperTask(
+        run=run.id,
+        training=run.task.model_copy(update=changes),
+        run_fence=run.fence,
+        rank=rank,
+        world_size=plan.machines,
+        engine=plan.engine,
+        devices=plan.devices,
+    )
+    return Enqueue(task=task, priority=CHILD_PRIORITY, cores=run.cores, attempts_max=1)
