@@ -1,13 +1,13 @@
-"""What the steps of helpers are worth, compared with those of one machine.
+"""What the steps of DiLoCo helpers are worth, compared with those of one machine.
 
     python -m benchmarks.shared_runs SHARDS --game hex8_3p
 
-A net is trained further in several ways; the machines are simulated one after the other, with the shipped merging.
-Prints by how much the loss falls on games that no way has trained on.
+A net is trained further in several ways; the machines are simulated one after the other, with the shipped merging
+and with DiLoCo's usual outer optimizer. Prints by how much the loss falls on games that no way has trained on.
 """
 
 import argparse
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -32,6 +32,17 @@ from ringrift_core.training.window import ShardStore, commit_window
 
 CPU = torch.device("cpu")
 BATCH, RATE = 64, 1e-3
+OUTER_RATE, OUTER_MOMENTUM = 0.7, 0.9
+
+
+class BaselineMerger(ChangeMerger):
+    """DiLoCo's usual values: Nesterov SGD on the mean change, with an unchanged inner learning rate."""
+
+    def merge(self, changes: Sequence[Change]) -> torch.Tensor:
+        """What to add to the weights from which a round began."""
+        mean = torch.stack([change.weights.float() for change in changes]).mean(0)
+        self._momentum = OUTER_MOMENTUM * self._momentum + mean
+        return OUTER_RATE * (mean + OUTER_MOMENTUM * self._momentum)
 
 
 def trained(net: Net, batches: Iterator[Batch], steps: int, rate: float = RATE) -> Net:
@@ -48,11 +59,13 @@ def shared(
     steps: int,
     machines: int,
     on_round: Callable[[list[Change]], None] = lambda _: None,
+    *,
+    merger_type: type[ChangeMerger] = ChangeMerger,
 ) -> Net:
     """The net of a run in which each machine makes `steps`."""
     settings, each = TrainerSettings(steps=machines * steps, learning_rate=RATE), steps // ROUNDS
     first, *helpers = (Trainer(deepcopy(net).requires_grad_(), settings, CPU) for _ in range(machines))
-    merger = ChangeMerger()
+    merger = merger_type()
     for _ in range(ROUNDS):
         start, rate = first.weights(), first.rate_at(first.step_number + each // 2)
         for _ in range(each):
@@ -101,6 +114,7 @@ def main() -> None:
     show("one machine, four times the learning rate", partial(trained, steps=steps, rate=4 * RATE))
     for count in asked.machines:
         show(f"{count} machines", partial(shared, steps=steps, machines=count))
+        show(f"{count} machines, baseline", partial(shared, steps=steps, machines=count, merger_type=BaselineMerger))
         show(f"one machine, {count} times as long", partial(trained, steps=count * steps))
 
 
