@@ -56,7 +56,7 @@ class TimedNet:
         wall_s, cpu_s = time.monotonic() - self._left_at[0], time.process_time() - self._left_at[1]
         slowdown = min(SLOWDOWN_MAX, max(1.0, wall_s / cpu_s)) if cpu_s > 0 else None
         board, size = self._net
-        seconds = batch_s(self._card.name, board, size, positions, fp32=self._dtype == torch.float32)
+        seconds = batch_s(self._card.name, board, size, positions, "fp32" if self._dtype == torch.float32 else "bf16")
         if self._dtype not in self._loaded:
             self._loaded.add(self._dtype)
             seconds += LOADING_S

@@ -1,45 +1,105 @@
-"""How long a GPU takes for a batch, computed from what a net does and what the card can do.
+"""The cost model of a GPU: time and memory of inference and training, and the shares of processes that share it.
 
-Convolutions run at a share of the card's peak in bf16, everything else at a share of its memory's bandwidth; a small
-batch takes as long as its kernels take to launch. A forward pass was counted on PyTorch's `meta` device.
+Convolutions run at a share of the GPU's peak, everything else at a share of its memory's bandwidth; a small batch takes
+as long as its kernels take to launch. The work of each net is counted (count_nets.py); the shares are assumptions.
 """
 
+import csv
 from dataclasses import dataclass
+from math import perm
+from pathlib import Path
 
-PEAK_SHARE = 0.4  # of the dense bf16 peak that convolutions reach
+PEAK_SHARE = 0.4  # of the dense 16-bit peak that convolutions reach
 NARROW = {"nano": 0.25, "micro": 0.5}  # of that, where channels do not fill the matrix units
 BANDWIDTH_SHARE = 0.85
-LAUNCH_S = 3e-6  # a kernel, on the card
+LAUNCH_S = 3e-6  # a kernel, on the GPU
 FP32 = 2.0  # a batch in fp32 (TF32) takes this many times as long
+NO_TENSOR_CORES = 4.0  # the same for fp32 and bf16 before Ampere, whose tensor cores know only fp16
+AMPERE = (8, 0)
+BACKWARD = 2.0  # a backward pass takes this many times as long as the forward pass
+CONTEXT_BYTES = 500 << 20  # of each process: the CUDA context with the kernels and workspaces of cuDNN and cuBLAS
+ALLOCATOR_OVERHEAD = 1.5  # reserved memory over the peak of live tensors
+TRAINING_COPIES = 5  # of the weights in fp32: net, average, gradients and two moments
+SEARCH_S = {"hex8": 8e-6, "square8": 8e-6, "hexagonal": 25e-6, "square19": 20e-6}  # of a core per evaluated position
+TABLE = Path(__file__).with_name("net_costs.csv")
 
 
 @dataclass(frozen=True)
 class Card:
-    """What a card can do."""
+    """The data sheet of a GPU."""
 
-    flops: float  # dense bf16, per second
+    flops: float  # dense 16-bit, per second
     bytes_per_s: float
     memory_bytes: int
+    capability: tuple[int, int]
+
+
+@dataclass(frozen=True)
+class NetCost:
+    """A forward pass in 16 bits; all but the first two fields are per position."""
+
+    weights: int
+    kernels: int
+    flop: int
+    moved_bytes: int
+    inference_bytes: int  # peak of live tensors
+    training_bytes: int  # the same with the tensors that the backward pass needs
 
 
 CARDS = {
-    "NVIDIA GeForce RTX 4090": Card(165e12, 1.01e12, 24 << 30),
-    "NVIDIA A100-SXM4-80GB": Card(312e12, 2.0e12, 80 << 30),
-    "NVIDIA H100 PCIe": Card(756e12, 2.0e12, 80 << 30),
-    "NVIDIA H100 80GB HBM3": Card(989e12, 3.35e12, 80 << 30),
+    "Tesla T4": Card(65e12, 0.32e12, 15 << 30, (7, 5)),
+    "NVIDIA GeForce RTX 3070": Card(40.6e12, 0.448e12, 8 << 30, (8, 6)),
+    "NVIDIA GeForce RTX 4090": Card(165e12, 1.01e12, 24 << 30, (8, 9)),
+    "NVIDIA A100-SXM4-80GB": Card(312e12, 2.0e12, 80 << 30, (8, 0)),
+    "NVIDIA H100 PCIe": Card(756e12, 2.0e12, 80 << 30, (9, 0)),
+    "NVIDIA H100 80GB HBM3": Card(989e12, 3.35e12, 80 << 30, (9, 0)),
 }
-# by board and size: kernels of a forward pass, MFLOP and MB moved per position
 NETS = {
-    "hex8": {"nano": (95, 12.2, 0.49), "micro": (115, 72.1, 1.26), "small": (149, 478.8, 3.82)},
-    "square8": {"nano": (102, 9.7, 0.37), "micro": (118, 57.1, 0.86), "small": (144, 378.6, 2.46)},
-    "hexagonal": {"nano": (95, 93.6, 3.78), "micro": (115, 555.9, 9.56), "small": (149, 3692.4, 28.69)},
-    "square19": {"nano": (87, 54.4, 2.03), "micro": (103, 321.8, 4.68), "small": (129, 2134.1, 13.27)},
+    (board, size): NetCost(*map(int, numbers))
+    for board, size, *numbers in csv.reader(TABLE.read_text().splitlines()[1:])
 }
 
 
-def batch_s(card: str, board: str, size: str, positions: int, *, fp32: bool = False) -> float:
-    """Seconds for the forward pass of a batch."""
-    made, (kernels, mflop, mb_moved) = CARDS[card], NETS[board][size]
-    flops = PEAK_SHARE * NARROW.get(size, 1.0) * made.flops
-    each = mflop * 1e6 / flops + mb_moved * 1e6 / (BANDWIDTH_SHARE * made.bytes_per_s)
-    return max(LAUNCH_S * kernels, positions * each * (FP32 if fp32 else 1.0))
+def batch_s(card: str, board: str, size: str, positions: int, precision: str = "fp16") -> float:
+    """Seconds for the forward pass of a batch; from Ampere on, bf16 is as fast as fp16."""
+    gpu, net = CARDS[card], NETS[board, size]
+    flops = PEAK_SHARE * NARROW.get(size, 1.0) * gpu.flops
+    position_s = net.flop / flops + net.moved_bytes / (BANDWIDTH_SHARE * gpu.bytes_per_s)
+    if precision != "fp16" and gpu.capability < AMPERE:
+        position_s *= NO_TENSOR_CORES
+    elif precision == "fp32":
+        position_s *= FP32
+    return max(LAUNCH_S * net.kernels, positions * position_s)
+
+
+def step_s(card: str, board: str, size: str, samples: int, precision: str = "fp16") -> float:
+    """Seconds for a training step."""
+    return (1 + BACKWARD) * batch_s(card, board, size, samples, precision)
+
+
+def activation_bytes(board: str, size: str, positions: int, precision: str = "fp16", *, training: bool = False) -> int:
+    """Memory that the allocator reserves for one pass."""
+    net = NETS[board, size]
+    position_bytes = net.training_bytes if training else net.inference_bytes
+    return int(ALLOCATOR_OVERHEAD * positions * position_bytes * (2 if precision == "fp32" else 1))
+
+
+def process_bytes(board: str, size: str, positions: int, precision: str = "fp16", *, training: bool = False) -> int:
+    """GPU memory of a process with one net and one stream."""
+    weight_bytes = 4 * TRAINING_COPIES if training else 4 if precision == "fp32" else 2
+    activations = activation_bytes(board, size, positions, precision, training=training)
+    return CONTEXT_BYTES + weight_bytes * NETS[board, size].weights + activations
+
+
+def time_shares(card: str, board: str, size: str, players: int, *, training: bool) -> tuple[float, float]:
+    """The shares of a GPU's time that training and all selfplay processes get; the GPU idles for the rest.
+
+    Processes with pending work get equal time slices. Training always has work, and each of `players` alternates
+    between its core and the GPU: a closed queueing network with processor sharing.
+    """
+    load = batch_s(card, board, size, 1024) / 1024 / SEARCH_S[board]
+    weights = [perm(players, waiting) * load**waiting for waiting in range(players + 1)]
+    if not training:
+        return 0.0, 1 - 1 / sum(weights)
+    share = sum(weights) / sum((waiting + 1) * weight for waiting, weight in enumerate(weights))
+    return share, 1 - share

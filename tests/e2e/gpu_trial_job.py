@@ -55,7 +55,7 @@ def training_speeds(spec: NetSpec, net: Net, _device: torch.device) -> dict[str,
 
 
 def step_s(net: Net, batch: int, *, fp32: bool) -> float:
-    return LEARNS * batch_s(visible()[0].name, net.key.board_type, net.arch.name, batch, fp32=fp32)
+    return LEARNS * batch_s(visible()[0].name, net.key.board_type, net.arch.name, batch, "fp32" if fp32 else "bf16")
 
 
 def train(spec: TrainingSpec) -> None:
