@@ -5,16 +5,19 @@ a virtual machine on a sleeping host, the machine's clock jumps ahead. That look
 follows only once another node has that time too. `machine_ahead_s` reports the difference meanwhile.
 """
 
+import sys
 import time
 from collections.abc import Callable
 
 AGREEMENT_S = 60.0  # by which the clocks of two nodes may differ
 STEP_MIN_S = 5.0  # a smaller lag is harmless
+# Every Linux has this clock, but some of conda's Pythons lack its name.
+BOOT_CLOCK = getattr(time, "CLOCK_BOOTTIME", 7 if sys.platform == "linux" else time.CLOCK_MONOTONIC)
 
 
 def boot_time() -> float:
     """Monotonic seconds that keep counting while the machine sleeps; on macOS CLOCK_MONOTONIC does."""
-    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+    return time.clock_gettime(BOOT_CLOCK)
 
 
 class SteadyClock:

@@ -38,6 +38,7 @@ from p2p.net.peer import plain_address, site_of
 from p2p.net.refusal import Refusal
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.sending_socket import RelayedSocket, SendingSocket
+from p2p.net.tcp_options import TcpOption, set_tcp_option
 
 RECEIVED_BYTES_MAX = 4096  # read from a connection at once; in chunks of one byte they take some 5 ms to parse
 FIELD_BYTES_MAX = 4096  # of a header line; a signed envelope has at most 1,024
@@ -165,7 +166,7 @@ class Acceptor:
         self._displace(rival)
         if has_place:
             connection.setblocking(False)  # noqa: FBT003 - a method of the library
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES)
+            set_tcp_option(connection, TcpOption.NOTSENT_LOWAT, UNSENT_BYTES)
             watched = WatchedConnection(server(), self._limits, self._refusals)
             watched.place = place
             watched.on_end, watched.on_idle = partial(self._places.leave, place), partial(self._places.rest, place)

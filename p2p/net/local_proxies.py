@@ -22,6 +22,7 @@ PROGRAMS = frozenset({
     "openresty", "squid", "stunnel", "stunnel4", "traefik",
 })  # fmt: skip
 FRESH_S = 1.0  # for which the list of proxies is reused for requests that change nothing
+SO_PEERCRED = getattr(socket, "SO_PEERCRED", 17)  # used on Linux only
 CREDENTIALS = struct.Struct("3i")  # SO_PEERCRED: pid, uid, gid
 
 
@@ -64,7 +65,7 @@ class LocalProxies:
 
 
 def _client_pid(connection: socket.socket) -> int:
-    return int(CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size))[0])
+    return int(CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, SO_PEERCRED, CREDENTIALS.size))[0])
 
 
 def _running_proxies() -> tuple[_Proxy, ...]:

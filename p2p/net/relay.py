@@ -17,6 +17,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError
 from p2p.net.errors import RequestError
 from p2p.net.lanes import Lane
+from p2p.net.tcp_options import TcpOption, set_tcp_option
 
 NOT_PARKED = "not_parked"  # error code
 READY = b"\n"  # a node sends it after the answer 101, when it reads the connection itself
@@ -28,9 +29,6 @@ PARK_AGAIN_S = 3.0  # for a node to park a new connection after one was used
 IDLE_S = 120.0  # without a byte in either direction; longer than any long poll
 PART_BYTES = 1 << 16  # copied before others get their turn
 KEEPALIVE_S = 25  # routers forget silent connections, some after 30 s
-KEEPALIVE_OPTION = next(
-    getattr(socket, it) for it in ("TCP_KEEPIDLE", "TCP_KEEPALIVE") if hasattr(socket, it)
-)  # the latter on macOS
 KEEPALIVE_AGAIN_S = 10
 KEEPALIVE_TRIES = 3
 
@@ -71,9 +69,9 @@ def detached(transport: asyncio.BaseTransport) -> socket.socket:
 def keep_alive(connection: socket.socket) -> None:
     """Have the kernel test an idle connection, which also keeps it open in routers."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    connection.setsockopt(socket.IPPROTO_TCP, KEEPALIVE_OPTION, KEEPALIVE_S)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_AGAIN_S)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, KEEPALIVE_TRIES)
+    set_tcp_option(connection, TcpOption.KEEPIDLE, KEEPALIVE_S)
+    set_tcp_option(connection, TcpOption.KEEPINTVL, KEEPALIVE_AGAIN_S)
+    set_tcp_option(connection, TcpOption.KEEPCNT, KEEPALIVE_TRIES)
 
 
 @dataclass(slots=True)

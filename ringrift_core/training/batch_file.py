@@ -42,10 +42,17 @@ class BatchFile:
         """Fill a block of the layout's size with the arrays of the batch in a slot."""
         done = 0
         while done < len(block):  # a single call reads at most 2 GiB
-            count = os.preadv(self._file, [block[done:].data], slot * SLOT_BYTES + HEAD_BYTES + done)
+            count = self._read_into(block[done:].data, slot * SLOT_BYTES + HEAD_BYTES + done)
             if count == 0:
                 raise InvariantError(f"slot {slot} of the batch file ends after {done} of {len(block)} bytes")
             done += count
+
+    def _read_into(self, buffer: memoryview, offset: int) -> int:
+        if hasattr(os, "preadv"):  # saves a copy
+            return os.preadv(self._file, [buffer], offset)
+        content = os.pread(self._file, len(buffer), offset)
+        buffer[: len(content)] = content
+        return len(content)
 
     def _write(self, first: int, content: bytes | memoryview) -> None:
         done, content = 0, memoryview(content)

@@ -5,7 +5,7 @@ tensors through /dev/shm, which is limited to 64 MB in many containers.
 """
 
 import os
-import select
+import selectors
 import signal
 import subprocess
 import sys
@@ -20,6 +20,7 @@ from ringrift_core.training.batch_file import BatchFile
 from ringrift_core.training.batches import Batch, BatchBuilder
 from ringrift_core.training.loader import BARREN, TrainingEnded, receive, send
 from ringrift_core.training.loader_order import LoaderOrder
+from ringrift_core.training.memory_file import create_memory_file
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.stream import SampleStream
 
@@ -98,8 +99,8 @@ class LoaderProcess:
 
     def __init__(self, order: LoaderOrder, ring: tuple[int, int]) -> None:
         """Start it, in its own group: a signal to the job's group asks the job to save, which needs batches."""
-        self._descriptor = os.memfd_create("ringrift-batches")
-        self._errors = os.memfd_create("ringrift-errors")
+        self._descriptor = create_memory_file("ringrift-batches")
+        self._errors = create_memory_file("ringrift-errors")
         try:
             with open(self._descriptor, "wb", closefd=False) as file:
                 file.write(order.model_dump_json().encode())
@@ -123,9 +124,10 @@ class LoaderProcess:
 
     def next_slot(self) -> int:
         """Wait for the next batch and return its slot, or END or BARREN; an error that names the cause if it died."""
-        waiting = select.poll()
-        waiting.register(self._slots, select.POLLIN)
-        if not waiting.poll(1000 * SILENT_S):
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._slots, selectors.EVENT_READ)
+            ready = selector.select(SILENT_S)
+        if not ready:
             raise TrainingError(
                 f"the batch loader has sent no batches for {SILENT_S:.0f} s; check the disk that holds the shards"
             )

@@ -20,7 +20,7 @@ import torch
 
 from ringrift_core.errors import StorageError, TrainingError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.training import loader_pool
+from ringrift_core.training import loader_pool, memory_file
 from ringrift_core.training import stream as module
 from ringrift_core.training.batches import Batch, BatchBuilder
 from ringrift_core.training.feed import feed, loaders_for
@@ -129,6 +129,17 @@ def test_the_ranks_share_each_batch_whatever_their_number(data, ranks, loaders):
             mine, aims, _ = part[number][1]
             assert torch.equal(mine.cells, inputs.cells[rank::ranks])
             assert torch.equal(aims.value, targets.value[rank::ranks])
+
+
+@pytest.mark.parametrize("libc_has_memfd", [True, False] if sys.platform == "linux" else [False])
+def test_loaders_work_in_a_python_without_optional_calls(data, monkeypatch, caplog, libc_has_memfd):
+    expected = taken(stream_of(data), 0, 5)
+    for name in ("memfd_create", "preadv"):
+        monkeypatch.delattr(os, name, raising=False)
+    if not libc_has_memfd:
+        monkeypatch.setattr(memory_file.ctypes, "CDLL", lambda *_, **__: object())
+    assert_same(expected, taken(stream_of(data), 1, 5))
+    assert ("using a temporary file" in caplog.text) != libc_has_memfd
 
 
 def test_a_window_that_does_not_fill_a_batch_is_refused(tmp_path):

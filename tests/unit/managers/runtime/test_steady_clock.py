@@ -1,9 +1,11 @@
 """The loop's clock."""
 
+import runpy
 import time
 
 import pytest
 
+from managers.runtime import steady_clock
 from managers.runtime.steady_clock import SteadyClock
 
 
@@ -76,3 +78,10 @@ def test_it_skips_ahead_only_to_a_time_that_its_machine_and_another_node_agree_o
     clock = machine.clock()
     machine.wall += machine_s
     assert (clock.catch_up(1e9 + peer_s), clock()) == (step_s, 1e9 + step_s)
+
+
+@pytest.mark.skipif(not hasattr(time, "CLOCK_BOOTTIME"), reason="Linux only")
+def test_a_python_without_the_name_of_the_boot_clock_still_uses_that_clock(monkeypatch):
+    expected = time.CLOCK_BOOTTIME
+    monkeypatch.delattr(time, "CLOCK_BOOTTIME")
+    assert runpy.run_path(steady_clock.__file__)["BOOT_CLOCK"] == expected

@@ -1,0 +1,86 @@
+"""Names of the OS modules that a Python may lack are used only behind `hasattr` or `getattr`.
+
+A Python has the constants and calls of the system that it was built on. conda's is built on a very old Linux, so a
+check of `sys.platform` is not enough.
+"""
+
+import ast
+from collections.abc import Iterator
+
+import pytest
+
+from tests.tidy import PACKAGES, ROOT, sources
+
+# Add a name only if both macOS and Linux 2.6.32 with glibc 2.12 have it.
+PORTABLE = {
+    "errno": """EACCES EADDRINUSE EADDRNOTAVAIL EAGAIN EDQUOT EEXIST EINVAL ENOENT ENOMEM ENOPROTOOPT ENOSPC ENOSYS
+        ENOTDIR ENOTSUP ENOTTY EOPNOTSUPP EPERM EROFS""",
+    "fcntl": "LOCK_EX LOCK_NB LOCK_SH LOCK_UN fcntl flock",
+    "mmap": "ACCESS_READ mmap",
+    "os": """O_APPEND O_CLOEXEC O_CREAT O_EXCL O_NONBLOCK O_RDONLY O_RDWR O_WRONLY R_OK WNOHANG W_OK X_OK _exit access
+        close cpu_count devnull dup dup2 environ fdopen fsencode fstat fsync ftruncate getpgid getpgrp getpid getppid
+        getsid getuid kill killpg link listdir nice open path pathsep pipe pread pwrite read replace scandir statvfs
+        strerror symlink utime wait4 waitpid waitstatus_to_exitcode write""",
+    "resource": "RLIMIT_NOFILE RLIM_INFINITY RUSAGE_CHILDREN RUSAGE_SELF getrlimit getrusage setrlimit",
+    "select": "select",
+    "selectors": "DefaultSelector EVENT_READ",
+    "signal": """SIGCONT SIGHUP SIGINT SIGKILL SIGSTOP SIGTERM SIGUSR1 SIGUSR2 SIG_BLOCK SIG_DFL SIG_IGN SIG_SETMASK
+        Signals getsignal pthread_sigmask signal""",
+    "socket": """AF_INET AF_INET6 AF_UNIX AI_PASSIVE IPPROTO_TCP MSG_PEEK SHUT_RDWR SHUT_WR SOCK_DGRAM SOCK_STREAM
+        SOL_SOCKET SO_KEEPALIVE SO_REUSEADDR TCP_MAXSEG create_connection create_server getaddrinfo gethostname
+        inet_ntop recv_fds send_fds socket socketpair""",
+    "termios": "",
+    "time": "CLOCK_MONOTONIC clock_gettime monotonic perf_counter process_time sleep time",
+}
+COMES_WITH = {"P_PID": "waitid", "WEXITED": "waitid", "WNOWAIT": "waitid", "POLLERR": "poll", "POLLHUP": "poll"}
+
+
+def find_unguarded(source: str) -> list[str]:
+    """The names outside PORTABLE that are used without a `hasattr` for them in the same function."""
+    tree = ast.parse(source)
+    imports = [alias for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names]
+    modules = {alias.asname or alias.name: alias.name for alias in imports if alias.name in PORTABLE}
+
+    def visit(node: ast.AST, function: ast.AST | None) -> Iterator[tuple[str, str, ast.AST | None]]:
+        match node:
+            case ast.FunctionDef() | ast.AsyncFunctionDef():
+                function = node
+            case ast.Attribute(ast.Name(module), name) if module in modules:
+                yield modules[module], name, function
+            case ast.ImportFrom(module, aliases) if module in PORTABLE:
+                yield from ((module, alias.name, None) for alias in aliases)
+        for child in ast.iter_child_nodes(node):
+            yield from visit(child, function)
+
+    return [
+        f"{module}.{name}"
+        for module, name, function in visit(tree, None)
+        if name not in PORTABLE[module].split()
+        and not (function and f"hasattr({module}, '{COMES_WITH.get(name, name)}')" in ast.unparse(function))
+    ]
+
+
+def test_optional_names_are_guarded():
+    texts = {path.relative_to(ROOT): path.read_text("utf-8") for path in sources(*PACKAGES, "deploy")}
+    statements = [f"{keyword} {module}" for keyword in ("import", "from") for module in PORTABLE]
+    importers = [path for path, text in texts.items() if any(statement in text for statement in statements)]
+    assert [f"{path}: {name}" for path in importers for name in find_unguarded(texts[path])] == []
+
+
+def test_this_python_has_the_portable_names():
+    for module, names in PORTABLE.items():
+        assert set(names.split()) - set(dir(__import__(module))) == set()
+
+
+@pytest.mark.parametrize(
+    ("source", "names"),
+    [
+        ("import os\nos.pidfd_open(os.getpid())", ["os.pidfd_open"]),
+        ("import socket as s\ns.TCP_CORK", ["socket.TCP_CORK"]),
+        ("from time import CLOCK_TAI, sleep", ["time.CLOCK_TAI"]),
+        ("import os\ndef f(): hasattr(os, 'splice')\ndef g(): os.splice()", ["os.splice"]),
+        ("import os\ndef f(): hasattr(os, 'splice') and os.splice()", []),
+    ],
+)
+def test_the_check_can_fail(source, names):
+    assert find_unguarded(source) == names
