@@ -29,6 +29,7 @@ SPARE_CACHE = f"ringrift-cache-{os.getuid()}"  # folder in the system's folder f
 COMMENT = re.compile(r"(^|\s)#.*")
 AROUND = " \t\r\n\f\v\u00a0\ufeff"  # white space that files for shells and containers may leave around a value
 NOWHERE = Path("/nonexistent")  # the home folder of users without one
+GPU_LEASES = "RINGRIFT_JOB_GPU_LEASES"  # set by a node for its jobs, not by users
 DEFAULT_URL = "http://localhost:8770"
 URLS = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL")  # the first one that is set applies
 
@@ -340,6 +341,15 @@ def ensure_temporary_folder(data_dir: Path) -> None:
 def visible_gpus() -> str | None:
     """`CUDA_VISIBLE_DEVICES`: the GPUs that this process may use. None means all, an empty text none."""
     return os.environ.get("CUDA_VISIBLE_DEVICES")
+
+
+def gpu_lease_path(suffix: str) -> Path | None:
+    """A file that this process shares with the other jobs on its GPU; None unless a node has granted it one."""
+    folder, gpus, rank = os.environ.get(GPU_LEASES), visible_gpus(), os.environ.get("LOCAL_RANK", "")
+    if not folder or not gpus:
+        return None
+    names = gpus.replace("/", "_").split(",")  # older drivers put slashes in the names of MIG slices
+    return Path(folder, f"{names[int(rank) % len(names) if rank.isdecimal() else 0]}.{suffix}")
 
 
 def rented_address(port: int) -> str | None:

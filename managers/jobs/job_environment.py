@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from config.environment import SECRETS
+from config.environment import GPU_LEASES, SECRETS
 from managers.jobs.process_group import MARK
 from managers.state.ports import Order
 
@@ -17,4 +17,6 @@ def job_environment(inherited: Mapping[str, str], order: Order, mark: str) -> di
     environment = {name: value for name, value in inherited.items() if name not in SECRETS}
     threads = order.cores if order.kind in MANY_THREADS else 1
     own = {DEVICES: order.gpu or "", ORDER: "PCI_BUS_ID", MARK: mark}
+    if order.gpu_leases is not None:
+        own[GPU_LEASES] = str(order.gpu_leases.absolute())
     return environment | dict.fromkeys(THREADS, str(threads)) | own

@@ -142,7 +142,8 @@ class JobHost:
             own = {"memory_bytes_max": memory.planned_bytes, "find_wins": settings.selfplay.find_wins}
             spec = spec.model_copy(update=own | shard_options(settings.node, kept, job.game, is_guest=self.is_guest))
         folders = (kept.shards(job.game), kept.fetched_shards(job.game), kept.results(job.game), kept.job(job.id))
-        for path in folders:
+        leases = kept.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
+        for path in filter(None, (*folders, leases)):
             await asyncio.to_thread(make_folder, path)
         if isinstance(spec, SelfplaySpec) and (given := given_net(job, kept)) is not None:
             with suppress(StorageError):  # on a disk without links it plays with this net until it ends
@@ -157,6 +158,7 @@ class JobHost:
             cores=cores,
             gpu=gpus or None,
             memory_bytes_max=memory.bytes_max,
+            gpu_leases=leases,
         )
 
     def threads(self, job: Job, cores: int, devices: int) -> int:

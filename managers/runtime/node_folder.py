@@ -83,6 +83,11 @@ class NodeFolder:
         return self.root / "data" / "games"
 
     @property
+    def gpu_leases(self) -> Path:
+        """Empty files through which jobs yield a GPU to training."""
+        return self.root / "gpu-leases"
+
+    @property
     def unfinished(self) -> Path:
         """Selfplay games that stopped jobs have left to the next ones."""
         return self.root / "data" / "unfinished"

@@ -129,6 +129,7 @@ class Order:
     cores: int = 1
     gpu: str | None = None  # the devices that it sees, as CUDA_VISIBLE_DEVICES names them; None: none
     memory_bytes_max: int | None = None  # of all its processes together
+    gpu_leases: Path | None = None  # folder through which jobs yield their GPU to training; None: they do not
 
     def __post_init__(self) -> None:
         if not JOB_NAME.fullmatch(self.name):

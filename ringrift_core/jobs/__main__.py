@@ -15,6 +15,7 @@ import numba
 
 from config.environment import let_waiting_threads_sleep
 from ringrift_core.errors import RingriftError
+from ringrift_core.jobs.gpu_priority import MatchThrottle
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, JobControl
 from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.jobs.selfplay import run_selfplay
@@ -75,11 +76,11 @@ def run(spec: AnySpec, stop: JobControl) -> None:
     elif isinstance(spec, GauntletSpec):
         from ringrift_core.jobs.gauntlet import run_gauntlet  # noqa: PLC0415 - statistics take a second to import
 
-        run_gauntlet(spec, stop.emit, stop)
+        run_gauntlet(spec, stop.emit, MatchThrottle(stop))
     elif isinstance(spec, PartSpec):
         from ringrift_core.jobs.part import run_part  # noqa: PLC0415
 
-        run_part(spec, stop.emit, stop)
+        run_part(spec, stop.emit, MatchThrottle(stop))
     elif isinstance(spec, EvidenceSpec):
         from ringrift_core.jobs.evidence import run_evidence  # noqa: PLC0415
 
@@ -87,7 +88,7 @@ def run(spec: AnySpec, stop: JobControl) -> None:
     elif isinstance(spec, CanarySpec):
         from ringrift_core.jobs.canary import run_canary  # noqa: PLC0415
 
-        run_canary(spec, stop.emit, stop)
+        run_canary(spec, stop.emit, MatchThrottle(stop))
     elif spec.helps is not None:
         from ringrift_core.jobs.helper import run_helper  # noqa: PLC0415
 

@@ -21,6 +21,7 @@ from ringrift_core.errors import InvariantError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.device_report import DeviceReport
 from ringrift_core.jobs.game_sample import game_sample
+from ringrift_core.jobs.gpu_priority import SelfplayPause
 from ringrift_core.jobs.job_control import Emit
 from ringrift_core.jobs.next_net import NextNet
 from ringrift_core.jobs.spec import SelfplaySpec
@@ -57,8 +58,7 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
     settings = settings_of(spec, by_net=by_net)
     left = spec.unfinished if by_net else None  # nets do not continue games of the built-in players
     slots = spec.slots or judges[0].batch
-    if spec.games:
-        slots = min(slots, spec.games)
+    slots = min(slots, spec.games or slots)
     seats = [seat_of(judge, spec) for judge in judges]
     ends = DeviceReport(stopped, emit, judges)
     with game_sample(spec, seats) as watch:
@@ -74,12 +74,13 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
             with suppress(RulesError):  # then they are lost
                 selfplay.resume(take_unfinished(left, key, players, datetime.now(UTC).timestamp()))
             writer.carry_over()
-        reported = monotonic()
-        for games in selfplay.play(numbers_of(spec)):
+        reported, pause = monotonic(), SelfplayPause()
+        ticks = selfplay.play(numbers_of(spec))
+        for games in pause.between(ticks) if judges[0].on_card else ticks:
             writer.add(games)
             if monotonic() - reported >= REPORT_EVERY_S:
                 reported = monotonic()
-                emit(report("progress", selfplay, writer))
+                emit(report("progress", selfplay, writer) | {"paused": pause.is_active})
                 writer.pack()
                 if (judge := next_net.take(judges[0])) is not None:
                     writer.flush()  # under the names of those who have played
@@ -90,8 +91,8 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
                     selfplay.change([it.evaluator for it in judges])
                     emit({"event": "net", "model": judge.sha256})
                 if in_play is not None:
-                    selfplay.playing_max = in_play.update(reported, selfplay.search.counters.evaluated)
-            if ends():
+                    selfplay.playing_max = in_play.update(reported - pause.total_s, selfplay.search.counters.evaluated)
+            if stopped() if pause.is_active else ends():  # `ends` may compile and time the net
                 break
     writer.flush()
     writer.pack(force=True)

@@ -10,7 +10,7 @@ torchrun each rank takes its part of every batch, and only rank 0 writes files. 
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import contextmanager, nullcontext
 from dataclasses import fields
 from datetime import UTC, datetime, timedelta
 from math import isfinite
@@ -23,6 +23,7 @@ import torch.distributed as dist
 from ringrift_core.errors import StorageError, TrainingError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.gpu_priority import GpuLease
 from ringrift_core.jobs.job_control import Emit
 from ringrift_core.jobs.ranks import StopVote, device_of, ranks
 from ringrift_core.jobs.rounds import Rounds
@@ -156,10 +157,14 @@ class Run:
             if journal is not None:
                 journal.close()
 
-    def feed(self) -> AbstractContextManager[Iterator[Batch]]:
-        """This rank's batches from the stream's cursor on."""
+    @contextmanager
+    def feed(self) -> Iterator[Iterator[Batch]]:
+        """This rank's batches from the stream's cursor on; other jobs yield the GPU while batches are being taken."""
         loaders = loaders_for(self._device, self._cores)
-        return feed(self._stream, self._assembler, self._rank, self.trainer.step_number, loaders)
+        lease = GpuLease()
+        with feed(self._stream, self._assembler, self._rank, self.trainer.step_number, loaders) as batches:
+            yield lease.renewing(batches)
+            lease.release()
 
     def _learn(self, batches: Iterator[Batch], journal: Journal | None, stopped: Callable[[], bool]) -> bool:
         """Make steps; True when all are made, False when the run was stopped before."""

@@ -40,7 +40,8 @@ class GamesInPlay:
         self._positions_per_game = positions_per_game
         self._memory_bytes_max = memory_bytes_max
         self._used_bytes = used_bytes
-        self._empty_bytes = used_bytes()  # without any game
+        self._on_gpu = on_card
+        self._baseline_bytes, self._baseline_games = used_bytes(), 0
         self._most = self.count  # games so far, which the used memory is for
         self._judged, self._since = 0, 0.0
 
@@ -48,21 +49,27 @@ class GamesInPlay:
         """The number of games from now on; `judged` positions were evaluated since the start, `now` in seconds."""
         if not self._since:
             self._judged, self._since = judged, now
+            if self._on_gpu:  # CUDA loads its libraries with the first batch
+                self._baseline_bytes, self._baseline_games = self._used_bytes(), self.count
         elif now - self._since >= GROWS_EVERY_S:
             rate = (judged - self._judged) / (now - self._since)
             self._judged, self._since = judged, now
             in_time = GAME_S * rate / self._positions_per_game
             wanted = max(min(LEAST, self._slots), min(2 * self.count, self._slots, int(in_time)))
-            self.count = max(1, min(wanted, self._in_memory()))
+            floor = min(LEAST, self._slots) if self._on_gpu else 1  # a node with little memory runs fewer processes
+            self.count = max(floor, min(wanted, self._in_memory()))
             self._most = max(self._most, self.count)
         return self.count
 
     def _in_memory(self) -> int:
         """How many games fit into the memory, by what those so far have taken."""
-        taken = max(1, self._used_bytes() - self._empty_bytes)
         if self._memory_bytes_max is None:
             return self._slots
-        return int(self._most * max(0, self._memory_bytes_max - self._empty_bytes) / taken)
+        left = max(0, self._memory_bytes_max - self._baseline_bytes)
+        added, taken = self._most - self._baseline_games, max(1, self._used_bytes() - self._baseline_bytes)
+        if not added:
+            return self._slots if left > taken else self._most
+        return self._baseline_games + added * left // taken
 
 
 def positions_per_game(key: ConfigKey, settings: SelfplaySettings) -> float:

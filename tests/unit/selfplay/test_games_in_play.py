@@ -43,3 +43,13 @@ def test_they_fit_into_the_memory_by_what_each_has_taken():
         64, 1500, on_card=False, memory_bytes_max=300 * MB, used_bytes=iter([400 * MB, 500 * MB]).__next__
     )
     assert settled(small, 1e6, GROWS_EVERY_S) == 1, "the process alone needs more; it plays all the same"
+
+
+@pytest.mark.parametrize(("limit_mb", "expected"), [(1000, 64), (1800, 2048)])
+def test_libraries_that_load_with_the_first_batch_do_not_count_as_games(limit_mb, expected):
+    used = [1050 * 10**6]
+    games = GamesInPlay(2048, 756, on_card=True, memory_bytes_max=limit_mb * 10**6, used_bytes=lambda: used[0])
+    for second in range(1, 30):
+        used[0] = 1550 * 10**6 + 10**5 * games.count
+        games.update(second, 10_000 * second)
+    assert games.count == expected

@@ -1,0 +1,95 @@
+"""Selfplay and matches yield their GPU to a training run, but only while it computes."""
+
+from contextlib import closing
+from itertools import islice, repeat
+
+import pytest
+
+from config.environment import GPU_LEASES
+from ringrift_core.jobs import gpu_priority
+from ringrift_core.jobs.gpu_priority import LEASE_MAX_S, GpuLease, MatchThrottle, SelfplayPause, quiet_gpu
+
+
+class Clock:
+    now = 1e9
+
+    def __call__(self):
+        return self.now
+
+    def sleep(self, seconds):
+        self.now += max(seconds, 1e-4)
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch, tmp_path):
+    clock = Clock()
+    for name, fake in {"time": clock, "monotonic": clock, "sleep": clock.sleep}.items():
+        monkeypatch.setattr(gpu_priority, name, fake)
+    monkeypatch.setenv(GPU_LEASES, str(tmp_path))
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-a")
+    return clock
+
+
+def test_selfplay_pauses_while_a_run_makes_steps_and_resumes_when_it_ends():
+    lease, pause = GpuLease(), SelfplayPause()
+    ticks = pause.between(repeat(["game"]))
+    assert next(ticks) == next(ticks) == ["game"]
+    assert not any(next(ticks) for _ in lease.renewing(range(500)))
+    lease.release()
+    assert (next(ticks), pause.is_active, round(pause.total_s)) == (["game"], False, 10)
+
+
+def test_the_lease_covers_slow_steps_and_lapses_when_the_run_hangs_or_the_clock_is_set_back(clock):
+    lease = GpuLease()
+    for _ in lease.renewing(range(3)):
+        clock.sleep(10)
+    assert GpuLease().is_held()
+    clock.sleep(LEASE_MAX_S)
+    assert not GpuLease().is_held()
+    clock.now -= 3600
+    assert not GpuLease().is_held()
+
+
+def test_a_rank_leases_only_its_own_gpu(monkeypatch):
+    first = GpuLease()
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "MIG-GPU-b/1/0")
+    second = GpuLease()
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-a,MIG-GPU-b/1/0")
+    monkeypatch.setenv("LOCAL_RANK", "1")
+    GpuLease().renew()
+    assert (first.is_held(), second.is_held()) == (False, True)
+
+
+@pytest.mark.parametrize(("training", "share"), [(False, 1.0), (True, 0.2)])
+def test_matches_compute_for_a_fifth_of_the_time_beside_a_run(clock, training, share):
+    started = clock.now
+    with closing(MatchThrottle(lambda: bool(training and GpuLease().renew()))) as throttle:
+        for _ in range(50):
+            assert not throttle()
+            clock.sleep(0.5)
+    assert 25 / (clock.now - started) == pytest.approx(share, abs=0.01)
+
+
+def stop_after(polls):
+    return iter([False] * polls + [True]).__next__
+
+
+def test_matches_take_turns_beside_a_run_and_can_stop_while_they_wait():
+    GpuLease().hold(LEASE_MAX_S)
+    with closing(MatchThrottle(stop_after(9))) as first:
+        assert not first()
+        assert MatchThrottle(stop_after(9))()
+
+
+def test_a_measurement_pauses_selfplay_and_matches():
+    with quiet_gpu():
+        assert list(islice(SelfplayPause().between(repeat(["game"])), 3)) == [["game"], [], []]
+        assert MatchThrottle(stop_after(9))()
+    assert not MatchThrottle(stop_after(9))()
+
+
+def test_a_lease_that_cannot_be_written_is_logged_once(monkeypatch, tmp_path, caplog, clock):
+    monkeypatch.setenv(GPU_LEASES, str(tmp_path / "missing"))
+    for _ in GpuLease().renewing(range(3)):
+        clock.sleep(1)
+    assert caplog.text.count("will not yield") == 1
