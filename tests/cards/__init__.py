@@ -1,5 +1,4 @@
-"""GPUs that do not exist, for tests on machines without one: they keep time and are shared by processes.
+"""A simulated GPU with memory and time slices, shared by real processes.
 
-`shared_card.py` is the card, `card_speed.py` says how fast a real one would be, `card_job.py` is the job program that
-computes on it.
+Open first: `simulated_gpu.py`, which a test starts. `card_job.py` is the job program that computes on it.
 """

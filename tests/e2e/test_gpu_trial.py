@@ -1,4 +1,4 @@
-"""`ringrift-p2p doctor --gpu` on an RTX 4090 that only keeps time: jobs, launcher and checks are the shipped ones."""
+"""`ringrift-p2p doctor --gpu` on a simulated RTX 4090: jobs, launcher and checks are the shipped ones."""
 
 import json
 import os
@@ -14,8 +14,9 @@ from typer.testing import CliRunner
 from managers.runtime.gpu_probe import GpuProbe
 from p2p.cli.node import app
 from p2p.doctor.gpu.trial import Plan, TrialError, running_jobs
-from tests.cards.shared_card import FOLDER, SeenCard, SharedCard
-from tests.unit.managers.fake_nvml import FakeNvml
+from tests.cards.driver import FOLDER
+from tests.cards.nvml import SimulatedNvml
+from tests.cards.simulated_gpu import SimulatedGpu
 
 UUID = "GPU-aaaaaaaa-0000-0000-0000-000000000000"
 PROGRAM = (sys.executable, "-m", "tests.e2e.gpu_trial_job")
@@ -25,13 +26,14 @@ SHORT = partial(Plan, settle_s=25.0, measure_s=10.0, job_command=(*PROGRAM, "job
 class Machine:
     """A machine with four cores and one card."""
 
-    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.card = SeenCard(SharedCard.plug_in(folder / "cards", UUID, "NVIDIA GeForce RTX 4090"), 24 << 30)
+    def __init__(self, gpu: SimulatedGpu, monkeypatch: pytest.MonkeyPatch) -> None:
+        nvml = SimulatedNvml(gpu)
+        self.card = nvml.cards[0]
         self._set = monkeypatch.setenv
-        monkeypatch.setenv(FOLDER, str(folder / "cards"))
+        monkeypatch.setenv(FOLDER, str(gpu.folder))
         monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
         monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
-        monkeypatch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", FakeNvml(self.card))
+        monkeypatch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", nvml)
         monkeypatch.setattr("p2p.doctor.gpu.trial.Plan", SHORT)
         monkeypatch.setattr("p2p.doctor.gpu.trial.running_jobs", lambda: 0)  # of other tests
         monkeypatch.setattr("p2p.doctor.gpu.trial.GAMES", 32)  # these cards do not learn from them
@@ -44,8 +46,9 @@ class Machine:
 
 
 @pytest.fixture
-def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
-    return Machine(tmp_path, monkeypatch)
+def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    with SimulatedGpu(tmp_path / "gpus", "NVIDIA GeForce RTX 4090", UUID, real_time=True) as gpu:
+        yield Machine(gpu, monkeypatch)
 
 
 def failed(found: dict[str, Any]) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""A node with a GPU that only keeps time (tests/cards/): node, launcher, tuner and jobs are the shipped ones.
+"""A node with a simulated GPU (tests/cards/): node, launcher, tuner and jobs are the shipped ones.
 
 `python -m tests.soak.card_node FOLDER --game hexagonal_2p --minutes 10 [--set PATH=VALUE]` plays there with a net of
 size `small` and prints a JSON line per minute: the memory of the largest job, the judged positions, and how busy the
@@ -8,12 +8,13 @@ GPU was. Its exit code is 1 if a job failed.
 import argparse
 import asyncio
 import json
+import os
 import sys
-import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import patch
 
 from config.environment import cache_dir, process_environment
 from config.loading import load, parse_override
@@ -26,57 +27,66 @@ from managers.state.jobs import JobStatus
 from managers.state.wording import job_reason
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
-from tests.cards.card_speed import CARDS
-from tests.cards.shared_card import FOLDER, SeenCard, SharedCard, busy_share
+from tests.cards.driver import FOLDER
+from tests.cards.nvml import SimulatedNvml
+from tests.cards.simulated_gpu import SimulatedGpu
 from tests.e2e.test_loop_faults import World, node
-from tests.unit.managers.fake_nvml import FakeNvml
 from tests.unit.registry.nets import saved_net
+from tests.waiting import until
 
-UUID = "GPU-cccccccc-0000-0000-0000-000000000000"
 NAME = "NVIDIA H100 PCIe"
-NOW = datetime(2026, 1, 31, tzinfo=UTC)
 BAD = {JobStatus.FAILED, JobStatus.LOST}
 
 
-def plug_in(folder: Path) -> SharedCard:
-    """Give this process the GPU; its driver is a fake."""
-    card = SharedCard.plug_in(folder, UUID, NAME)
-    (GpuProbe.__init__.__kwdefaults__ or {})["nvml"] = FakeNvml(SeenCard(card, CARDS[NAME].memory_bytes))
-    return card
+async def install_champion(pipeline: Pipeline, folder: Path, game: str, size: str, label: int) -> str:
+    """Promote a net with random weights on the node in `folder`; returns its digest."""
+    net = saved_net(folder, label, key=ConfigKey.parse(game), size=size)
+    ModelRegistry(NodeFolder(folder / "node").models).register(net.path, datetime.now(UTC))
+    champion, size_bytes = pipeline.consensus.state.learner(game).champion, net.path.stat().st_size
+    net.path.unlink()
+    for command in (
+        AddNet(game=game, sha256=net.sha256, size_bytes=size_bytes, arch=size, version=label, parent=None),
+        Promote(game=game, candidate=net.sha256, expected=champion, how="manual", reason="test"),
+    ):
+        result = await pipeline.node.proposer("person").propose(command)
+        assert result.accepted, result
+    return net.sha256
 
 
 @asynccontextmanager
-async def playing_node(folder: Path, game: str, asked: Mapping[str, Plain]) -> AsyncIterator[Pipeline]:
-    """A node that plays with a net of size `small`; the GPU is in `folder`/cards."""
-    kept, nets, cache = NodeFolder(folder / "node"), folder / "nets", folder / "cache"
-    nets.mkdir()
-    net = saved_net(nets, 1, key=ConfigKey.parse(game), size="small")
-    version = ModelRegistry(kept.models).register(net.path, NOW)
-    added = AddNet(
-        game=game, sha256=net.sha256, size_bytes=version.size_bytes, arch=version.arch, version=1, parent=None
-    )
-    crown = Promote(game=game, candidate=net.sha256, expected=None, how="manual", reason="first")
-    here = {"games": (game,), "node.node_id": "a", "node.data_dir": str(kept.root), "node.disk_floor_gb": 0}
-    idle = load(environment={}, overrides={**here, "node.disable_local_tasks": True}).settings
+async def playing_node(
+    folder: Path, gpu: SimulatedGpu, game: str, overrides: Mapping[str, Plain], size: str = "small"
+) -> AsyncIterator[Pipeline]:
+    """A node with this GPU and a champion of this size."""
+    base = {"games": (game,), "node.node_id": "a", "node.data_dir": str(folder / "node"), "node.disk_floor_gb": 0}
+    idle = load(environment={}, overrides={**base, "node.disable_local_tasks": True}).settings
     async with node(idle, World()) as pipeline:
-        for body in (added, crown):
-            assert (await pipeline.node.proposer("person").propose(body)).accepted
-    cache.mkdir()  # the tuner measures this card anew
+        await install_champion(pipeline, folder, game, size, 1)
+    cache = folder / "cache"
+    cache.mkdir()  # the tuner measures this GPU anew
     (cache / "kernels").symlink_to(cache_dir() / "kernels")
-    environment = {**process_environment(), FOLDER: str(folder / "cards"), "RINGRIFT_CACHE_DIR": str(cache)}
+    environment = {**process_environment(), FOLDER: str(gpu.folder), "RINGRIFT_CACHE_DIR": str(cache)}
     world = World(command=(sys.executable, "-m", "tests.cards.card_job"), environment=environment)
-    async with node(load(environment={}, overrides={**here, **asked}).settings, world, session=2) as pipeline:
-        yield pipeline
+    with (
+        patch.dict(GpuProbe.__init__.__kwdefaults__, nvml=SimulatedNvml(gpu)),
+        patch.dict(os.environ, CUDA_VISIBLE_DEVICES=gpu.uuid),
+    ):
+        async with node(load(environment={}, overrides={**base, **overrides}).settings, world, session=2) as pipeline:
+            yield pipeline
 
 
-async def watch(folder: Path, game: str, minutes: float, asked: Mapping[str, Plain]) -> bool:
-    """Print a line per minute; returns whether all jobs went well."""
-    card = plug_in(folder / "cards")
-    async with playing_node(folder, game, asked) as pipeline:
+async def busy_share(gpu: SimulatedGpu, seconds: float) -> float:
+    """The share of the next simulated seconds in which the GPU computes."""
+    started_at, busy_s = gpu.device.now, gpu.device.busy_s
+    await until(lambda: gpu.device.now >= started_at + seconds, limit_s=100 * seconds, poll_s=0.1)
+    return (gpu.device.busy_s - busy_s) / (gpu.device.now - started_at)
+
+
+async def watch(folder: Path, gpu: SimulatedGpu, game: str, minutes: float, overrides: Mapping[str, Plain]) -> bool:
+    """Print a line per simulated minute; returns whether all jobs went well."""
+    async with playing_node(folder, gpu, game, overrides) as pipeline:
         for minute in range(1, round(minutes) + 1):
-            before, then = card.use(), time.monotonic()
-            await asyncio.sleep(60)
-            share = busy_share(before, card.use(), time.monotonic() - then)
+            share = await busy_share(gpu, 60)
             finished = pipeline.consensus.state.jobs.finished.values()
             bad = [f"{job.id}: {job_reason(job)}" for job in finished if job.status in BAD]
             bad += [
@@ -105,7 +115,8 @@ def main() -> int:
     parser.add_argument("--set", action="append", default=[], type=parse_override)
     given = parser.parse_args()
     given.folder.mkdir(parents=True)
-    return 0 if asyncio.run(watch(given.folder, given.game, given.minutes, dict(given.set))) else 1
+    with SimulatedGpu(given.folder / "gpus", NAME) as gpu:
+        return 0 if asyncio.run(watch(given.folder, gpu, given.game, given.minutes, dict(given.set))) else 1
 
 
 if __name__ == "__main__":

@@ -1,0 +1,165 @@
+"""SimulatedGpu: serves a Device to real processes, from a thread of the test. Linux only.
+
+Its clock runs as if each process had a core of its own: it never passes the clock of a runnable process, nor runs
+faster than real time (conservative discrete-event simulation). On a loaded host the simulation takes longer, but
+the shares of the GPU's time stay the same.
+"""
+
+import select
+import socket
+import time
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from multiprocessing.connection import Connection
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from threading import Event, Thread
+from typing import Any, Self
+
+from tests.cards.card_speed import CARDS
+from tests.cards.device import Device, Pass, Process
+
+UUID = "GPU-cccccccc-0000-0000-0000-000000000000"
+TICK_MS = 1
+LAG_MAX_S = 0.02  # behind real time that the clock may catch up
+
+
+@dataclass
+class Caller:
+    """A connected thread."""
+
+    process: Process
+    thread_id: int
+    awaited: int | None = None  # passes that must be finished before it continues
+
+    def is_runnable(self) -> bool:
+        """Whether it is computing, or waiting for the host's cores or disk."""
+        if self.awaited is not None:
+            return False
+        with open(f"/proc/{self.process.pid}/task/{self.thread_id}/stat", "rb", buffering=0) as file:
+            return file.read(128).rpartition(b") ")[2][:1] in (b"R", b"D")
+
+
+class SimulatedGpu:
+    """Use it in a `with` block; processes find it through `folder` (driver.py)."""
+
+    def __init__(
+        self, folder: Path, name: str, uuid: str = UUID, *, exclusive: bool = False, real_time: bool = False
+    ) -> None:
+        """`real_time`: the clock waits for nobody; for tests of programs that measure jobs from outside."""
+        self.folder, self.name, self.uuid = folder, name, uuid
+        self.device = Device(CARDS[name].memory_bytes, exclusive=exclusive)
+        self.processes: dict[int, Process] = {}  # by id, ended ones too
+        self._real_time = real_time
+        self._connections: dict[int, Connection] = {}  # by file descriptor
+        self._callers: dict[int, Caller] = {}
+        self._poll = select.poll()
+        self._stopped = Event()
+        self._resources = ExitStack()
+
+    def __enter__(self) -> Self:
+        address = f"{self._resources.enter_context(TemporaryDirectory())}/gpu"  # `folder` may be too long for a socket
+        self._listener = self._resources.enter_context(socket.create_server(address, family=socket.AF_UNIX))
+        self._poll.register(self._listener, select.POLLIN)
+        self.folder.mkdir(parents=True, exist_ok=True)
+        (self.folder / self.uuid).symlink_to(address)
+        self._thread = Thread(target=self._serve, daemon=True)
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self._stopped.set()
+        self._thread.join()
+
+    def _serve(self) -> None:
+        device, behind_s = self.device, time.monotonic()
+        with self._resources:
+            while not self._stopped.is_set():
+                if not self._real_time:
+                    behind_s = max(behind_s, time.monotonic() - device.now - LAG_MAX_S)
+                horizon = self._horizon(time.monotonic() - behind_s)
+                if self._receive():  # the sender seemed asleep, so the horizon is wrong
+                    self._wake()
+                    continue
+                device.run(horizon)
+                self._wake()
+                if device.now >= horizon:
+                    self._poll.poll(TICK_MS)
+
+    def _horizon(self, limit: float) -> float:
+        """The time up to which no process can launch further work."""
+        for caller in () if self._real_time else self._callers.values():
+            with suppress(OSError):  # it has just ended
+                if caller.is_runnable():
+                    limit = min(limit, self._clock(caller.process, cpu_time(caller.process.pid)))
+        return limit
+
+    def _clock(self, process: Process, cpu_s: float) -> float:
+        """The time for a process; after a sleep it continues at the GPU's time."""
+        process.offset_s = max(process.offset_s, self.device.now - cpu_s)
+        return process.offset_s + cpu_s
+
+    def _receive(self) -> bool:
+        """Handle pending requests; returns whether there were any."""
+        ready = self._poll.poll(0)
+        for descriptor, _ in ready:
+            if descriptor == self._listener.fileno():
+                connection = self._resources.enter_context(Connection(self._listener.accept()[0].detach()))
+                self._connections[connection.fileno()] = connection
+                self._poll.register(connection, select.POLLIN)
+                continue
+            try:
+                if (response := self._handle(descriptor, *self._connections[descriptor].recv())) is not None:
+                    self._connections[descriptor].send(response)
+            except (EOFError, OSError):
+                self._disconnect(descriptor)
+        return bool(ready)
+
+    def _handle(self, descriptor: int, request: str, cpu_s: float, *arguments: Any) -> object:
+        """The response to a request, if it has one now."""
+        if request == "connect":
+            pid, thread_id, kind = arguments
+            process = self.processes.setdefault(pid, Process(pid, kind, self.device.now - cpu_s))
+            self._callers[descriptor] = Caller(process, thread_id)
+            return None
+        caller = self._callers[descriptor]
+        process, now = caller.process, self._clock(caller.process, cpu_s)
+        match request, *arguments:
+            case "launch", seconds, host_s, backward:
+                if backward:
+                    process.steps.append((now, cpu_s + process.solo.waited_s))
+                process.queue.append(Pass(now, seconds))
+                process.solo.launch(cpu_s, seconds)
+                process.offset_s += host_s
+                process.solo.waited_s += host_s
+            case "wait", passes:
+                caller.awaited = passes
+                process.solo.wait(cpu_s, max(0, process.finished + len(process.queue) - passes))
+            case "reserve", size_bytes:
+                return self.device.reserve(process, size_bytes)
+            case ("context",):
+                return self.device.create_context(process)
+            case _:
+                memory = self.device.free_bytes, self.device.memory_bytes
+                return {"name": self.name, "clock": now, "memory": memory}[request]
+        return None
+
+    def _wake(self) -> None:
+        for descriptor, caller in self._callers.items():
+            if caller.awaited is not None and caller.process.finished >= caller.awaited:
+                caller.awaited = None
+                with suppress(OSError):  # it was killed
+                    self._clock(caller.process, cpu_time(caller.process.pid))
+                    self._connections[descriptor].send(None)
+
+    def _disconnect(self, descriptor: int) -> None:
+        self._poll.unregister(descriptor)
+        self._connections.pop(descriptor).close()
+        caller = self._callers.pop(descriptor, None)
+        if caller is not None and all(other.process is not caller.process for other in self._callers.values()):
+            self.device.destroy_context(caller.process)
+
+
+def cpu_time(pid: int) -> float:
+    """`time.process_time()` of another process; the clock's id is that of clock_getcpuclockid(3)."""
+    return time.clock_gettime(~pid << 3 | 2)

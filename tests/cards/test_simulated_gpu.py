@@ -1,0 +1,129 @@
+"""The simulated GPU shows the faults that it is meant to find."""
+
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import pynvml
+import pytest
+import torch
+
+from ringrift_core.nn.arch import ARCHS
+from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.nn.tuning import random_positions, replace_net
+from tests.cards import fake_torch
+from tests.cards.card_speed import CONTEXT_BYTES, NETS, SEARCH_S, activation_bytes, process_bytes, time_shares
+from tests.cards.count_nets import count_net
+from tests.cards.driver import FOLDER, Driver
+from tests.cards.fake_cuda import STREAM_POOL
+from tests.cards.nvml import SimulatedNvml
+from tests.cards.simulated_gpu import UUID, SimulatedGpu
+from tests.unit.registry.nets import KEY, random_net
+from tests.waiting import wait_until
+
+NAME = "NVIDIA GeForce RTX 3070"
+CUDA = torch.device("cuda")
+PROGRAM = f"""
+import time
+from tests.cards.driver import Driver
+gpu = Driver({UUID!r}, "test")
+gpu.call("context")
+while True:
+"""
+TRAIN = "gpu.launch(0.01, backward=True)"
+SEARCH = (
+    "end = time.process_time() + 0.02; all(iter(lambda: time.process_time() < end, 0)); gpu.launch(0.002); gpu.wait()"
+)
+
+
+@pytest.fixture
+def gpu(tmp_path, monkeypatch):
+    monkeypatch.setenv(FOLDER, str(tmp_path))
+    monkeypatch.setattr(fake_torch, "LOADING_S", 0.0)
+    with SimulatedGpu(tmp_path, NAME) as gpu:
+        yield gpu
+
+
+@pytest.fixture
+def cuda(gpu, monkeypatch):
+    fake_torch.install([Driver(UUID, "test")], monkeypatch.setattr)
+
+
+@pytest.fixture
+def start(gpu):
+    def start_loop(body):
+        child = children.enter_context(subprocess.Popen([sys.executable, "-c", f"{PROGRAM} {body}"]))
+        children.callback(child.kill)
+        wait_until(lambda: child.pid in gpu.processes and gpu.processes[child.pid].finished, process=child)
+        return child
+
+    with ExitStack() as children:
+        yield start_loop
+
+
+def test_the_table_has_the_costs_of_the_shipped_nets():
+    assert NETS.keys() == {(board, size) for board in SEARCH_S for size in ARCHS}
+    assert vars(count_net("hex8", "micro")) == pytest.approx(vars(NETS["hex8", "micro"]), rel=0.05)
+
+
+@pytest.mark.parametrize("others", [0, 2])
+def test_busy_processes_get_equal_shares(gpu, start, others):
+    for _ in range(others):
+        start("gpu.launch(0.03)")
+    training = gpu.processes[start(TRAIN).pid]
+    wait_until(lambda: len(training.steps) > 30)
+    assert training.training_speed == pytest.approx(1 / (1 + others), abs=0.03)
+    assert time_shares(NAME, "hex8", "huge", others, training=True)[0] == pytest.approx(1 / (1 + others), abs=0.03)
+
+
+def test_each_process_has_a_core_of_its_own(gpu, start):
+    for _ in range(5):
+        start(SEARCH)
+    started_at, busy_s = gpu.device.now, gpu.device.busy_s
+    wait_until(lambda: gpu.device.now > started_at + 0.3)
+    assert (gpu.device.busy_s - busy_s) / (gpu.device.now - started_at) == pytest.approx(5 * 2 / 22, abs=0.06)
+
+
+def test_an_exclusive_gpu_has_one_context_until_its_process_is_killed(gpu, start, cuda):
+    gpu.device.exclusive = True
+    child, nvml = start(TRAIN), SimulatedNvml(gpu)
+    nvml.nvmlInit()
+    (handle,) = nvml.cards
+    assert nvml.nvmlDeviceGetComputeMode(handle) == pynvml.NVML_COMPUTEMODE_EXCLUSIVE_PROCESS
+    (process,) = nvml.nvmlDeviceGetComputeRunningProcesses(handle)
+    assert (process.pid, process.usedGpuMemory) == (child.pid, CONTEXT_BYTES)
+    wait_until(lambda: nvml.nvmlDeviceGetUtilizationRates(handle).gpu == 100)
+    with pytest.raises(RuntimeError, match="busy or unavailable"):
+        NetEvaluator(random_net(KEY), CUDA)
+    child.kill()
+    wait_until(lambda: nvml.nvmlDeviceGetMemoryInfo(handle).used == 0)
+    NetEvaluator(random_net(KEY), CUDA)
+
+
+def test_each_stream_of_the_pool_has_its_own_cache(gpu, cuda):
+    positions, reserved = random_positions(random_net(KEY), 64), []
+    for _ in range(STREAM_POOL + 2):
+        with torch.cuda.stream(torch.cuda.Stream()):
+            NetEvaluator(random_net(KEY), CUDA).evaluate(positions)
+        reserved.append(torch.cuda.memory_reserved())
+    assert reserved[-3:] == 3 * [STREAM_POOL * reserved[0]]
+    assert reserved[0] >= activation_bytes("hex8", "nano", 64, "fp32")
+    torch.cuda.empty_cache()
+    assert gpu.device.memory_bytes - gpu.device.free_bytes == CONTEXT_BYTES
+
+
+def test_an_evaluator_keeps_its_memory_over_40_nets(gpu, cuda):
+    net = random_net(KEY)
+    evaluator, positions, free = NetEvaluator(net, CUDA, torch.bfloat16), random_positions(net, 256), set()
+    for _ in range(40):
+        replace_net(evaluator, net)
+        evaluator.evaluate(positions)
+        free.add(gpu.device.free_bytes)
+    assert (len(free), evaluator.computed_on) == (1, UUID)
+
+
+def test_an_evaluator_halves_its_batch_on_a_full_gpu(gpu, cuda):
+    gpu.device.memory_bytes = process_bytes("hex8", "nano", 100, "fp32")
+    evaluator = NetEvaluator(random_net(KEY), CUDA)
+    evaluator.evaluate(random_positions(evaluator.net, 256))
+    assert evaluator.batch == 64
