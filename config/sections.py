@@ -372,7 +372,8 @@ class JobSettings(Section):
     stop_seconds: float = Field(default=15, ge=0, le=3600, description="time a job gets to exit before it is killed")
     memory_gb_max: MemoryLimits = Field(default=MemoryLimits(), description="memory usage at which a job is stopped")
     gpu_slots_per_device: Annotated[GpuSlots | Literal["auto"], Nominal(1)] = Field(
-        default="auto", description="number of jobs that may share a GPU; auto: one per CPU core available to that GPU"
+        default="auto",
+        description="number of jobs that may share a GPU; auto: as many as fill it, within cores and memory",
     )
     trained_by: Trusted = Field(
         default="rented",

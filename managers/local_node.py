@@ -100,7 +100,7 @@ class LocalNode:
         self.events = NodeEvents(run.router, self.name, time.monotonic)
         self.leadership = Leadership(consensus, self.name, self.session)
         self.machine = LocalMachine(NodePause(run.clock))
-        gpus = GpuGrants.of(settings, self.machine.gpus)
+        gpus = GpuGrants.of(settings, self.machine.gpus, self.machine.memory_bytes)
         self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_report, gpus)
         self.membership = Membership(identity, settings, self.jobs, self.leadership, gossip)
         self.installer = ModelInstaller(settings, folder)

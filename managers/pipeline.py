@@ -30,6 +30,7 @@ from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.training_device import has_usable_gpu
 from managers.deciders.training_groups import decide_helpers
 from managers.deciders.voter_policy import VoterPolicy, better_leader, waits_for
 from managers.jobs.data_counter import DataCounter
@@ -237,7 +238,7 @@ class Pipeline:
         node = self.node
         controllers: Mapping[str, Decide] = {
             "QUEUE_POPULATOR": lambda state, now: self.deciders.populator.decide(state, now, node.unfit, node.machines),
-            "TRAINING_COORDINATOR": self._decide_with(lambda deciders: deciders.training.decide),
+            "TRAINING_COORDINATOR": lambda state, now: self.training.decide(state, now, has_gpu=self.has_usable_gpu),
             "RUN_HELPER": lambda state, now: decide_helpers(node.settings, state, now),
             "RIVAL_TRAINING": lambda state, now: decide_rivals(node.settings, self.deciders.training, state, now),
             "FEEDBACK_LOOP": self._decide_with(lambda deciders: deciders.feedback.decide),
@@ -316,6 +317,13 @@ class Pipeline:
     def deciders(self) -> DeciderSet:
         """The deciders for the current settings."""
         return self.node.live_settings.derive(self._build_deciders)
+
+    @property
+    def has_usable_gpu(self) -> bool:
+        """Whether any node can train on a GPU, as far as this one knows."""
+        node = self.node
+        quarantined = filter(node.state.is_guest, node.membership.reliance.doubted)
+        return has_usable_gpu(node.state, node.settings, {*node.unfit, *quarantined}, node.machines)
 
     def _build_deciders(self, settings: Settings) -> DeciderSet:
         reliance = self.node.membership.reliance

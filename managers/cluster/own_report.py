@@ -43,7 +43,9 @@ def report_of(
     return NodeReport(
         session=session,
         versions=PRESENT,
-        resources=None if machine.resources is None else resources_of(machine.resources, machine.unfit),
+        resources=None
+        if machine.resources is None
+        else resources_of(machine.resources, machine.unfit, jobs.gpus.usable),
         jobs=tuple(
             RunningJob(job=name, fence=it.job.fence, ahead=ahead_of(it.progress), word=progress[name])
             for name, it in islice(jobs.running.items(), JOBS_MAX)
@@ -61,18 +63,24 @@ def gpu_rows(found: Resources | None, granted: Mapping[str, tuple[int, ...]]) ->
         for gpu in dict.fromkeys(gpus):  # several processes of a team may share one
             jobs.setdefault(gpu, []).append(name)
     devices = () if found is None else found.gpus.devices[:GPUS_MAX]
-    return tuple(GpuRow(**asdict(it), jobs=tuple(jobs.get(it.index, ())[:GPU_JOBS_MAX])) for it in devices)
+    return tuple(
+        GpuRow(
+            **{name: value for name, value in asdict(gpu).items() if name in GpuRow.model_fields},
+            jobs=tuple(jobs.get(gpu.index, ())[:GPU_JOBS_MAX]),
+        )
+        for gpu in devices
+    )
 
 
-def resources_of(found: Resources, unfit: str) -> NodeResources:
-    """A measurement of the machine in short; `unfit` says why it runs no jobs."""
+def resources_of(found: Resources, unfit: str, gpus: int | None = None) -> NodeResources:
+    """A measurement of the machine in short; `unfit` says why it runs no jobs, `gpus` how many jobs can use."""
     return NodeResources(
         cpu_percent=found.cpu_percent,
         memory_free_bytes=found.memory_free_bytes,
         memory_bytes=found.memory_bytes,
         disk_free_bytes=found.disk_free_bytes,
         disk_bytes=found.disk_bytes,
-        gpus=found.gpus.usable,
+        gpus=found.gpus.usable if gpus is None else gpus,
         unfit=one_line(unfit)[:WORDS_MAX],
     )
 

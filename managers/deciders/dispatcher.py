@@ -30,6 +30,7 @@ from managers.deciders.node_selector import NodeSelector, Ranked
 from managers.deciders.room import NodeCapacity, Obstacle, Room, gpus_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.selfplay_teams import is_open_ended, processes_of
+from managers.deciders.training_device import nodes_without_gpu
 from managers.deciders.training_machines import RUN_S, helpers_for
 from managers.deciders.trust import Trust
 from managers.deciders.trusted_network import TrustedNetwork, local_devices
@@ -185,13 +186,16 @@ class RoomTable:
         if job.kind == "selfplay":
             room = self._way(job).next(job, exhausted)
         else:
-            room = self._place_child(job, now) if is_child(job.task) else self._best(job, exhausted)
+            room = self._place_child(job, now) if is_child(job.task) else self._best(job, exhausted, now)
         if room is not None:
             return room.assign(job)
         if (job.game, job.kind) not in self._waiting:
             self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.obstacles(job, now)
         if job.kind not in {"selfplay", "part", "canary", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
-            refused = self._selector.refusals(job)
+            refused = {
+                *self._selector.refusals(job),
+                *(node for node in self._without_gpu(job, now) if not self._rooms[node].slots),
+            }
             for node, it in self._rooms.items():
                 it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.needs(job))
         return []
@@ -227,6 +231,7 @@ class RoomTable:
         """Why each node does not take a job; "" where it has room."""
         found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
         found |= {node: room.why_not(job) for node, room in self._rooms.items()}
+        found |= dict.fromkeys(self._without_gpu(job, now), Obstacle.GPU.value)
         found |= {node: why for node, why in self._selector.refusals(job).items() if node in self._rooms}
         if is_open_ended(job):
             found |= dict.fromkeys(self._assigned_elsewhere(job), "plays other configurations")
@@ -244,6 +249,12 @@ class RoomTable:
     def _place_child(self, job: Job, now: float) -> Room | None:
         return next((self._rooms[node] for node, why in self.obstacles(job, now).items() if not why), None)
 
+    def _without_gpu(self, job: Job, now: float) -> tuple[str, ...]:
+        if job.kind != "training":
+            return ()
+        refused = self._selector.refusals(job)
+        return nodes_without_gpu(job, {node: room for node, room in self._rooms.items() if node not in refused}, now)
+
     def _barred(self, job: Job, now: float) -> str | None:
         """The node on which a job's last attempt ran out of memory, if another node has enough.
 
@@ -252,11 +263,16 @@ class RoomTable:
         node = job.exhausted_node
         if node is None or (job.kind == "selfplay" and now - job.not_before > AGEING_S):
             return None
-        enough = (it for most, it in self._largest if most >= job_bytes(job))
+        sizes = self._largest
+        if unsuited := self._without_gpu(job, now):
+            excluded = {*unsuited, *self._selector.refusals(job)}
+            sizes = [(room.memory_max_bytes, name) for name, room in self._rooms.items() if name not in excluded]
+        enough = (it for most, it in sizes if most >= job_bytes(job))
         return node if any(it != node for it in enough) else None
 
-    def _best(self, job: Job, exhausted: str | None) -> Room | None:
+    def _best(self, job: Job, exhausted: str | None, now: float) -> Room | None:
         barred = tuple(node for node in (judge_of(job, self._state), exhausted) if node is not None)
+        barred += self._without_gpu(job, now)
         made = job.task.candidate if isinstance(job.task, GauntletTask) else ""  # its maker does not judge it
         size = (f"{job.kind} {made}", job.cores, needed_bytes(job.task), barred)
         if size in self._nowhere:

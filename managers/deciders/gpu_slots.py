@@ -9,6 +9,7 @@ from config.sections import GPU_SLOTS_MAX
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask, process_task
 
 ROWS_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
+GPU_WAIT_S = 600.0  # for a GPU to recover or its machine to restart, before learning continues on CPUs
 
 
 def uses_gpu(task: Task) -> bool:
@@ -23,10 +24,10 @@ def devices_of(task: Task) -> int:
 
 
 def slots_per_device(cores: int, gpus: int, settings: Settings) -> int:
-    """How many jobs share each of the `gpus` GPUs of a node with this many cores.
+    """How many jobs may share each of the `gpus` GPUs of a node with this many cores.
 
-    While a job of one process grows its trees, its GPU waits for it. So by default each core has a process that feeds a
-    GPU: a core that computed nets itself would add far less.
+    While a job of one process grows its trees, its GPU waits for it. So by default each core may feed a GPU, and the
+    node starts as many processes as fill it (managers/jobs/selfplay_pool.py).
     """
     slots = settings.jobs.gpu_slots_per_device
     if slots != "auto":

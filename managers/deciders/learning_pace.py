@@ -8,7 +8,7 @@ All speeds come from the latest runs in the state. Values that a user has set ar
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, takewhile
 from typing import NamedTuple
 
@@ -35,6 +35,7 @@ STEPS_LEAST = 100  # that a run keeps when its batch is enlarged for more GPUs
 GPUS_PER_TRAINER = 20  # of the cluster for each one that trains; KataGo had 10, AlphaZero 80
 TRAINERS = (2, 4, 8)  # numbers of GPUs that divide a batch
 GROUP_BATCH_MAX = TRAINERS[-1] * ROWS_PER_DEVICE
+CPU_COST_PER_S = 5e9  # samples per second of a run on one core, times the cost of its net; until that is measured
 SIMS_LEAST, SIMS_MAX = 16, 2048
 BEHIND = 1.5  # searches get deeper when training would have to be this many times faster
 AHEAD = 1.0  # and less deep when even then it would need less than this part of its speed
@@ -51,6 +52,7 @@ class Speed:
     growth: float  # how many times as much the net costs now as the one that made those rows
     since: float  # when the earlier of them was queued
     latest_at: float  # when the latest was queued
+    on_gpu: bool = False  # the runs were sized for a GPU
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,16 +89,20 @@ class LearningPace:
         """The shortest time between two runs, where the loop chooses their steps."""
         return max(NET_S, net_interval_s(state, game)) if self.settings.training.steps == "auto" else 0.0
 
-    def run_size(self, state: ClusterState, game: str, cost: float = 1.0) -> RunSize:
+    def run_size(self, state: ClusterState, game: str, cost: float = 1.0, *, has_gpu: bool = True) -> RunSize:
         """How much the next run of a configuration learns that has a net already.
 
         `cost` is above 1 where the net grows or two sizes compete: a step takes that many times as long as before.
-        Such a run learns from the whole window, as far as CONTEST_S allows.
+        Such a run learns from the whole window, as far as CONTEST_S allows. Unless the cluster still `has_gpu`,
+        a speed that was measured on one does not count.
         """
         training, learner = self.settings.training, state.learner(game)
         if training.steps != "auto":
             return RunSize(training.steps, BATCH_LEAST if training.batch_size == "auto" else training.batch_size)
         speed = self.speeds(state).get(game)
+        if speed is not None and speed.on_gpu and not has_gpu:
+            net_cost = cost_of(game, learner.nets[learner.player or ""].arch)
+            speed = replace(speed, samples_per_s=min(speed.samples_per_s, CPU_COST_PER_S / net_cost), batch=BATCH_LEAST)
         run_s = RUN_S if cost > 1 else max(RUN_S, self._interval_s(state, game))
         most = STEPS_MAX * BATCH_LEAST if speed is None else run_s * speed.samples_per_s
         samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained.rows)
@@ -226,7 +232,8 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
         (latest, task), (earlier, before) = found[0], found[:2][-1]
         between_s, rows = latest.queued_at - earlier.queued_at, task.rows_made - before.rows_made
         # A smaller net says nothing of a larger one, and short runs seem slow.
-        job, run = max(found[:2], key=lambda it: (_cost_of_net(it[0]), _samples_per_s(*it)))
+        comparable = found[:1] if task.sized_for == "cpu" and before.sized_for == "gpu" else found[:2]
+        job, run = max(comparable, key=lambda it: (_cost_of_net(it[0]), _samples_per_s(*it)))
         player = state.learner(game).nets.get(before.parent or "")
         speed = Speed(
             samples_per_s=_samples_per_s(job, run),
@@ -236,6 +243,7 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
             growth=1.0 if player is None else max(1.0, _cost_of_net(job) / cost_of(game, player.arch)),
             since=earlier.queued_at,
             latest_at=latest.queued_at,
+            on_gpu=run.sized_for == "gpu",
         )
         yield game, speed
 

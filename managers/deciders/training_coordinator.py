@@ -10,7 +10,8 @@ from managers.deciders.decision import Decision, Wait, failure_streak, pause_aft
 from managers.deciders.gauntlet_pace import ALWAYS
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
 from managers.deciders.net_growth import FIRST_SIZE, NetSizes, larger_size, next_size, rival_beside, run_cost
-from managers.deciders.training_machines import concurrent_runs
+from managers.deciders.training_device import decide_without_gpu
+from managers.deciders.training_machines import concurrent_runs, gpu_trainers
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
@@ -35,24 +36,31 @@ class TrainingCoordinator:
         self._settings = settings
         self._pace = LearningPace(settings)
 
-    def decide(self, state: ClusterState, now: float) -> Decision:
-        """Training jobs to queue; the configuration that was trained longest ago comes first."""
-        decision = Decision()
+    def decide(self, state: ClusterState, now: float, *, has_gpu: bool = True) -> Decision:
+        """Training jobs to queue; the configuration that was trained longest ago comes first.
+
+        `has_gpu` is as for `training_task`.
+        """
+        decision, has_gpu = Decision(), has_gpu and bool(gpu_trainers(state, self._settings))
         for game in sorted(self._settings.active_games, key=lambda game: state.learner(game).trained_at or 0.0):
-            decision += self._decide(state, game, now, len(decision.bodies))
-        return decision
+            if (wait := self.obstacle(state, game, now, len(decision.bodies))) is None:
+                decision += Decision((self.dispatch_training_job(state, game, has_gpu=has_gpu),))
+            else:
+                decision += Decision(waits=(wait,))
+        if has_gpu:
+            return decision
+        had_gpu = any(speed.on_gpu for speed in self._pace.speeds(state).values())
+        return decide_without_gpu(state, self._settings, now, had_gpu=had_gpu) + decision
 
-    def _decide(self, state: ClusterState, game: str, now: float, others: int) -> Decision:
-        wait = self.obstacle(state, game, now, others)
-        return Decision((self.dispatch_training_job(state, game),)) if wait is None else Decision(waits=(wait,))
-
-    def dispatch_training_job(self, state: ClusterState, config_key: str, size: str | None = None) -> Enqueue:
+    def dispatch_training_job(
+        self, state: ClusterState, config_key: str, size: str | None = None, *, has_gpu: bool = True
+    ) -> Enqueue:
         """The command that queues a training run now, due or not; RulesError when the rows do not allow it.
 
         With a `size` the net grows to it, or RulesError says to which sizes it can.
         """
         return Enqueue(
-            task=self.training_task(state, config_key, size),
+            task=self.training_task(state, config_key, size, has_gpu=has_gpu),
             priority=TRAINING_PRIORITY,
             cores=self._settings.training.threads or self._idle_cores(state, config_key),
             attempts_max=self._settings.jobs.attempts_max,
@@ -75,11 +83,15 @@ class TrainingCoordinator:
         ]
         return min(max([1, *idle]), THREADS_MAX)
 
-    def training_task(self, state: ClusterState, game: str, grown: str | None = None) -> TrainingTask:
+    def training_task(
+        self, state: ClusterState, game: str, grown: str | None = None, *, has_gpu: bool = True
+    ) -> TrainingTask:
         """The task of the next run, in which the net grows to a size if one is given.
 
-        RulesError when the rows do not allow a run, or the net cannot grow to that size.
+        RulesError when the rows do not allow a run, or the net cannot grow to that size. `has_gpu` is False
+        when none of the members' GPUs is usable.
         """
+        has_gpu = has_gpu and bool(gpu_trainers(state, self._settings))
         training, learner = self._settings.training, state.learner(game)
         parent = learner.nets.get(learner.player or "")
         sizes = NetSizes(grown or (FIRST_SIZE if training.size == "auto" else training.size))
@@ -90,10 +102,13 @@ class TrainingCoordinator:
                 sizes = self._grown_size(state, learner, parent)
             else:
                 sizes = NetSizes(larger_size(game, parent, grown))
-            run = self._pace.run_size(state, game, run_cost(game, parent, *sizes))
+            run = self._pace.run_size(state, game, run_cost(game, parent, *sizes), has_gpu=has_gpu)
         seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_form(self._settings) if self._judges_each else None
         task = self._task(learner, parent, sizes.size, run, seed)
+        is_paced = parent is not None and training.steps == "auto"
+        if state.schema_version >= 2 and (is_paced or not has_gpu):
+            task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
         return task.model_copy(update={"gate": gate, "rival_size": sizes.rival_size})
 
     def _grown_size(self, state: ClusterState, learner: Learner, net: NetRecord) -> NetSizes:

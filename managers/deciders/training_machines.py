@@ -24,6 +24,11 @@ def training_gpus(state: ClusterState, settings: Settings) -> list[int]:
     return [min(it.gpus, GUEST_GPUS_MAX) if it.is_guest else it.gpus for it in _able(state, settings)]
 
 
+def gpu_trainers(state: ClusterState, settings: Settings) -> list[Member]:
+    """The members with GPUs that may train."""
+    return [member for member in _able(state, settings) if member.gpus]
+
+
 def concurrent_runs(state: ClusterState, settings: Settings) -> int:
     """How many configurations may train at the same time."""
     if (limit := settings.training.concurrency_limit) is not None:

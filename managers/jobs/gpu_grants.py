@@ -1,114 +1,214 @@
 """GpuGrants: grants this node's GPUs to its jobs, and checks that their nets really compute there.
 
-A job gets a device when it starts: among the working ones with a free slot (`jobs.gpu_slots_per_device`) and enough
-free memory, the one with the fewest jobs. If there is none, the job computes on its cores. A training run with large
-batches gets several devices, each of which computes a part of every batch.
-
-Training, gauntlets, parts and canaries take priority over selfplay: they ignore the slots that selfplay has, so they
-may share a device with it. Ending selfplay for them would lose the games in flight and cost a minute to restart.
-Sharing slows both down until the selfplay job ends, and then selfplay does not get the slot again. Free memory is still
-required.
-
-A device on which a job failed gets no jobs for REST_S, so the next attempt computes elsewhere or on cores.
+A process gets a GPU when it starts: among those that admit it (gpu_ledger.py), preferably one without a training run,
+then the one with the fewest processes. A run with large batches gets several. Training and matches ignore the slots
+that selfplay has, and selfplay makes room if they lack memory (selfplay_pool.py).
 """
 
+import asyncio
 import logging
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from math import inf
 
-from managers.deciders.gpu_slots import slots_per_device
+from config.schema import Settings
+from managers.deciders.gpu_slots import GPU_WAIT_S, devices_of, slots_per_device
+from managers.jobs.gpu_ledger import REST_S, GpuGrant, GpuLedger
+from managers.jobs.gpu_memory import GIB as GIB  # noqa: PLC0414 - released under this module
+from managers.jobs.gpu_memory import needed_bytes, training_bytes
+from managers.jobs.memory_share import gpu_selfplay_max
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
 from managers.state.line import one_line
 from managers.state.ports import Report
+from managers.state.tasks import Task, TrainingTask, process_task
 from ringrift_core.capacity import usable_cores
+from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 
 CPU = "cpu"  # the device that a job reports when its net computes on cores
 CARD = "GPU-"  # prefix of the UUID of a whole card; that of a slice begins with MIG-
-GIB = 1 << 30
-NEEDED_BYTES = {"training": 3 * GIB}  # that must be free on a device; CUDA itself takes 0.5 GB
-JUDGE_BYTES = GIB  # the same for all other kinds, which only evaluate positions
-REST_S = 300.0  # without jobs, for a device on which one failed
 DEVICE_MAX = 100  # characters of a device's name
+POLL_S = 0.25  # between two checks by a process that waits for a GPU
+ROOM_S = 60.0  # for selfplay to make room
 
 logger = logging.getLogger(__name__)
 
 
-@dataclass(slots=True)
-class GpuGrant:
-    """A device that was granted to a job."""
-
-    gpus: tuple[Gpu, ...]
-    kind: str  # of the job
-    settled: bool = False  # it has computed, so the driver's figure of free memory includes its use
-
-
 class GpuGrants:
-    """The devices of one node and the jobs that have them."""
+    """The GPUs of one node and the processes that have them."""
 
     def __init__(
         self,
         slots: Callable[[int], int],
         monotonic: Callable[[], float] = time.monotonic,
         devices: Callable[[], tuple[Gpu, ...]] = tuple,
+        selfplay_max: Callable[[], float | None] = lambda: None,
     ) -> None:
-        """`slots(devices)` jobs share each of this many devices; `devices` returns them as last probed."""
+        """`slots(devices)` jobs share each of this many devices; `devices` returns them as last probed.
+
+        `selfplay_max()` processes fit the host's memory, and fewer run if they fill the GPUs. With None, selfplay takes
+        every slot that has memory, and the rest runs on cores.
+        """
         self.devices = devices
         self._slots = slots
-        self._grants: dict[str, GpuGrant] = {}
         self._monotonic = monotonic
-        self._paused_until: dict[int, float] = {}  # device -> monotonic seconds
+        self._selfplay_max = selfplay_max
+        self._grants: dict[str, GpuGrant] = {}
+        self._ledgers: dict[int, GpuLedger] = {}  # by index
+        self._crowded_out = ""  # the latest run that ran out of memory beside selfplay
+        self._refused_at = inf  # since when runs have found no GPU
 
     @classmethod
-    def of(cls, settings: LiveSettings, devices: Callable[[], tuple[Gpu, ...]]) -> "GpuGrants":
-        """The grants of a node with these settings on this machine."""
-        cores = settings.local.node.cores or usable_cores()
-        return cls(lambda count: slots_per_device(cores, count, settings.for_own_jobs), devices=devices)
+    def of(
+        cls,
+        settings: LiveSettings | Settings,
+        devices: Callable[[], tuple[Gpu, ...]],
+        host_bytes: Callable[[], int | None] = lambda: None,
+    ) -> "GpuGrants":
+        """The grants of a node with these settings on this machine, which has `host_bytes()` of memory if known."""
+        live = settings if isinstance(settings, LiveSettings) else LiveSettings(settings)
+        cores = live.local.node.cores or usable_cores()
 
-    def take(self, job: str, kind: str, count: int = 1) -> tuple[Gpu, ...]:
-        """Grant a job up to `count` devices; none: it computes on its cores."""
-        slots = self._slots(len(self.devices()))
-        fitting = [gpu for gpu in self.devices() if self._fits(gpu, kind, slots)]
-        fitting.sort(key=lambda it: (len(self._on(it)), -(it.memory_free_bytes or 0)))
-        if count > 1 and not all(name_of(gpu).startswith(CARD) for gpu in fitting):
+        def selfplay_max() -> float | None:
+            if live.local.uses_slurm or live.for_own_jobs.jobs.gpu_slots_per_device != "auto":
+                return None
+            return gpu_selfplay_max(memory, len(devices())) if (memory := host_bytes()) else inf
+
+        return cls(
+            lambda count: slots_per_device(cores, count, live.for_own_jobs), devices=devices, selfplay_max=selfplay_max
+        )
+
+    @property
+    def usable(self) -> int:
+        """How many GPUs every kind of job can use, training included."""
+        return sum(not ledger.training_obstacle(self._monotonic()) for ledger in self._probed())
+
+    @property
+    def obstacle(self) -> str:
+        """Why a job has found no GPU here, and what to do."""
+        if self.usable:
+            return "no GPU is available: other jobs are using them, or have recently failed on them"
+        now = self._monotonic()
+        reasons = (f"GPU {ledger.gpu.index} {ledger.training_obstacle(now)}" for ledger in self._probed())
+        return next(reasons, "the driver lists no GPU: run `ringrift-p2p doctor`")
+
+    @property
+    def overflows_to_cores(self) -> bool:
+        """Whether selfplay that gets no GPU should run on cores instead of waiting for one."""
+        now = self._monotonic()
+        return self._selfplay_max() is None or not any(
+            ledger.has_cuda and (ledger.preemptible or (ledger.is_working(now) and ledger.is_in_use(now)))
+            for ledger in self._probed()
+        )
+
+    def must_wait(self, task: Task) -> bool:
+        """Whether a job that has found no GPU should wait for one instead of running on cores."""
+        now, ledgers = self._monotonic(), self._probed()
+        if not isinstance(task, TrainingTask):  # a gauntlet takes turns with the runs on an exclusive GPU
+            return task.kind == "gauntlet" and any(ledger.gpu.exclusive and ledger.grants for ledger in ledgers)
+        if task.sized_for is not None:
+            return task.sized_for == "gpu"
+        # The leader will not replace this run by a smaller one, so the wait must end.
+        return any(ledger.has_cuda for ledger in ledgers) and now - self._refused_at < GPU_WAIT_S
+
+    def get(self, job: str) -> GpuGrant | None:
+        """The grant of a process, if it has one."""
+        return self._grants.get(job)
+
+    def granted(self, job: str) -> tuple[Gpu, ...]:
+        """The GPUs that a process has."""
+        return self._grants[job].gpus if job in self._grants else ()
+
+    def take(self, job: str, kind: str, count: int = 1, *, preemptible: bool = True) -> tuple[Gpu, ...]:
+        """Grant a process up to `count` GPUs, without making room on them; only selfplay can be `preemptible`."""
+        now, ledgers = self._monotonic(), self._probed()
+        slots, preemptible = self._slots(len(ledgers)), preemptible and kind == "selfplay"
+        fitting = [ledger for ledger in ledgers if ledger.admits(kind, slots, now)]
+        if preemptible and (limit := self._selfplay_max()) is not None:
+            fits_host = sum(grant.kind == "selfplay" for grant in self._grants.values()) < limit
+            fitting = [ledger for ledger in fitting if fits_host and ledger.wants_selfplay(now)]
+
+        def penalties(ledger: GpuLedger) -> tuple[float, ...]:
+            is_short = ledger.free_bytes() < needed_bytes(kind)
+            return ledger.is_training, is_short, len(ledger.grants), -(ledger.gpu.memory_free_bytes or 0)
+
+        if count > 1 and not all(name_of(ledger.gpu).startswith(CARD) for ledger in fitting):
             count = 1  # slices of a card cannot train together
-        chosen = tuple(fitting[:count])
-        if chosen:
-            self._grants[job] = GpuGrant(chosen, kind)
-        return chosen
+        chosen = sorted(fitting, key=penalties)[:count]
+        grant = GpuGrant(tuple(ledger.gpu for ledger in chosen), kind, preemptible, is_alone=job == self._crowded_out)
+        for ledger in chosen:
+            self._grants[job] = ledger.grants[job] = grant
+            logger.info(
+                "job %s was assigned GPU %d (%s, %s)", job, ledger.gpu.index, ledger.gpu.name, name_of(ledger.gpu)
+            )
+        return grant.gpus
+
+    async def acquire(self, job: str, task: Task, parent_size: str | None = None) -> tuple[Gpu, ...]:
+        """Grant a job its GPUs and wait until selfplay has made room on them; none if there is no room.
+
+        `parent_size` is that of the net from which a run continues. Call `give_back` even after a cancellation.
+        """
+        process = process_task(task)
+        gpus = self.take(job, process.kind, devices_of(task), preemptible=False)
+        ledgers = [self._ledgers[gpu.index] for gpu in gpus]
+        if isinstance(process, TrainingTask):
+            for ledger in ledgers:
+                ledger.reserve(training_bytes(process, parent_size, len(gpus)))
+        if gpus and not await self._make_room(job, process.kind, ledgers):
+            self.give_back(job)
+            gpus = ()
+        if task.kind == "training" and not gpus:
+            self._refused_at = min(self._refused_at, self._monotonic())
+        return gpus
 
     def check_report(self, job: str, report: Report) -> None:
         """Check a job's report: logs a device that was not granted, and rests one on which the job has failed."""
-        grant = self._grants.get(job)
-        if device := device_in(report):
-            if grant is not None:
-                grant.settled = True
-            if trouble := device_trouble("" if grant is None else names_of(grant.gpus), device):
-                logger.warning("job %s: %s", job, trouble)
-        elif report.get("event") == "device_failed" and grant is not None:
-            self._paused_until |= dict.fromkeys((gpu.index for gpu in grant.gpus), self._monotonic() + REST_S)
+        grant, event, device = self._grants.get(job), report.get("event"), device_in(report)
+        if warning := device_trouble("" if grant is None else names_of(grant.gpus), device):
+            logger.warning("job %s: %s", job, warning)
+        if grant is None:
+            return
+        grant.out_of_memory |= event == OUT_OF_MEMORY_EVENT
+        for ledger in (self._ledgers[gpu.index] for gpu in grant.gpus):
+            if device:
+                grant.settled_at, grant.on_gpu = self._monotonic(), device != CPU
+                ledger.has_cuda = any(other.on_gpu for other in ledger.grants.values())
+            elif event == "done" and grant.kind == "training":
+                ledger.training_rest_s, self._refused_at = REST_S, inf
+            elif event == "device_failed":
+                if not (grant.out_of_memory and any(other is not grant for other in ledger.preemptible)):
+                    ledger.record_failure(grant.kind, self._monotonic())
+                elif grant.kind == "training":
+                    self._crowded_out = job
 
     def give_back(self, job: str) -> None:
-        """Free the device of a job that has ended, if it had one."""
+        """Free the GPUs of a process that has ended, if it had any."""
         self._grants.pop(job, None)
+        for ledger in self._ledgers.values():
+            if ledger.grants.pop(job, None) is not None:
+                ledger.released_at = self._monotonic()
 
-    def _fits(self, gpu: Gpu, kind: str, slots: int) -> bool:
-        on_it = self._on(gpu)
-        counted = [it for it in on_it if kind == "selfplay" or it.kind != "selfplay"]
-        rests = self._monotonic() < self._paused_until.get(gpu.index, 0.0)
-        if gpu.trouble or rests or len(counted) >= slots:
-            return False
-        promised = sum(needed_bytes(it.kind) for it in on_it if not it.settled)
-        return gpu.memory_free_bytes is None or gpu.memory_free_bytes - promised >= needed_bytes(kind)
+    async def _make_room(self, job: str, kind: str, ledgers: list[GpuLedger]) -> bool:
+        for _ in range(round(ROOM_S / POLL_S)):
+            self._probed()
+            ready = [ledger.make_room(job, self._monotonic()) for ledger in ledgers]
+            if all(ready):
+                break
+            await asyncio.sleep(POLL_S)
+        has_room = True
+        for ledger in ledgers:
+            is_short, is_alone = ledger.free_bytes(job) < needed_bytes(kind), len(ledger.grants) == 1
+            if kind == "training":
+                ledger.is_cramped = is_short and is_alone
+            has_room &= not is_short and (is_alone or not ledger.gpu.exclusive)
+        return has_room
 
-    def _on(self, gpu: Gpu) -> list[GpuGrant]:
-        return [it for it in self._grants.values() if gpu.index in {one.index for one in it.gpus}]
-
-
-def needed_bytes(kind: str) -> int:
-    """Free memory that a device must have for a job of a kind."""
-    return NEEDED_BYTES.get(kind, JUDGE_BYTES)
+    def _probed(self) -> list[GpuLedger]:
+        """The ledgers of the present GPUs, updated with the latest probe."""
+        devices = self.devices()
+        for gpu in devices:
+            self._ledgers.setdefault(gpu.index, GpuLedger(gpu)).record_probe(gpu, self._monotonic())
+        return [self._ledgers[gpu.index] for gpu in devices]
 
 
 def name_of(gpu: Gpu) -> str:

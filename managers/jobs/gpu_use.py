@@ -11,6 +11,6 @@ from ringrift_core.capacity import usable_cores
 def gpu_use_of(jobs: JobManager, settings: Settings) -> GpuUse:
     """How the jobs use the GPUs now; it reads files, so call it in a thread."""
     running = tuple(jobs.running.values())
-    found = Counter(index for it in running if it.device for index in it.gpus)  # without those that are starting
+    found = Counter(index for job in running if "device" in job.progress for index in job.gpus)  # not while starting
     slots = settings.jobs.gpu_slots_per_device
     return GpuUse(found, None if slots == "auto" else slots, settings.node.cores or usable_cores())

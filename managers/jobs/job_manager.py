@@ -19,8 +19,9 @@ from itertools import count
 from pydantic import ValidationError
 
 from config.schema import Settings
-from managers.deciders.gpu_slots import devices_of, uses_gpu
-from managers.jobs.gpu_grants import GpuGrants, device_in, device_trouble, name_of, names_of
+from managers.deciders.gpu_slots import uses_gpu
+from managers.deciders.selfplay_teams import is_open_ended
+from managers.jobs.gpu_grants import CPU, POLL_S, GpuGrants, device_in, device_trouble, name_of, names_of
 from managers.jobs.job_meter import JobMeter
 from managers.jobs.job_outcome import outcome_of
 from managers.jobs.job_progress import JobGauge
@@ -28,6 +29,7 @@ from managers.jobs.job_spec import shard_options, spec_of
 from managers.jobs.memory_share import memory_share
 from managers.jobs.next_nets import GivenNet, NextNets, given_net, lead_to
 from managers.jobs.play_process import recorded_bytes_max
+from managers.jobs.selfplay_pool import SelfplayPool
 from managers.jobs.team import PROCESS, SEPARATOR, Team, team_of
 from managers.runtime.hindrance import Hindrance, hindrance_of
 from managers.runtime.live_settings import LiveSettings
@@ -62,6 +64,7 @@ BACKOFF_MAX_S = 86_400.0
 END_S = 5.0  # for giving jobs back while the state cannot be written; else the lease's end or the next start does it
 PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine waits, and selfplay is quick to store games
 PAUSE_LEAST_S = 1.0  # before a canary that the machine made fail is given back
+GPU_RETRY_S = 30.0  # for which a job waits for a GPU before it is requeued, so that no leader reassigns it in a loop
 FEEDING = 4  # processes of a training run for each of its GPUs; selfplay that waits for the same GPU leaves them cores
 OWN = "own-"  # prefix of the jobs of OwnSelfplay and OwnTraining, which are not in the state; they remove the folders
 FOLDERS_KEPT = 50  # of ended jobs, for people who want to look into them
@@ -77,7 +80,7 @@ class ActiveJob:
     job: Job
     cores: int  # granted: as many as it asks for, at most those of the node
     task: asyncio.Task[None]
-    fetching: asyncio.Task[None] | None = None  # fetches what it needs from other nodes
+    fetching: asyncio.Task[None] | None = None  # fetches what it needs from other nodes, then waits for its GPUs
     child: Child | None = None
     ended: bool = False  # its process has ended, and its outcome is being proposed
     stopping: str = ""  # why it is being stopped: it is then given back, and its outcome does not count
@@ -87,6 +90,7 @@ class ActiveJob:
     gpu_name: str = ""  # what CUDA calls those of its first process: their UUIDs
     given: tuple[GivenNet, ...] = ()  # the net of each selfplay process that can change it
     device: str = ""  # where its first process reports that its net has computed: "cpu" or a UUID; "" before that
+    parent_size: str | None = None  # of the net from which a run continues
 
     @property
     def gauge(self) -> JobGauge | None:
@@ -137,7 +141,9 @@ class JobHost:
         spec = spec_of(job, kept, cores=threads, seed=settings.seed, precision=settings.training.precision)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
             spec = spec.model_copy(update={"record": RecordSpec(folder=kept.games, bytes_max=bytes_max)})
-        memory = await asyncio.to_thread(memory_share, job.process_kind, cores, settings, max(1, devices))
+        memory = await asyncio.to_thread(
+            memory_share, job.process_kind, cores, settings, max(1, devices), on_gpu=devices > 0
+        )
         if isinstance(spec, SelfplaySpec):
             own = {"memory_bytes_max": memory.planned_bytes, "find_wins": settings.selfplay.find_wins}
             spec = spec.model_copy(update=own | shard_options(settings.node, kept, job.game, is_guest=self.is_guest))
@@ -174,6 +180,12 @@ def is_first_run(job: Job) -> bool:
     return isinstance(job.task, TrainingTask) and job.task.parent is None and not job.id.startswith(OWN)
 
 
+def parent_size(job: Job, state: ClusterState) -> str | None:
+    """The size of the net from which a run continues, if the state knows it."""
+    net = state.learner(job.game).nets.get(job.task.parent or "") if isinstance(job.task, TrainingTask) else None
+    return None if net is None else net.arch
+
+
 class JobManager:
     """Runs the jobs of one node; call `reconcile` with every new state and `close` at the end."""
 
@@ -195,6 +207,7 @@ class JobManager:
         self._on_report = on_report
         self.host = JobHost(identity.node, identity.session, settings, folder, identity.is_guest)
         self.gpus = gpus
+        self._pool = SelfplayPool(gpus, launcher, lambda: self.stop_s)
         self._next_nets = NextNets(folder)
         self.pause = ""  # why this node runs no jobs now and returns those it has; "" when it may
         self.selfplay_pause = ""  # why no selfplay runs here, set by OwnSelfplay; "" when it may run
@@ -233,11 +246,11 @@ class JobManager:
     # ---- methods of the documented Python interface ----
 
     async def run_gpu_selfplay_job(self, body: Enqueue) -> Result:
-        """Queue a selfplay job; its net computes on a GPU of its node where one is free, else on a core."""
+        """Queue a selfplay job; its net computes on a GPU if its node has a working one, else on a core."""
         return await self._proposer_of("requests").propose(body)
 
     async def run_training(self, body: Enqueue) -> Result:
-        """Queue a training job; it computes on a GPU of its node, which it may share with selfplay, else on cores."""
+        """Queue a training job; on a GPU it has priority over selfplay."""
         return await self._proposer_of("requests").propose(body)
 
     def cleanup_completed_jobs(self, state: ClusterState) -> tuple[str, ...]:
@@ -281,7 +294,7 @@ class JobManager:
                 cores = max(1, min(job.cores, state.members[self._identity.node].cores))
                 task = group.create_task(self._run_job(name, inputs), name=name)
                 self._running[name] = ActiveJob(
-                    job, cores, task, stopping=self.pause
+                    job, cores, task, stopping=self.pause, parent_size=parent_size(job, state)
                 )  # in a pause it is only given back
         given = [net for it in self._running.values() if not it.stopping for net in it.given]
         self._next_nets.update(state, given, group, inputs)
@@ -366,10 +379,10 @@ class JobManager:
             self._running.pop(name, None)
 
     async def _fetch_inputs(self, running: ActiveJob, inputs: JobInputs) -> bool:
-        """Fetch what the job needs from other nodes; False if it is stopped meanwhile, LaunchError if that fails."""
+        """Get the job's files and GPUs; False if it is stopped meanwhile, LaunchError if that fails."""
         if is_child(running.job.task) and self.host.settings.training.machines == 1:
             raise LaunchError("training.machines is 1 on this node")
-        running.fetching = asyncio.ensure_future(inputs.fetch(running.job))
+        running.fetching = asyncio.ensure_future(self._prepare(running, inputs))
         try:
             await asyncio.wait([running.fetching])
         finally:
@@ -380,6 +393,26 @@ class JobManager:
         running.fetching.result()
         return True
 
+    async def _prepare(self, running: ActiveJob, inputs: JobInputs) -> None:
+        job, waited_s = running.job, 0.0
+        await inputs.fetch(job)
+        while job.kind != "selfplay" and not await self.gpus.acquire(job.id, job.task, running.parent_size):
+            if is_child(job.task) and self.gpus.devices():  # on cores it would be too slow to be of use
+                raise LaunchError("no GPU is available")
+            if self.host.settings.uses_slurm or not self.gpus.must_wait(job.task):
+                if self.gpus.devices():
+                    logger.warning("job %s is starting on CPU cores because %s", job.id, self.gpus.obstacle)
+                return
+            if waited_s >= GPU_RETRY_S:
+                self._requeue_for_gpu(running)
+                return
+            await asyncio.sleep(POLL_S)
+            waited_s += POLL_S
+
+    def _requeue_for_gpu(self, running: ActiveJob) -> None:
+        running.stopping = one_line(f"it needs a GPU, but on {self._identity.node} {self.gpus.obstacle}")
+        logger.warning("job %s was returned to the queue: %s", running.job.id, running.stopping)
+
     async def _start(self, running: ActiveJob) -> Child:
         """Start the processes of a job: all of them, or none."""
         job, cores, children = running.job, running.cores, list[Child]()
@@ -387,30 +420,47 @@ class JobManager:
             logger.warning("job %s requested %d cores; limited to the %d on this node", job.id, job.cores, cores)
         try:
             for process in team_of(job, cores):
-                children.append(await self.launcher.start(await self._order(running, process)))
+                children.append(await self._start_process(running, process))
         except BaseException:
             await asyncio.gather(*(child.stop(0.0) for child in children))
             raise
+        self._note_gpus(running)
         return children[0] if len(children) == 1 else Team(children, self.stop_s)
 
-    async def _order(self, running: ActiveJob, process: Job) -> Order:
-        task = process.task
-        granted = self.gpus.take(process.id, process.process_kind, devices_of(task)) if uses_gpu(task) else ()
-        if is_child(task) and not granted and self.gpus.devices():  # on cores it would be too slow to be of use
-            raise LaunchError("no GPU is available")
-        running.gpus += tuple(gpu.index for gpu in granted)
-        if process.id == running.job.id:
-            running.gpu_name = names_of(granted)
-        for gpu in granted:
-            logger.info("job %s was assigned GPU %d (%s, %s)", process.id, gpu.index, gpu.name, name_of(gpu))
-        order = await self.host.order(process, process.cores, names_of(granted))
+    async def _start_process(self, running: ActiveJob, process: Job) -> Child:
+        child = await (self.start_selfplay if process.kind == "selfplay" else self._launch)(process)
         if (given := given_net(process, self._folder)) is not None:
             running.given += (given,)
-        return order
+        return child
+
+    async def start_selfplay(self, process: Job) -> Child:
+        """Start one selfplay process, perhaps on standby; call `free_gpus` when it has ended or failed to start."""
+        if uses_gpu(process.task) and (devices := self.gpus.devices()):
+            if is_open_ended(process) and not self.host.settings.uses_slurm:
+                order = await self.host.order(process, process.cores, name_of(devices[0]))  # the pool chooses the GPU
+                return await self._pool.start(order, process.game)
+            self.gpus.take(process.id, process.kind, preemptible=False)
+        return await self._launch(process)
+
+    def free_gpus(self, process: str) -> None:
+        """Free the GPUs of a process that has ended, or its place in the queue for one."""
+        self._pool.remove(process)
+        self.gpus.give_back(process)
+
+    async def _launch(self, process: Job) -> Child:
+        gpus = names_of(self.gpus.granted(process.id))
+        return await self.launcher.start(await self.host.order(process, process.cores, gpus))
+
+    def _note_gpus(self, running: ActiveJob) -> None:
+        """Record which GPUs a job has now; those of selfplay change while it runs."""
+        processes = team_of(running.job, running.cores)
+        running.gpus = tuple(gpu.index for process in processes for gpu in self.gpus.granted(process.id))
+        if (name := names_of(self.gpus.granted(running.job.id))) != running.gpu_name:
+            running.gpu_name, running.device = name, ""
 
     def _free_gpus(self, running: ActiveJob) -> None:
         for process in team_of(running.job, running.cores):
-            self.gpus.give_back(process.id)
+            self.free_gpus(process.id)
 
     async def _read_reports(self, running: ActiveJob, child: Child, proposer: Proposer) -> Report | None:
         """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
@@ -423,8 +473,12 @@ class JobManager:
             meter.record(report, time.monotonic() - began)
             process = str(report[PROCESS]) if isinstance(child, Team) else job.id
             if process == job.id:
+                self._note_gpus(running)
                 running.device = device_in(report) or running.device
             self.gpus.check_report(process, report)
+            if device_in(report) == CPU and running.gpus and job.kind == "training" and self.gpus.must_wait(job.task):
+                self._requeue_for_gpu(running)
+                await child.stop(self.stop_s)
             if report.get("event") == "done":
                 done = report
             elif report.get("event") == "qualified" and not running.stopping:

@@ -70,7 +70,7 @@ def progress_text(kind: str, report: Mapping[str, object]) -> str:
         case "selfplay":
             games, net = number(report, "games"), report.get("model")
             now_with = f", now with {net[:16]}" if isinstance(net, str) else ""
-            return "" if games is None else f"{games:.0f} games{now_with}"
+            return "" if games is None else f"{games:.0f} games{now_with}{_yielding(report)}"
         case "training" | "rival":
             return _training(report)
         case "helper":
@@ -90,6 +90,12 @@ def number(report: Mapping[str, object], name: str) -> float | None:
     value = report.get(name)
     sound = isinstance(value, int | float) and not isinstance(value, bool) and abs(value) <= NUMBER_MAX
     return float(value) if sound and isinstance(value, int | float) else None
+
+
+def _yielding(report: Mapping[str, object]) -> str:
+    if standby := number(report, "standby"):
+        return f"; {standby:.0f} {'process' if standby == 1 else 'processes'} on standby until a GPU has capacity"
+    return "; paused while its GPU is training" if report.get("paused") is True else ""
 
 
 def _training(report: Mapping[str, object]) -> str:

@@ -106,7 +106,7 @@ def _selfplay(task: SelfplayTask, folder: NodeFolder, seed: int) -> SelfplaySpec
 
 
 def _training(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> TrainingSpec:
-    same = task.model_dump(exclude={"parent", "rival_size", "games_made", "gate"})
+    same = task.model_dump(exclude={"parent", "rival_size", "sized_for", "games_made", "gate"})
     return TrainingSpec(
         **same,
         rival=RivalSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,

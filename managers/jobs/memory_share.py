@@ -10,6 +10,9 @@ GIB = 1 << 30
 LEAST_BYTES = {"training": 8 * GIB}  # that a job may use on any machine
 OTHERS_LEAST_BYTES = 4 * GIB  # the same for all other kinds
 PLANNED_SHARE = 0.75  # of a job's memory for which it chooses the number of its games; they grow while they are played
+GPU_SELFPLAY_BYTES = 2_000_000_000  # of host memory for a process on a GPU: its libraries, and games for full batches
+TRAINING_RESERVE_BYTES = 3 * GIB  # of host memory, for the node and a run with its loaders
+RANK_RESERVE_BYTES = 2 * GIB  # for each further GPU, which may have a rank or a run of its own
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +23,7 @@ class MemoryShare:
     planned_bytes: int  # by which it chooses how much it does at the same time
 
 
-def memory_share(kind: str, cores: int, settings: Settings, processes: int = 1) -> MemoryShare:
+def memory_share(kind: str, cores: int, settings: Settings, processes: int = 1, *, on_gpu: bool = False) -> MemoryShare:
     """The memory of a job with this many cores and processes; reads files, so not for the event loop's thread."""
     if settings.uses_slurm:  # it runs on another machine
         share = int(SLURM_CORE_BYTES * cores)
@@ -29,4 +32,13 @@ def memory_share(kind: str, cores: int, settings: Settings, processes: int = 1) 
     limit = getattr(settings.jobs.memory_gb_max, kind)
     least = processes * LEAST_BYTES.get(kind, OTHERS_LEAST_BYTES)
     bytes_max = max(share, least) if limit == "auto" else int(limit * GIB)
-    return MemoryShare(bytes_max, int(PLANNED_SHARE * min(share, bytes_max)))
+    planned = PLANNED_SHARE * share
+    if on_gpu and settings.jobs.gpu_slots_per_device == "auto" and not settings.uses_slurm:
+        planned = max(planned, GPU_SELFPLAY_BYTES)  # the node runs only as many processes as have this much
+    return MemoryShare(bytes_max, int(min(planned, PLANNED_SHARE * bytes_max)))
+
+
+def gpu_selfplay_max(host_bytes: int, gpus: int) -> int:
+    """How many selfplay processes on GPUs fit a host's memory beside training; at least one for each GPU."""
+    reserve = TRAINING_RESERVE_BYTES + RANK_RESERVE_BYTES * max(0, gpus - 1)
+    return max(gpus, (host_bytes - reserve) // GPU_SELFPLAY_BYTES)

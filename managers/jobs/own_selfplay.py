@@ -15,8 +15,6 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from managers.deciders.decision import Wait
-from managers.deciders.gpu_slots import uses_gpu
-from managers.jobs.gpu_grants import names_of
 from managers.jobs.job_manager import OWN, JobManager
 from managers.jobs.job_progress import progress_text
 from managers.runtime.local_machine import LocalMachine
@@ -54,7 +52,6 @@ class OwnSelfplay:
 
     def __init__(self, jobs: JobManager, machine: LocalMachine, monotonic: Callable[[], float]) -> None:
         self._host = jobs.host
-        self._launcher = jobs.launcher
         self._jobs = jobs
         self._machine = machine
         self._monotonic = monotonic
@@ -122,11 +119,10 @@ class OwnSelfplay:
     async def _begin(self, task: SelfplayTask, group: asyncio.TaskGroup) -> None:
         name = f"{NAME}-{self._host.node}-{self._host.session}-{next(self._numbers)}"
         job = Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0.0)
-        gpus = self._jobs.gpus.take(name, job.kind) if uses_gpu(task) else ()
         try:
-            child = await self._launcher.start(await self._host.order(job, 1, names_of(gpus)))
+            child = await self._jobs.start_selfplay(job)
         except (LaunchError, RingriftError) as error:
-            self._jobs.gpus.give_back(name)
+            self._jobs.free_gpus(name)
             self._failed(name, str(error))
             return
         logger.warning(
@@ -150,7 +146,7 @@ class OwnSelfplay:
                 self._failed(name, ending.error)
             logger.info("%s: ended, %s", name, progress_text("selfplay", playing.report))
         finally:
-            self._jobs.gpus.give_back(name)
+            self._jobs.free_gpus(name)
             del self._playing[name]
         with suppress(OSError):
             await asyncio.to_thread(shutil.rmtree, self._host.folder.job(name))

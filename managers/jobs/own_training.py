@@ -5,7 +5,6 @@ import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
-from managers.deciders.gpu_slots import devices_of
 from managers.jobs.gpu_grants import names_of
 from managers.jobs.job_manager import JobManager
 from managers.runtime.local_machine import LocalMachine
@@ -61,9 +60,9 @@ class OwnTraining:
             await uncancelled(asyncio.wait({work}))
 
     async def _work(self, job: Job) -> Report | None:
-        gpus = self.jobs.gpus.take(job.id, job.kind, devices_of(job.task))
         try:
             await self._inputs.fetch(job)
+            gpus = await self.jobs.gpus.acquire(job.id, job.task)
             child = await self.jobs.launcher.start(await self.jobs.host.order(job, job.cores, names_of(gpus)))
             try:
                 return await self._attend(child)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus
 from managers.deciders.gpu_slots import uses_gpu
-from managers.jobs.gpu_grants import needed_bytes
+from managers.jobs.gpu_memory import needed_bytes
 from managers.runtime.finding import Finding
 from managers.runtime.gpu_lacks import KIND
 from managers.state.cluster_state import ClusterState

@@ -36,6 +36,7 @@ HEAT = (  # why a device runs slower than it could: of all reasons those that ar
 )
 SLICE = re.compile("MIG-(GPU-)?[0-9a-f-]{36}(/[0-9]+/[0-9]+)?")  # whole names, as nvidia-smi -L lists them
 FAILURES = (pynvml.NVMLError, OSError, ValueError)  # ValueError: a name that cannot be decoded
+PROHIBITED = "its compute mode is Prohibited; `nvidia-smi -c DEFAULT` changes that"
 DRIVER_LEAST = 100  # versions of drivers have a larger first number; that of NVML may have the number of CUDA before it
 
 
@@ -56,6 +57,7 @@ class Nvml(Protocol):
     def nvmlDeviceGetTemperature(self, handle: Any, sensor: int) -> int: ...  # noqa: N802, D102, ANN401
     def nvmlDeviceGetCurrentClocksEventReasons(self, handle: Any) -> int: ...  # noqa: N802, D102, ANN401
     def nvmlDeviceGetComputeRunningProcesses(self, handle: Any) -> list[Any]: ...  # noqa: N802, D102, ANN401
+    def nvmlDeviceGetComputeMode(self, handle: Any) -> int: ...  # noqa: N802, D102, ANN401
     def nvmlDeviceGetMigMode(self, device: Any) -> Any: ...  # noqa: N802, D102, ANN401
     def nvmlDeviceGetMaxMigDeviceCount(self, device: Any) -> int: ...  # noqa: N802, D102, ANN401
     def nvmlDeviceGetMigDeviceHandleByIndex(self, device: Any, index: int) -> Any: ...  # noqa: N802, D102, ANN401
@@ -74,6 +76,7 @@ class Gpu:
     trouble: str = ""  # why it cannot be used
     celsius: int | None = None
     slowed_by_heat: bool | None = None
+    exclusive: bool = False  # its compute mode admits one process at a time
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,16 +204,28 @@ class GpuProbe:
             memory = value_or_none(lambda: self._nvml.nvmlDeviceGetMemoryInfo(handle))
             rates = value_or_none(lambda: self._nvml.nvmlDeviceGetUtilizationRates(handle))
             reasons = value_or_none(lambda: self._nvml.nvmlDeviceGetCurrentClocksEventReasons(handle))
+            mode = self._compute_mode(handle)
         except FAILURES as error:
             return replace(gpu, trouble=trouble_of(error))
         return replace(
             gpu,
+            exclusive=mode == pynvml.NVML_COMPUTEMODE_EXCLUSIVE_PROCESS,
+            trouble=PROHIBITED if mode == pynvml.NVML_COMPUTEMODE_PROHIBITED else "",
             memory_bytes=None if memory is None else int(memory.total),
             memory_free_bytes=None if memory is None else int(memory.free),
             busy_percent=None if rates is None else float(rates.gpu),
             celsius=self._celsius(handle),
             slowed_by_heat=None if reasons is None else bool(reasons & HEAT),
         )
+
+    def _compute_mode(self, handle: Any) -> int | None:  # noqa: ANN401
+        """None where the driver reports none, as for a slice."""
+        try:
+            return self._nvml.nvmlDeviceGetComputeMode(handle)
+        except pynvml.NVMLError as error:
+            if error.value not in {*NO_VALUE, pynvml.NVML_ERROR_INVALID_ARGUMENT}:
+                raise
+            return None
 
     def _celsius(self, handle: Any) -> int | None:  # noqa: ANN401
         """The temperature; drivers before version 570 know only the older function."""

@@ -21,6 +21,10 @@ class LocalMachine:
         """Why it has no room for jobs; "" when it has, or before its first measurement."""
         return self.pause.reason or ("" if self.resources is None else self.resources.unfit)
 
+    def memory_bytes(self) -> int | None:
+        """All its memory; None before the first measurement."""
+        return None if self.resources is None else self.resources.memory_bytes
+
     def gpus(self) -> tuple[Gpu, ...]:
         """Its GPUs as last probed."""
         return () if self.resources is None else self.resources.gpus.devices

@@ -84,6 +84,7 @@ class TrainingTask(Hyperparameters, TrainingRun):
     precision: Literal["auto", "fp32", "bf16"] = "auto"
     gate: GateForm | None = None
     rival_size: Name | None = since(2, None)  # of a larger net that competes with `size` in this run
+    sized_for: Literal["gpu", "cpu"] | None = since(2, None)  # None: its steps do not depend on the device
 
 
 class ChildTask(StateRecord):

@@ -58,7 +58,8 @@ class NodeFacade:
 
     async def train(self, game: str, size: str | None) -> Result:
         """Queue a training run now; `size` is that to which the net grows."""
-        order = self._pipeline.training.dispatch_training_job(self.state, game, size)
+        pipeline = self._pipeline
+        order = pipeline.training.dispatch_training_job(self.state, game, size, has_gpu=pipeline.has_usable_gpu)
         return await self.local.proposer("TRAINING").propose_once(order)
 
     async def start(self, name: str) -> None:

@@ -80,13 +80,13 @@ class GpuLease:
 
 
 @contextmanager
-def quiet_gpu() -> Iterator[None]:
+def quiet_gpu(drain_s: float = DRAIN_S) -> Iterator[None]:
     """Pause selfplay and matches on this process's GPU for a measurement, for at most LEASE_MAX_S."""
     lease = GpuLease(QUIET)
     lease.hold(LEASE_MAX_S)
     try:
         if lease.is_held():
-            sleep(DRAIN_S)
+            sleep(drain_s)
         yield
     finally:
         lease.release()

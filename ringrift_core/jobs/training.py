@@ -23,7 +23,7 @@ import torch.distributed as dist
 from ringrift_core.errors import StorageError, TrainingError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gpu_priority import GpuLease
+from ringrift_core.jobs.gpu_priority import GpuLease, quiet_gpu
 from ringrift_core.jobs.job_control import Emit
 from ringrift_core.jobs.ranks import StopVote, device_of, ranks
 from ringrift_core.jobs.rounds import Rounds
@@ -135,7 +135,8 @@ class Run:
         sample = sample_of(self._stream_of(self._window), self._assembler)
         steps = StepTimer(self._net, self._device, spec.batch // rank.of, sample)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
-        way = fastest_steps(steps, TuningChoices(spec.precision, threads), spec.out / TUNED)
+        with quiet_gpu(drain_s=0.0):  # the choice is usually cached, and a measurement warms up first
+            way = fastest_steps(steps, TuningChoices(spec.precision, threads), spec.out / TUNED)
         if rank.writes:
             self._wait()
         return way

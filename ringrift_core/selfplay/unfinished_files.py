@@ -9,7 +9,7 @@ from ringrift_core.storage import make_folder, write_whole
 
 SUFFIX = ".games"  # after the configuration and the digest of the arrays
 BYTES_MAX = 1 << 27
-FILES_MAX = 16  # in a folder; the oldest are deleted
+FILES_MAX = 64  # in a folder, enough for all processes that leave a GPU at once; the oldest are deleted
 
 
 def parts_of(content: bytes) -> tuple[Manifest, bytes]:

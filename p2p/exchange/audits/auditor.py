@@ -45,9 +45,8 @@ class Auditor:
         """Check the games that a request names."""
         if self._lock.locked():
             return AuditResult(error=f"{self._node.name} is busy with another audit")
-        gpus = sorted(
-            (it for it in self._node.machine.gpus() if not it.trouble), key=lambda it: it.memory_free_bytes or 0
-        )
+        shared = (gpu for gpu in self._node.machine.gpus() if not (gpu.trouble or gpu.exclusive))
+        gpus = sorted(shared, key=lambda gpu: gpu.memory_free_bytes or 0)
         reader = ShardReader(names_of(gpus[-1:]))  # it ends with the audit, and so frees the GPU's memory
         async with self._lock:
             try:

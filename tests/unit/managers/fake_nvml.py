@@ -24,6 +24,7 @@ class FakeCard:
     has_new_driver: bool = True  # that knows nvmlDeviceGetTemperatureV
     slices: "list[FakeCard] | None" = None  # of a card in MIG mode
     programs: dict[int, tuple[str, int]] = field(default_factory=dict)  # process id -> name and bytes of memory
+    compute_mode: int = pynvml.NVML_COMPUTEMODE_DEFAULT
 
 
 class FakeNvml:
@@ -101,6 +102,9 @@ class FakeNvml:
         if self._card(handle, function).celsius is None or value is None:
             raise pynvml.NVMLError(pynvml.NVML_ERROR_NOT_SUPPORTED)
         return value
+
+    def nvmlDeviceGetComputeMode(self, handle: FakeCard) -> int:
+        return self._card(handle, "nvmlDeviceGetComputeMode").compute_mode
 
     def nvmlDeviceGetMigMode(self, device: FakeCard) -> list[int]:
         if self._card(device, "nvmlDeviceGetMigMode").slices is None:

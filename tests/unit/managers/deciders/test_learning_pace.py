@@ -18,7 +18,7 @@ class Learning(Commanded):
         super().__init__("a")
         self.rows = 0
 
-    def run(self, rows, between_s, took_s, samples, game=GAME, *, size="nano", batch=256) -> None:
+    def run(self, rows, between_s, took_s, samples, game=GAME, *, size="nano", batch=256, sized_for=None) -> None:
         """New rows come for a while, then a run learns from them."""
         self.rows += rows
         self.counted(self.rows // 30, self.rows, game)
@@ -26,7 +26,7 @@ class Learning(Commanded):
         steps = samples // batch
         task = TrainingTask(
             game=game, parent=self.learner(game).current, seed=1, steps=steps, rows_made=self.rows,
-            games_made=self.rows // 30, batch=batch,
+            games_made=self.rows // 30, batch=batch, sized_for=sized_for,
         )  # fmt: skip
         job = self.queued(task)
         fence = self.running(job)

@@ -54,7 +54,7 @@ def test_a_device_that_fails_or_is_full_is_given_to_nobody():
 
 
 def test_memory_is_promised_until_the_driver_sees_it():
-    grants = grants_of(gpu(0, 4), slots=8)
+    grants = grants_of(gpu(0, 7), slots=8)  # 3 GiB are reserved for training
     assert taken(grants, *(f"selfplay{it}" for it in range(1, 6))) == [0, 0, 0, 0, None]
     grants.check_report("selfplay1", {"event": "device", "device": "GPU-0"})
     assert taken(grants, "selfplay5") == [0]

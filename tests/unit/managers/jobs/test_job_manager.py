@@ -118,7 +118,7 @@ class Node:
     """A job manager with all that is around it."""
 
     def __init__(
-        self, root: Path, cluster: Commanded, inputs: JobInputs | None = None, name="a", **sections: Any
+        self, root: Path, cluster: Commanded, inputs: JobInputs | None = None, name="a", grants=None, **sections: Any
     ) -> None:
         self.consensus = State(cluster)
         self.launcher = FakeLauncher()
@@ -130,7 +130,7 @@ class Node:
             self.launcher,
             lambda client: Proposer(self.consensus, f"{name}/1/{client}", lambda: cluster.now),
             lambda _, report: self.reports.append(report),
-            GpuGrants(lambda _devices: 1),
+            grants or GpuGrants(lambda _devices: 1),
         )
         self.inputs = inputs or NoJobInputs()
         self.machine = SimpleNamespace(unfit="")

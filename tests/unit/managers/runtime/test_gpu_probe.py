@@ -199,3 +199,11 @@ def test_the_fake_has_the_arguments_of_the_library(name):
         it.name for it in real.parameters.values() if it.default is it.empty and it.kind is it.POSITIONAL_OR_KEYWORD
     ]
     assert list(fake.parameters) == names or "args" in real.parameters  # of a wrapped one nothing is known
+
+
+def test_the_compute_mode_is_read():
+    modes = (pynvml.NVML_COMPUTEMODE_EXCLUSIVE_PROCESS, pynvml.NVML_COMPUTEMODE_PROHIBITED)
+    unreported = FakeCard(errors={"nvmlDeviceGetComputeMode": pynvml.NVML_ERROR_INVALID_ARGUMENT})
+    nvml = FakeNvml(*(FakeCard(compute_mode=mode) for mode in modes), unreported)
+    devices = GpuProbe(lambda: 0.0, nvml=nvml).look().devices
+    assert [(gpu.exclusive, bool(gpu.trouble)) for gpu in devices] == [(True, False), (False, True), (False, False)]
