@@ -1,8 +1,9 @@
 # Every target sets up what it needs and reuses what is there. `make demo` and `make test` work on a fresh machine.
-PYTHON ?= python3
+# PYTHON and TORCH_BUILD override what the installer chooses: docs/guide/install.md.
 VENV := .venv
 BIN := $(VENV)/bin
 OUT := out
+ENVIRONMENTS ?= $(OUT)/environments
 WORKERS ?= 3  # tests side by side on two cores: many wait for real processes
 export PYTHONDONTWRITEBYTECODE =  # hundreds of processes start, and would compile all modules each time
 
@@ -12,7 +13,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak upgrade hosts night night-sim fmt clean
+.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak upgrade hosts night night-sim environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -133,6 +134,9 @@ night: $(VENV)/dev.stamp kernels  ## as root: an owner rents three real nodes ov
 night-sim: $(VENV)/dev.stamp  ## simulated nights on 10, 100 and 1,000 rented GPUs
 	$(BIN)/python -m tests.sim.night --all
 
+environments: $(VENV)/run.stamp  ## the demo's main steps on conda-forge's oldest and newest supported Python, and with the lowest dependencies
+	$(BIN)/python -m tests.soak.environments $(ENVIRONMENTS)
+
 fmt: $(VENV)/dev.stamp  ## format and fix what can be fixed
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
@@ -141,12 +145,7 @@ clean:  ## remove the virtual environment and everything that was made
 	rm -rf $(VENV) $(OUT) build *.egg-info
 
 $(BIN)/python:
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
-	    || { echo "RingRift needs Python 3.11 or newer; say which with: make PYTHON=python3.12 ..."; exit 1; }
-	@$(PYTHON) -c 'import ensurepip, venv' \
-	    || { echo "Python cannot make virtual environments; on Debian/Ubuntu: apt-get install python3-venv"; exit 1; }
-	@echo "making the virtual environment $(VENV)"
-	@$(PYTHON) -m venv $(VENV)
+	@deploy/install_programs.sh $(VENV)
 
 $(VENV)/run.stamp: pyproject.toml constraints.txt | $(BIN)/python
 	@echo "installing RingRift into $(VENV)"

@@ -58,7 +58,6 @@ reload() {
 
 install_programs() {
     if [ "$programs" = "$own" ]; then
-        [ -x "$own/bin/python" ] || python3 -m venv "$own" || fail "python3 cannot create $own; on Debian: apt-get install python3-venv"
         "$checkout/deploy/install_programs.sh" "$own" --quiet --no-cache-dir "$checkout"
     fi
     [ -x "$programs/bin/ringrift-p2p" ] || fail "$programs/bin/ringrift-p2p is missing; install RingRift there first"

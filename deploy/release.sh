@@ -36,7 +36,6 @@ except Exception as error:
 case ${1:-} in
     install)
         if [ ! -x "$programs/bin/ringrift-p2p" ]; then
-            python3 -m venv "$programs" || fail "python3 cannot create $programs; on Debian: apt-get install python3-venv"
             "$here/install_programs.sh" "$programs" --quiet "$here/.." ||
                 fail "$programs cannot be installed"
         fi

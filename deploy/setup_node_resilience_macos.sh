@@ -51,7 +51,6 @@ check_node_id "$1"
 check_coordinator "$2"
 [ -n "$user" ] && [ "$user" != root ] || fail "run this with sudo from the account that should run the node"
 
-[ -x "$programs/bin/python" ] || python3 -m venv "$programs"
 "$here/install_programs.sh" "$programs" --quiet --no-cache-dir "$here/.."
 mkdir -p "$data" "$(dirname "$settings")"
 chown "$user" "$data"

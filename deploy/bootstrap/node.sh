@@ -60,7 +60,7 @@ install() {
     ringrift-p2p --version > /dev/null 2>&1 && return
     echo "installing RingRift"
     rm -rf "$home/programs"
-    python3 -m venv "$home/programs" && "$source/deploy/install_programs.sh" "$home/programs" --quiet "$source"
+    "$source/deploy/install_programs.sh" "$home/programs" --quiet "$source"
 }
 
 join() {
@@ -87,6 +87,10 @@ run() {
 }
 
 show_to_logins
+# In the background and without the lock: the node neither waits for apt nor depends on it.
+if command -v nvidia-smi > /dev/null || [ -e /dev/nvidiactl ]; then
+    sh "$source/deploy/bootstrap/compiler.sh" install python3 9>&- &
+fi
 well_s=$(uptime_s)
 while [ -z "$stops" ]; do
     install && join && run

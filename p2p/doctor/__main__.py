@@ -4,7 +4,6 @@
 broken library kills this process, or a disk hangs, the doctor lacks only these facts.
 """
 
-import platform
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -31,8 +30,7 @@ def main() -> int:
 
 def learner() -> LearnerFacts:
     """The versions of Python and the libraries, as jobs would load them."""
-    major, minor, patch = (int(part.rstrip("+")) for part in platform.python_version_tuple())
-    facts = LearnerFacts(python=(major, minor, patch), ringrift=full_version())
+    facts = LearnerFacts(python=sys.version_info[:3], ringrift=full_version())
     return facts.model_copy(update={**torch_found(), **kernels_found()})
 
 
@@ -41,7 +39,9 @@ def torch_found() -> dict[str, object]:
     try:
         import torch  # noqa: PLC0415 - what is tried here
 
-        return {"torch": str(torch.__version__), "cuda": bool(torch.cuda.is_available())}
+        from p2p.doctor.cuda_probe import probe_cuda  # noqa: PLC0415
+
+        return {"torch": str(torch.__version__), **probe_cuda()}
     except TORCH_FAILURES as error:
         return {"torch_trouble": f"{type(error).__name__}: {error}"}
 

@@ -74,6 +74,8 @@ class LearnerFacts(Fact):
     torch: str | None = None
     torch_trouble: str = ""
     cuda: bool = False  # whether torch can use a GPU
+    cuda_version: str | None = None  # that torch was built with
+    unsupported_gpus: tuple[str, ...] = ()  # for which this build of torch has no code
     numba: str | None = None
     numba_trouble: str = ""
     rules_digest: str = ""

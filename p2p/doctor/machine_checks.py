@@ -22,8 +22,11 @@ MEMORY_FAIL = 0.03  # below it no job is started (managers/runtime/resource_watc
 FILES_WARN = 1024
 FILES_FAIL = 256  # a node's connections alone may be that many
 PYTHON_MIN = (3, 11)
+PYTHON_MAX = (3, 14)
 TORCH_MIN = (2, 10)  # as in pyproject.toml: earlier versions have known flaws
 INSTALL_TORCH = f"pip install 'torch>={TORCH_MIN[0]}.{TORCH_MIN[1]}'"
+REINSTALL = "install RingRift in a new environment with the PyTorch build for this machine (docs/guide/install.md)"
+DRIVER_MIN = {12: 525, 13: 580}  # by major version of CUDA
 GB = 1e9
 
 
@@ -104,13 +107,16 @@ def check_files(facts: FileLimitFacts) -> CheckResult:
 
 
 def check_python(facts: LearnerFacts) -> CheckResult:
-    """Whether Python is new enough and can load the libraries of jobs."""
+    """Whether Python is supported and can load the libraries of jobs."""
     version = ".".join(map(str, facts.python))
     text = f"Python {version}, RingRift {facts.ringrift}"
+    advice = "install Python {}.{} to {}.{}".format(*PYTHON_MIN, *PYTHON_MAX)
     if facts.python[:2] < PYTHON_MIN:
-        return fail("python", text, f"install Python {PYTHON_MIN[0]}.{PYTHON_MIN[1]} or newer")
+        return fail("python", text, advice)
     if facts.trouble:
         return fail("python", f"{text}; a test process {facts.trouble}", "reinstall RingRift in its own environment")
+    if facts.python[:2] > PYTHON_MAX:
+        return warn("python", f"{text}; this Python is not supported yet", advice)
     return ok("python", f"{text}, rules {facts.rules_digest[:16]}")
 
 
@@ -150,10 +156,21 @@ def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> CheckResult:
         return ok("gpu", "no NVIDIA driver: jobs run on CPU cores")
     if not gpus.devices:
         return warn("gpu", "the NVIDIA driver reports no GPU", "check nvidia-smi and CUDA_VISIBLE_DEVICES")
-    text = ", ".join(gpus.devices)
-    if learner.torch is not None and not learner.cuda:
-        return warn("gpu", f"{text}; torch cannot use it", "install a CUDA build of PyTorch that supports this driver")
-    return ok("gpu", text)
+    return _check_torch_build(", ".join(gpus.devices), learner)
+
+
+def _check_torch_build(devices: str, learner: LearnerFacts) -> CheckResult:
+    """Whether the installed build of torch fits the GPUs and their driver."""
+    if learner.unsupported_gpus:
+        return warn("gpu", f"torch {learner.torch} has no code for {', '.join(learner.unsupported_gpus)}", REINSTALL)
+    if learner.torch is None or learner.cuda:
+        return ok("gpu", devices)
+    if learner.cuda_version is None:
+        return warn("gpu", f"{devices}; torch cannot use it: this build has no CUDA", REINSTALL)
+    driver = DRIVER_MIN.get(version_of(learner.cuda_version)[0])
+    needs = f"driver {driver} or newer" if driver else "a driver that supports it"
+    text = f"{devices}; torch cannot use it: CUDA {learner.cuda_version} does not start, and needs {needs}"
+    return warn("gpu", text, f"check the driver and CUDA_VISIBLE_DEVICES, or {REINSTALL}")
 
 
 def check_gpu_use(facts: RunningFacts | None) -> list[CheckResult]:

@@ -1,6 +1,7 @@
 """A release: this source as an archive, and the steps that upgrade a machine to it or roll it back."""
 
 import hashlib
+import logging
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -24,6 +25,8 @@ tar -xz -C {folder}/source.new
 rm -rf {folder}/source
 mv {folder}/source.new {folder}/source
 """
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +67,11 @@ class SshMachine:
         folder = f"{RELEASES}/{self.release.id}"
         if await run_as_root(self.host, f"[ -d {folder}/source ] && echo there || :") != "there":
             await run_as_root(self.host, UNPACK.format(folder=folder), self.release.archive)
-        return "no node yet" in await self._do("install", limit_s=INSTALL_S)
+        output = await self._do("install", limit_s=INSTALL_S)
+        for line in output.splitlines():
+            if line.startswith("warning: "):  # of the installer, such as about a GPU that PyTorch cannot use
+                logger.warning("%s: %s", self.name, line)
+        return "no node yet" in output
 
     async def leader(self) -> str:
         """The name of the leader, as the node there knows it; "" if none runs."""

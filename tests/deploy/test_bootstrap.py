@@ -29,7 +29,7 @@ from tests.tidy import ROOT
 from tests.waiting import wait_until
 
 SERVERS: dict[str, type[ProviderServer]] = {"vast": VastServer, "runpod": RunpodServer}
-PATH = f"{sys.base_prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # of an image without RingRift
+PATH = f"/workspace:{sys.base_prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # of an image without RingRift
 WAIT_S = 90.0
 # a package without dependencies that pip builds without a network; its first node ends at once
 PROJECT = """
@@ -72,6 +72,7 @@ def main():
         (home / "again").touch()
         return 1
 """
+STUCK_APT = "echo $1 >> /workspace/ringrift/compiler; sleep 1000"  # in place of compiler.sh
 
 
 @pytest.fixture
@@ -82,10 +83,12 @@ def source(tmp_path: Path) -> Iterator[str]:
     for name, text in (("pyproject.toml", PROJECT), ("builder.py", BUILDER), ("stub_node.py", NODE)):
         (project / name).write_text(text)
     (project / "constraints.txt").touch()
+    (tmp_path / "stuck.sh").write_text(STUCK_APT)
     with tarfile.open(tmp_path / "ringrift.tar.gz", "w:gz") as archive:
         archive.add(project, "ringrift-main")
         for name in ("deploy/install_programs.sh", "deploy/bootstrap", "p2p/rental/own_machine.py"):
             archive.add(ROOT / name, f"ringrift-main/{name}")
+        archive.add(tmp_path / "stuck.sh", "ringrift-main/deploy/bootstrap/compiler.sh")
     handler = partial(SimpleHTTPRequestHandler, directory=str(tmp_path))
     with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -124,6 +127,7 @@ def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_st
         return (home / "calls").read_text().splitlines() if (home / "calls").exists() else []
 
     def work(container: Container, _: Market) -> None:
+        (container.volume / "nvidia-smi").symlink_to("/bin/true")
         container.start("198.51.100.7", 33526)
         wait_until(lambda: len(calls()) == 3, container.log.read_text, limit_s=WAIT_S)
         assert calls() == [f"tokens use good-token --data-dir {data}.new", node, node]
@@ -137,6 +141,7 @@ def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_st
         container.start("198.51.100.8", 40000)
         wait_until(lambda: len(calls()) == 4, container.log.read_text, limit_s=WAIT_S)
         assert calls()[3] == node
+        assert (home / "compiler").read_text().split() == ["install"] * 2, "a restart loses the system's packages"
         assert "PORT_8770=40000" in container.run("cat /etc/environment")
         assert "33526" not in container.run("cat /etc/environment")
 

@@ -1,6 +1,7 @@
 """deploy/install_programs.sh: which builds of PyTorch it takes. A script stands for the Python that would install."""
 
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -35,7 +36,7 @@ def installed(folder: Path, build: str, version: str = "2.13.0", there: int = 1)
     return [line for line in done.stdout.splitlines() if line.startswith("install")]
 
 
-@pytest.mark.skipif(subprocess.check_output(["uname", "-sm"], text=True) != "Linux x86_64\n", reason="no such builds")
+@pytest.mark.skipif(sys.platform != "linux", reason="no such builds")
 def test_without_a_gpu_pytorch_comes_without_cuda(tmp_path: Path):
     first, second = installed(tmp_path, "cpu")
     assert CPU_INDEX in first

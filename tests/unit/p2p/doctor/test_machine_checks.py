@@ -107,7 +107,13 @@ def test_a_process_may_have_enough_files_open(soft: int, level: Level):
 
 @pytest.mark.parametrize(
     ("change", "level"),
-    [({}, OK), ({"python": (3, 11, 0)}, OK), ({"python": (3, 10, 9)}, FAIL), ({"trouble": "did not start"}, FAIL)],
+    [
+        ({}, OK),
+        ({"python": (3, 11, 0)}, OK),
+        ({"python": (3, 10, 9)}, FAIL),
+        ({"python": (3, 15, 0)}, WARN),
+        ({"trouble": "did not start"}, FAIL),
+    ],
 )
 def test_python_is_new_enough_and_starts(change: dict[str, object], level: Level):
     assert check_python(changed(LEARNER, change)).level is level
