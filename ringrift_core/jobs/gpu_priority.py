@@ -1,20 +1,22 @@
 """Gives a training run priority over the other jobs on its GPU (docs/design/jobs.md#training-has-priority).
 
-The driver gives all busy processes equal time slices, so the others must pause voluntarily. The run holds a lease: an
-empty file whose modification time is its expiry. Each step renews it, so it lapses when the run waits, hangs or is
-killed. In a process that no node has granted a GPU, nothing here has an effect.
+The driver gives all busy processes equal time slices, so the others must pause voluntarily. The run holds a lease: a
+file whose modification time is its expiry, and whose size is the number of selfplay processes that may continue. Each
+step renews it, so it lapses when the run waits, hangs or is killed. In a process that no node has granted a GPU,
+nothing here has an effect.
 """
 
 import fcntl
 import logging
 import os
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from time import monotonic, sleep, time  # noqa: TID251 - file times follow the wall clock
+from time import monotonic, perf_counter, sleep, time  # noqa: TID251 - file times follow the wall clock
 from typing import IO, TypeVar
 
 from config.environment import gpu_lease_path
+from ringrift_core.jobs.selfplay_quota import PROCESSES_MAX, SelfplayQuota
 
 POLL_S = 0.02  # between two checks of a lease, and at least between two renewals
 LEASE_STEPS = 4  # a lease outlasts this many steps like the last one
@@ -23,7 +25,7 @@ LEASE_MAX_S = 30.0
 DRAIN_S = 0.25  # for other processes to finish the batches that they have begun
 REST_RATIO = 4  # beside a run, matches rest this many times as long as they compute
 REST_MAX_S = 30.0  # a longer unit of work was spent loading or compiling, not on the GPU
-TRAINING, QUIET, TURN = "training", "quiet", "turn"  # suffixes of a GPU's files
+TRAINING, QUIET, TURN, SLOT = "training", "quiet", "turn", "slot"  # suffixes of a GPU's files
 
 Item = TypeVar("Item")
 logger = logging.getLogger(__name__)
@@ -36,13 +38,21 @@ class GpuLease:
         self._path = gpu_lease_path(purpose)
         self._stepped_at: float | None = None
         self._renew_at = 0.0
+        self._quota = SelfplayQuota()
 
     def is_held(self) -> bool:
-        """Whether any process holds the lease; an expiry from before the clock was set back does not count."""
+        """Whether any process holds the lease."""
+        return self.excludes(PROCESSES_MAX)
+
+    def excludes(self, slot: int) -> bool:
+        """Whether the selfplay process in a slot must pause; an expiry from before the clock was set back is void."""
+        if self._path is None:
+            return False
         try:
-            return self._path is not None and 0 < self._path.stat().st_mtime - time() <= 2 * LEASE_MAX_S
+            status = self._path.stat()
         except OSError:
             return False
+        return slot >= status.st_size and 0 < status.st_mtime - time() <= 2 * LEASE_MAX_S
 
     def renew(self) -> None:
         """Take or extend the lease; call this before each step."""
@@ -53,9 +63,11 @@ class GpuLease:
             self._renew_at = now + POLL_S
             self.hold(min(LEASE_MAX_S, max(LEASE_MIN_S, LEASE_STEPS * step_s)))
 
-    def renewing(self, batches: Iterable[Item]) -> Iterator[Item]:
-        """Yield the batches, and renew the lease whenever one is ready."""
+    def renewing(self, batches: Iterable[Item], *, shared: bool = False) -> Iterator[Item]:
+        """Yield the batches, and renew the lease whenever one is ready; if `shared`, selfplay gets a quota."""
         for batch in batches:
+            if shared:
+                self._quota.record_step(perf_counter())
             self.renew()
             yield batch
 
@@ -65,7 +77,9 @@ class GpuLease:
             return
         expiry = time() + seconds
         try:
-            with self._path.open("ab"):
+            with self._path.open("ab") as file:
+                if file.tell() != self._quota.processes:
+                    file.truncate(self._quota.processes)
                 os.utime(self._path, (expiry, expiry))
         except OSError as error:
             logger.warning("other jobs will not yield the GPU to this one: %s", error)
@@ -93,7 +107,7 @@ def quiet_gpu(drain_s: float = DRAIN_S) -> Iterator[None]:
 
 
 class SelfplayPause:
-    """Pauses selfplay while a run computes on its GPU."""
+    """Pauses a selfplay process while a run on its GPU has no time to spare for it."""
 
     def __init__(self) -> None:
         self._leases = GpuLease(), GpuLease(QUIET)
@@ -102,14 +116,39 @@ class SelfplayPause:
 
     def between(self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
         """Yield the games of each tick, and empty ticks in a pause, so that the job still reports and can stop."""
-        for games in ticks:
-            self.is_active = False
-            yield games
-            while any(lease.is_held() for lease in self._leases):
-                self.is_active, started = True, monotonic()
-                sleep(POLL_S)
-                yield []
-                self.total_s += monotonic() - started
+        with _lowest_free_slot() as slot:
+            for games in ticks:
+                self.is_active = False
+                yield games
+                while any(lease.excludes(slot) for lease in self._leases):
+                    self.is_active, started = True, monotonic()
+                    sleep(POLL_S)
+                    yield []
+                    self.total_s += monotonic() - started
+
+
+@contextmanager
+def _lowest_free_slot() -> Iterator[int]:
+    """Number this process among the selfplay on its GPU; one that gets no lock is outside every quota."""
+    for slot in range(PROCESSES_MAX):
+        path, lock = gpu_lease_path(f"{SLOT}{slot}"), None
+        with suppress(OSError):
+            lock = None if path is None else _try_lock(path)
+        if lock is not None:
+            with lock:
+                yield slot
+            return
+    yield PROCESSES_MAX
+
+
+def _try_lock(path: Path) -> IO[bytes] | None:
+    """The file, locked until it is closed; None if another process has locked it."""
+    with ExitStack() as stack, suppress(BlockingIOError):
+        file = stack.enter_context(path.open("ab"))
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        stack.pop_all()
+        return file
+    return None
 
 
 class MatchThrottle:
@@ -153,12 +192,8 @@ class MatchThrottle:
 
     def _take_turn(self, path: Path) -> bool:
         try:
-            self._lock = path.open("ab")
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            self.close()
-            return False
+            self._lock = _try_lock(path)
         except OSError as error:
             logger.warning("this job will not yield the GPU to training: %s", error)
             self._lock_path = None
-        return True
+        return self._lock is not None

@@ -164,7 +164,7 @@ class Run:
         loaders = loaders_for(self._device, self._cores)
         lease = GpuLease()
         with feed(self._stream, self._assembler, self._rank, self.trainer.step_number, loaders) as batches:
-            yield lease.renewing(batches)
+            yield lease.renewing(batches, shared=self._rank.of == 1)  # a rank's speed depends on other GPUs too
             lease.release()
 
     def _learn(self, batches: Iterator[Batch], journal: Journal | None, stopped: Callable[[], bool]) -> bool:

@@ -2,12 +2,14 @@
 
 from contextlib import closing
 from itertools import islice, repeat
+from random import Random
 
 import pytest
 
 from config.environment import GPU_LEASES
 from ringrift_core.jobs import gpu_priority
 from ringrift_core.jobs.gpu_priority import LEASE_MAX_S, GpuLease, MatchThrottle, SelfplayPause, quiet_gpu
+from ringrift_core.jobs.selfplay_quota import SelfplayQuota
 
 
 class Clock:
@@ -23,7 +25,7 @@ class Clock:
 @pytest.fixture(autouse=True)
 def clock(monkeypatch, tmp_path):
     clock = Clock()
-    for name, fake in {"time": clock, "monotonic": clock, "sleep": clock.sleep}.items():
+    for name, fake in {"time": clock, "monotonic": clock, "perf_counter": clock, "sleep": clock.sleep}.items():
         monkeypatch.setattr(gpu_priority, name, fake)
     monkeypatch.setenv(GPU_LEASES, str(tmp_path))
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-a")
@@ -93,3 +95,24 @@ def test_a_lease_that_cannot_be_written_is_logged_once(monkeypatch, tmp_path, ca
     for _ in GpuLease().renewing(range(3)):
         clock.sleep(1)
     assert caplog.text.count("will not yield") == 1
+
+
+def test_only_the_processes_within_the_quota_continue(clock):
+    players = [SelfplayPause().between(repeat(["game"])) for _ in range(3)]
+    assert all(next(player) for player in players)
+    for _ in GpuLease().renewing(range(55), shared=True):
+        clock.sleep(0.03)
+    assert [bool(next(player)) for player in players] == [True, True, False]
+
+
+@pytest.mark.parametrize("gpu_ms", [1, 3, 9, 500])
+def test_the_quota_keeps_a_run_fast_and_its_gpu_busy(gpu_ms):
+    """A step takes its core 8 ms, and each of 12 selfplay processes always has work for the GPU."""
+    quota, noise, now, idle_s, steps = SelfplayQuota(), Random(1), 0.0, 0.0, 4000
+    for _ in range(steps):
+        quota.record_step(now)
+        step_s = max(noise.uniform(6, 10), gpu_ms * (1 + min(12, quota.processes))) / 1000
+        now += step_s
+        idle_s += 0 if quota.processes else step_s - gpu_ms / 1000
+    assert steps * max(8, gpu_ms) / 1000 / now >= 0.85
+    assert idle_s / now <= 0.1

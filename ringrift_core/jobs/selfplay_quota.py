@@ -1,0 +1,49 @@
+"""SelfplayQuota: how many selfplay processes may continue beside a training run; pure.
+
+A run with a small net is limited by its core and leaves most of its GPU idle, while one with a large net needs all of
+it. So the run times its steps alone, then admits processes for as long as it keeps SPEED_TARGET of that speed.
+"""
+
+from collections import deque
+
+SPEED_TARGET = 0.9
+WINDOW_S, WINDOW_STEPS = 0.2, 16  # at least, for one measurement; a GPU lags a step or two behind its process
+BASELINE_WINDOWS = 3  # the fastest of these is the speed alone, as some include a checkpoint or a wait
+CREDIT_MAX_S = 1.0
+PROCESSES_MAX = 64
+
+
+class SelfplayQuota:
+    """A feedback controller; call `record_step` before each step, and read `processes`."""
+
+    def __init__(self) -> None:
+        self.processes = 0
+        self._window_at: float | None = None
+        self._steps = 0
+        self._alone_s = deque[float](maxlen=BASELINE_WINDOWS)  # per step
+        self._credit_s = 0.0  # by which the run is ahead of its target; it pays for trying one process too many
+
+    def record_step(self, now: float) -> None:
+        """Count a step that begins at `now`, in seconds."""
+        if self._window_at is None:
+            self._window_at = now
+            return
+        self._steps += 1
+        if self._steps >= WINDOW_STEPS and (elapsed_s := now - self._window_at) >= WINDOW_S:
+            self._adjust(elapsed_s)
+            self._window_at, self._steps = now, 0
+
+    def _adjust(self, elapsed_s: float) -> None:
+        step_s = elapsed_s / self._steps
+        if not self.processes or step_s < min(self._alone_s):
+            self._alone_s.append(step_s)
+        if len(self._alone_s) == 1:  # the first window includes the warm-up
+            return
+        # without selfplay the run has its full speed, however slow the window was
+        work_s = self._steps * min(self._alone_s) if self.processes else elapsed_s
+        gain_s = work_s - SPEED_TARGET * elapsed_s
+        self._credit_s = max(-CREDIT_MAX_S - elapsed_s, min(CREDIT_MAX_S, self._credit_s + gain_s))
+        if gain_s < 0:
+            self.processes = self.processes - 1 if self._credit_s >= 0 else 2 * self.processes // 3
+        elif self._credit_s >= 0:
+            self.processes = min(PROCESSES_MAX, self.processes + 1 + self.processes // 3)
