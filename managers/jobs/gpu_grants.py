@@ -143,13 +143,16 @@ class GpuGrants:
             )
         return grant.gpus
 
-    async def acquire(self, job: str, task: Task, parent_size: str | None = None) -> tuple[Gpu, ...]:
+    async def acquire(
+        self, job: str, task: Task, parent_size: str | None = None, devices: int | None = None
+    ) -> tuple[Gpu, ...]:
         """Grant a job its GPUs and wait until selfplay has made room on them; none if there is no room.
 
         `parent_size` is that of the net from which a run continues. Call `give_back` even after a cancellation.
+        `devices` overrides the number of GPUs that the task can use.
         """
         process = process_task(task)
-        gpus = self.take(job, process.kind, devices_of(task), preemptible=False)
+        gpus = self.take(job, process.kind, devices or devices_of(task), preemptible=False)
         ledgers = [self._ledgers[gpu.index] for gpu in gpus]
         if isinstance(process, TrainingTask):
             for ledger in ledgers:

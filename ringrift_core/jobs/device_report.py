@@ -7,6 +7,7 @@ Switches a long-running GPU job to compiled nets where they are faster.
 """
 
 from collections.abc import Callable, Iterable
+from math import inf
 from time import monotonic
 
 from ringrift_core.jobs.job_control import Emit
@@ -19,13 +20,20 @@ COMPILE_EVERY_S = 600.0  # between two checks: another job may have measured it,
 class DeviceReport:
     """Wraps a job's `stopped` callback; emits one device report as soon as a net has evaluated positions."""
 
-    def __init__(self, stopped: Callable[[], bool], emit: Emit, judges: Iterable[NamedEvaluator | None]) -> None:
+    def __init__(
+        self,
+        stopped: Callable[[], bool],
+        emit: Emit,
+        judges: Iterable[NamedEvaluator | None],
+        *,
+        may_compile: bool = True,
+    ) -> None:
         """`judges` without a net compute on no device and are never reported."""
         self._stopped = stopped
         self._emit = emit
         self._judges = [it for it in judges if it is not None]
         self._to_compile: list[NamedEvaluator] = []
-        self._compile_at = monotonic() + COMPILE_AFTER_S
+        self._compile_at = monotonic() + COMPILE_AFTER_S if may_compile else inf
 
     def __call__(self) -> bool:
         """True when the job should end."""

@@ -60,7 +60,7 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
     slots = spec.slots or judges[0].batch
     slots = min(slots, spec.games or slots)
     seats = [seat_of(judge, spec) for judge in judges]
-    ends = DeviceReport(stopped, emit, judges)
+    ends = DeviceReport(stopped, emit, judges, may_compile=spec.may_compile)
     with game_sample(spec, seats) as watch:
         evaluators = [judge.evaluator for judge in judges]
         selfplay = Selfplay(key, evaluators, settings, slots=slots, seed=spec.seed, watch=watch)
@@ -86,7 +86,7 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
                     writer.flush()  # under the names of those who have played
                     writer.carry_over()
                     if judge.evaluator is not judges[0].evaluator:
-                        ends = DeviceReport(stopped, emit, [judge, *judges[1:]])
+                        ends = DeviceReport(stopped, emit, [judge, *judges[1:]], may_compile=spec.may_compile)
                     judges[0], seats[0] = judge, seat_of(judge, spec)
                     selfplay.change([it.evaluator for it in judges])
                     emit({"event": "net", "model": judge.sha256})
