@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, replace
+from functools import partial
 from math import sqrt
 from time import perf_counter
 
@@ -20,9 +21,10 @@ from ringrift_core.evaluation.openings import openings_for, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.gpu_priority import quiet_gpu
 from ringrift_core.nn.net_evaluator import NetEvaluator, split
 from ringrift_core.nn.net_size import cost_of
-from ringrift_core.nn.tuning import random_positions
+from ringrift_core.nn.tuning import checked_dtype, random_positions
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer
@@ -76,13 +78,15 @@ def required_share(players: int, games: int, effect: float = 1.0) -> float:
 
 
 def _ways(judge: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:
-    """A net as it is, and in its rival's precision if that differs.
+    """A net as it is, and in its rival's precision if that differs and is accurate enough for it.
 
     A disturbed measurement can have chosen a slow precision for it. The rival must not win by that: nets never shrink.
     """
     yield judge
     own, other = judge.evaluator, rival.evaluator
-    if isinstance(own, NetEvaluator) and isinstance(other, NetEvaluator) and own.dtype != other.dtype:
+    if not isinstance(own, NetEvaluator) or not isinstance(other, NetEvaluator) or own.dtype == other.dtype:
+        return
+    if checked_dtype(own.net, own.device, other.dtype) == other.dtype:
         yield replace(judge, evaluator=replace(own, dtype=other.dtype))
 
 
@@ -132,28 +136,31 @@ def _search_costs(key: ConfigKey, nets: Sequence[NamedEvaluator], seed: int, bea
 
 
 def _gpu_costs(evaluators: Sequence[NetEvaluator], beat: Callable[[], None]) -> list[float]:
-    """The relative costs of a position in a full batch."""
-    costs = [_marginal_position_s(evaluator, beat) for evaluator in evaluators]
+    """The relative costs of one more position in a full batch, while the other jobs on the GPU pause.
+
+    The difference between two batch sizes leaves out what every call costs: kernel launches, and the wait for programs
+    that do not pause. The nets take turns, so a disturbance affects both.
+    """
+    added, calls = zip(*map(_full_and_double_batch, evaluators), strict=True)
+    times_s = np.zeros((TIMED_BATCHES, len(evaluators), 2))
+    with quiet_gpu():
+        for repeat, net, size in np.ndindex(times_s.shape):
+            began = perf_counter()
+            calls[net][size]()
+            times_s[repeat, net, size] = perf_counter() - began
+            beat()
+    full_s, double_s = times_s.min(axis=0).T
+    costs: list[float] = ((double_s - full_s) / added).tolist()
     if min(costs) > 0:
         return costs
     logger.warning("the GPU's speed varies too much to time the nets; comparing their operation counts instead")
     return [cost_of(str(evaluator.net.key), evaluator.net.arch.name) for evaluator in evaluators]
 
 
-def _marginal_position_s(evaluator: NetEvaluator, beat: Callable[[], None]) -> float:
-    """Seconds that one more position adds to a full batch.
-
-    The difference between two batch sizes leaves out what every call costs: kernel launches and the wait for the GPU.
-    """
+def _full_and_double_batch(evaluator: NetEvaluator) -> tuple[int, list[Callable[[], object]]]:
+    """The difference in positions between these two batches, and a call that evaluates each."""
     unsplit = copy(evaluator)  # shares the net on the GPU
     unsplit.batch = 2 * evaluator.batch
     double = random_positions(evaluator.net, unsplit.batch)
     full = split(double, len(double) // 2)[0]
-    times_s = np.zeros((TIMED_BATCHES, 2))
-    for repeat, size in np.ndindex(times_s.shape):
-        began = perf_counter()
-        unsplit.evaluate((full, double)[size])
-        times_s[repeat, size] = perf_counter() - began
-        beat()
-    full_s, double_s = times_s.min(axis=0)
-    return float(double_s - full_s) / (len(double) - len(full))
+    return len(double) - len(full), [partial(unsplit.evaluate, positions) for positions in (full, double)]

@@ -5,6 +5,7 @@ opening or seat.
 """
 
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import asdict, dataclass
 from datetime import datetime
 
@@ -22,6 +23,9 @@ from ringrift_core.players.player import Player
 from ringrift_core.players.search_player import SearchPlayer
 
 GAMES_AT_ONCE = 2048  # bounds the memory of a match: some 60 KB a game on the large boards
+
+# Starts its thread at the first use. All matches share it, because PyTorch caches cuDNN's plans per thread.
+_second_thread = ThreadPoolExecutor(1, thread_name_prefix="match")
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,9 +146,9 @@ class MatchInProgress:
         agents = self._batch.agent_of_seat[active, mover - 1].astype(np.int64)
         players = (agents - 1 + self._rotations[active]) % len(self._players)
         deciders = np.array(self._deciders)[players]
-        for decider in np.unique(deciders):
-            rows = active[deciders == decider]
-            self._apply(self._players[decider], rows)
+        turns = [(self._players[decider], active[deciders == decider]) for decider in np.unique(deciders)]
+        for (player, rows), chosen in zip(turns, self._choose(turns), strict=True):
+            self._apply(player, rows, chosen)
         return True
 
     def games(self) -> list[MatchGame]:
@@ -169,8 +173,18 @@ class MatchInProgress:
             self._watch = None
         return active[~self._batch.over[active]]
 
-    def _apply(self, player: Player, rows: IntArray) -> None:
-        chosen = player.choose(self._batch, rows)
+    def _choose(self, turns: Sequence[tuple[Player, IntArray]]) -> list[IntArray]:
+        """Each player's decisions in its games. Of two nets on a GPU, one searches while the other is evaluated."""
+        match turns:
+            case [(SearchPlayer() as one, rows), (SearchPlayer() as other, other_rows)] if one.can_overlap(other):
+                pending = _second_thread.submit(other.choose, self._batch, other_rows)
+                try:
+                    return [one.choose(self._batch, rows), pending.result()]
+                finally:
+                    wait([pending])
+        return [player.choose(self._batch, rows) for player, rows in turns]
+
+    def _apply(self, player: Player, rows: IntArray, chosen: IntArray) -> None:
         try:
             self._batch.apply(chosen, rows)
         except RulesError as error:

@@ -18,7 +18,7 @@ from ringrift_core.play.game_watch import GameWatch
 from ringrift_core.play.records import SeatRow
 from ringrift_core.players.roster import Agent
 
-GPU_CHUNKS = 8  # played at once on a GPU: each of two nets then gets batches of 256 positions, not 32
+GPU_CHUNKS = 8  # played at once on a GPU: each of two nets then searches 256 games, not 32
 
 
 class ChunkStore(Protocol):

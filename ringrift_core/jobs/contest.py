@@ -13,6 +13,7 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.equal_time import equal_time_match, is_weaker, required_share
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.gpu_priority import GpuLease
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
 from ringrift_core.jobs.ranks import ranks
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
@@ -34,7 +35,7 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
     with ranks(spec) as rank:
         if rank.writes:  # the other ranks wait for it in the first run
             with suppress(Stopped):  # that run then stops all ranks together
-                _drop_if_behind(spec, rival, emit, stop_check(stopped))
+                _drop_if_behind(spec, rival, emit, _priority_beat(stopped))
         train(_part_of(spec, SMALLER), rank, reports[0], stopped)
         if reports[0].stopped:
             return
@@ -44,7 +45,7 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
     if reports[1].stopped or not rank.writes:
         return
     try:
-        is_better = _wins(spec, reports, emit, stop_check(stopped))
+        is_better = _wins(spec, reports, emit, _priority_beat(stopped))
     except Stopped:
         emit({"event": "stopped"})
         return
@@ -57,6 +58,17 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
     else:
         make_folder(rival.kept.parent)
         copy_whole(Path(str(reports[1].done["candidate"])), rival.kept)
+
+
+def _priority_beat(stopped: Callable[[], bool]) -> Callable[[], None]:
+    """A match's callback that keeps the run's priority on its GPU: the loop waits for the result."""
+    lease, check = GpuLease(), stop_check(stopped)
+
+    def beat() -> None:
+        check()
+        lease.renew()
+
+    return beat
 
 
 def _drop_if_behind(spec: TrainingSpec, rival: RivalSpec, emit: Emit, beat: Callable[[], None]) -> None:

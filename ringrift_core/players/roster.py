@@ -40,7 +40,7 @@ from ringrift_core.players.player import (
     RandomPlayer,
 )
 from ringrift_core.players.search_player import SearchPlayer
-from ringrift_core.search.evaluator import Evaluator, UniformEvaluator
+from ringrift_core.search.evaluator import Evaluator, UniformEvaluator, runs_on_gpu
 
 MAKERS: dict[str, Callable[[np.random.Generator], Player]] = {
     "random": RandomPlayer,
@@ -74,8 +74,7 @@ class NamedEvaluator:
     @property
     def on_card(self) -> bool:
         """Whether a GPU runs its net."""
-        device = getattr(self.evaluator, "device", None)
-        return device is not None and str(device) != "cpu"
+        return runs_on_gpu(self.evaluator)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,17 +1,20 @@
 """SearchPlayer: chooses by a search of a given length per decision."""
 
+from typing import Self
+
 import numpy as np
 
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.players.player import in_first_turns
-from ringrift_core.search.evaluator import Evaluator
+from ringrift_core.search.evaluator import Evaluator, runs_on_gpu
 from ringrift_core.search.findings import RootFindings, findings_at
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
 from ringrift_core.search.limit import SearchLimit
 
 SLOTS_MAX = 256  # games searched at once
+GPU_SLOTS_MAX = 512  # the same on a GPU: all games that a series plays at once there
 TIMED_SLOTS_MAX = 16  # the same by time: such searches may be long, and their trees large
 
 
@@ -35,12 +38,20 @@ class SearchPlayer:
         self.name = name
         self._evaluator = evaluator
         self._limit = SearchLimit(sims, seconds)
-        self._slots_max = SLOTS_MAX if seconds is None else TIMED_SLOTS_MAX
+        self._on_gpu = runs_on_gpu(evaluator)
+        slots_max = GPU_SLOTS_MAX if self._on_gpu else SLOTS_MAX
+        self._slots_max = slots_max if seconds is None else TIMED_SLOTS_MAX
         self._rng = rng
         self._settings = settings or SearchSettings()
         self._drawn_turns = drawn_turns
         self._search: GumbelSearch | None = None
         self.found: RootFindings | None = None  # at the latest call, in the first of its games
+
+    def can_overlap(self, other: Self) -> bool:
+        """Whether both should choose at once, in two threads: they wait for a GPU, and share no state."""
+        is_separate = self._evaluator is not other._evaluator and self._rng is not other._rng
+        is_timed = self._limit.seconds is not None or other._limit.seconds is not None
+        return self._on_gpu and other._on_gpu and is_separate and not is_timed
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """The best decision of each game, [k]."""
@@ -61,6 +72,6 @@ class SearchPlayer:
         search = self._search
         players = batch.variant.players
         if search is None or (search.board, search.players) != (batch.board, players) or search.slots < games:
-            search = GumbelSearch(batch.board, players, games, self._settings)
+            search = GumbelSearch(batch.board, players, games, self._settings, parallel_leaves=self._on_gpu)
             self._search = search
         return search

@@ -44,6 +44,12 @@ class Evaluator(Protocol):
         """Return policy logits and win probabilities of the positions."""
 
 
+def runs_on_gpu(evaluator: Evaluator) -> bool:
+    """Whether an evaluator has a `device` other than the CPU."""
+    device = getattr(evaluator, "device", None)
+    return device is not None and str(device) != "cpu"
+
+
 class UniformEvaluator:
     """Rates all decisions of a position equally, and all seats as equally likely to win."""
 

@@ -80,7 +80,10 @@ class Counters:
 class GumbelSearch:
     """Runs up to `slots` searches at once; each call takes the numbers of the slots it applies to. Not thread-safe."""
 
-    def __init__(self, board: Board, players: int, slots: int, settings: SearchSettings) -> None:
+    def __init__(
+        self, board: Board, players: int, slots: int, settings: SearchSettings, *, parallel_leaves: bool = False
+    ) -> None:
+        """`parallel_leaves`: collect all independent leaves of a slot at once, for larger batches and equal results."""
         self.board = board
         self.players = players
         self.settings = settings
@@ -91,14 +94,16 @@ class GumbelSearch:
         self._counters = np.zeros(tree.COUNTERS, np.int64)
         self._batches = 0
         self._batch_slots = 0
-        self._leaves = np.zeros(slots, np.int64)
-        self._offsets = np.zeros(slots + 1, np.int64)
-        self._ids: Uint16Array = np.zeros(slots * board.actions.size, np.uint16)
+        self._leaves_max = settings.considered if parallel_leaves else 1
+        batch_max = slots * self._leaves_max
+        self._leaves = np.zeros(batch_max, np.int64)
+        self._offsets = np.zeros(batch_max + 1, np.int64)
+        self._ids: Uint16Array = np.zeros(batch_max * board.actions.size, np.uint16)
         self._asked = np.zeros(0, np.int64)  # slots whose leaves the last `collect` returned, until they are evaluated
+        self._asked_nodes = np.zeros(0, np.int64)  # those leaves within their slots: rows change when the trees grow
         self._asked_legal = Ragged(self._ids[:0], self._offsets[:1])
         self._seeds = np.ones(slots, np.int64)
         self._slot = np.zeros((slots, tree.SLOT_COLUMNS), np.int32)
-        self._slot[:, tree.LEAF] = NOTHING
         self._slot[:, tree.BUDGET] = NOTHING  # until a search has begun in the slot
         entries = settings.cache_entries
         self._fixed: dict[str, npt.NDArray[Any]] = {
@@ -141,7 +146,6 @@ class GumbelSearch:
         self._states[slots * self._nodes] = states
         self._slot[slots] = 0
         self._slot[slots, tree.BUDGET] = budgets
-        self._slot[slots, tree.LEAF] = NOTHING
         self._slot[slots, tree.NOISE] = noise
         self._slot[slots, tree.JUDGE] = judges
         self._slot[slots, tree.CONSIDERED] = self.settings.considered
@@ -154,7 +158,8 @@ class GumbelSearch:
         count = int(simulate.collect(self._g, self._tree, *(jit.for_kernel(array) for array in arrays)))
         leaves, offsets = self._leaves[:count].copy(), self._offsets[: count + 1].copy()
         legal = Ragged(self._ids[: offsets[-1]].copy(), offsets)
-        self._asked, self._asked_legal = leaves // self._nodes, legal
+        self._asked, self._asked_nodes = np.divmod(leaves, self._nodes)
+        self._asked_legal = legal
         if count:
             self._batches += 1
             self._batch_slots += len(slots)
@@ -175,7 +180,7 @@ class GumbelSearch:
         values = np.zeros((len(asked), tree.AGENTS_MAX), np.float32)
         values[:, : self.players] = evaluation.values
         logits = np.ascontiguousarray(evaluation.logits, np.float32)
-        arrays = (asked, legal.offsets, legal.ids, logits, values)
+        arrays = (asked, self._asked_nodes, legal.offsets, legal.ids, logits, values)
         simulate.feed(self._tree, *(jit.for_kernel(array) for array in arrays))
         self._asked, self._asked_legal = asked[:0], Ragged(legal.ids[:0], legal.offsets[:1])
 
@@ -186,9 +191,7 @@ class GumbelSearch:
     def finished(self, slots: IntArray) -> IntArray:
         """Those of `slots` that have made all their simulations."""
         rows = self._slot[slots]
-        done = (
-            (rows[:, tree.NODES] > 0) & (rows[:, tree.LEAF] == NOTHING) & (rows[:, tree.DONE] >= rows[:, tree.BUDGET])
-        )
+        done = (rows[:, tree.NODES] > 0) & (rows[:, tree.WAITING] == 0) & (rows[:, tree.DONE] >= rows[:, tree.BUDGET])
         ready: IntArray = slots[done]
         return ready
 
@@ -322,6 +325,7 @@ class GumbelSearch:
             nodes=self._nodes,
             choices=self._choices,
             kept_max=KEPT_PER_CELL * self.board.cell_count,
+            leaves_max=self._leaves_max,
             visit_weight=float(self.settings.visit_weight),
             value_weight=float(self.settings.value_weight),
         )

@@ -24,10 +24,11 @@ def results() -> dict[str, object]:
     targets: list[float] = []
     wins: list[bool] = []
     forced = 0
-    for key in ("hex8_2p", "square8_3p"):
+    for key, parallel in (("hex8_2p", False), ("square8_3p", True)):
         states = np.concatenate([middle_states(key, 2, 3, 30), late_states(key, 2, 8)])
         slots = np.arange(len(states))
-        search = GumbelSearch(Board.of(key[:-3]), int(key[-2]), len(states), SearchSettings(cache_entries=5))
+        settings = SearchSettings(cache_entries=5)
+        search = GumbelSearch(Board.of(key[:-3]), int(key[-2]), len(states), settings, parallel_leaves=parallel)
         for sims in (3, 24):
             search.begin(slots, states, np.full(len(states), sims), slots + 1)
             roots = search.run(HashJudge(), slots)

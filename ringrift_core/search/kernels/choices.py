@@ -83,6 +83,7 @@ def visits_left(t: Tree, slot: int, node: int) -> int:
 def keep_probable(t: Tree, slot: int, node: int, ids: Words, start: int, total: float, room: int) -> None:
     """Keep the choices of a weighed node with the legal ids ids[start:], for `room` simulations: all or the best."""
     count = t.node[node][COUNT]
+    t.node[node][FIRST] = t.slot[slot][CHOICES]
     first = first_choice(t, slot, node)
     kept = count
     if count <= min(KEPT_SHARE * room, t.kept_max):

@@ -18,18 +18,19 @@ from ringrift_core.search.kernels.tree import (
     CONSIDERED,
     COUNT,
     DECISION,
-    DONE,
     KEPT,
     NEXT,
     NOISED,
     PRIOR,
     SEEN,
+    STARTED,
     VALUE,
     VISITS,
     WORTH,
     Floats,
     Tree,
     root_of,
+    simulations_started,
 )
 
 
@@ -163,7 +164,7 @@ def best_in_root(t: Tree, slot: int, visits: int, most: int) -> int:
     while after != at.NONE:
         child = root + after
         after = t.node[child][NEXT]
-        if t.node[child][VISITS] == visits:
+        if t.node[child][STARTED] == visits:
             score = t.stat[child][NOISED] + weight * q_value(t, child, agent)
             if score > highest:
                 highest = score
@@ -174,14 +175,14 @@ def best_in_root(t: Tree, slot: int, visits: int, most: int) -> int:
 @kernel
 def most_in_root(t: Tree, slot: int) -> int:
     """Visits of the most visited decision of the root: the schedule never falls, so it had the last simulation."""
-    done = t.slot[slot][DONE]
-    return t.schedule[slot][done - 1] + 1 if done > 0 else 0
+    started = simulations_started(t, slot)
+    return t.schedule[slot][started - 1] + 1 if started > 0 else 0
 
 
 @kernel
 def select_in_root(t: Tree, slot: int) -> int:
     """The node that the next simulation follows from the root, NONE for its next choice."""
-    visits = t.schedule[slot][t.slot[slot][DONE]]
+    visits = t.schedule[slot][simulations_started(t, slot)]
     return best_in_root(t, slot, visits, most_in_root(t, slot)) if visits > 0 else at.NONE
 
 

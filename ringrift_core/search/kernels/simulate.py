@@ -51,15 +51,14 @@ def judge_from_cache(t: Tree, slot: int, node: int, ids: Words) -> bool:
 
 
 @kernel
-def open_root(g: Table, t: Tree, slot: int, w: Words, out: Words) -> None:
-    """Make the root and judge it if possible."""
+def open_root(g: Table, t: Tree, slot: int, w: Words, out: Words) -> bool:
+    """Make the root; return whether its evaluation was cached."""
     root = tree.root_of(t, slot)
     count = list_legal(g, t.states[root], w, out)
     tree.add_node(g, t, slot, root, count)
     for i in range(count):
         t.root_ids[slot][i] = out[i]
-    if not judge_from_cache(t, slot, root, out):
-        t.slot[slot][tree.LEAF] = 0
+    return judge_from_cache(t, slot, root, out)
 
 
 @kernel
@@ -67,6 +66,8 @@ def descend(t: Tree, slot: int) -> int:
     """Follow the selection from the root to the end of a game, or to a node whose next choice is to be tried."""
     node = tree.root_of(t, slot)
     child = select_in_root(t, slot)
+    if child != at.NONE:
+        t.node[child][tree.STARTED] += 1
     while child != at.NONE:
         node = child
         if t.node[node][tree.COUNT] == 0:
@@ -101,22 +102,47 @@ def make_child(g: Table, t: Tree, slot: int, parent: int, w: Words, out: Words) 
 
 
 @kernel
-def run_to_leaf(g: Table, t: Tree, slot: int, w: Words, out: Words) -> None:
-    """Simulate until a position needs a judgement (LEAF), whose legal ids are left in `out`, or the budget is spent."""
-    if t.slot[slot][tree.NODES] == 0:
-        open_root(g, t, slot, w, out)
-    while t.slot[slot][tree.LEAF] == at.NONE and t.slot[slot][tree.DONE] < t.slot[slot][tree.BUDGET]:
+def can_simulate(t: Tree, slot: int) -> bool:
+    """Whether the budget has another simulation, and that simulation does not depend on a waiting leaf.
+
+    Simulations with the same entry in the schedule follow different decisions of the root, so they are independent.
+    """
+    waiting = t.slot[slot][tree.WAITING]
+    started = tree.simulations_started(t, slot)
+    if started >= t.slot[slot][tree.BUDGET] or waiting >= t.leaves_max:
+        return False
+    if waiting == 0:
+        return True
+    return t.slot[slot][tree.NODES] > 1 and t.schedule[slot][started] == t.schedule[slot][started - 1]
+
+
+@kernel
+def run_to_leaf(g: Table, t: Tree, slot: int, w: Words, out: Words) -> int:
+    """Simulate until a node needs an evaluation; return it with its legal ids in `out`, or NONE."""
+    if t.slot[slot][tree.NODES] == 0 and not open_root(g, t, slot, w, out):
+        return tree.root_of(t, slot)
+    while can_simulate(t, slot):
         node = descend(t, slot)
         if t.node[node][tree.COUNT] > 0:
             node = make_child(g, t, slot, node, w, out)
             if t.node[node][tree.COUNT] == 0:
                 tree.set_end_value(t, node)
             elif not judge_from_cache(t, slot, node, out):
-                t.slot[slot][tree.LEAF] = node - tree.root_of(t, slot)
-                return
+                return node
         if t.node[node][tree.COUNT] == 0:
             t.counters[tree.ENDED] += 1
         tree.back_up(t, slot, node)
+    return at.NONE
+
+
+@kernel
+def append_leaf(leaf: int, legal: Words, count: int, k: int, ids: Words, leaves: Words, offsets: Words) -> None:
+    """Write a leaf and its `count` legal ids as number `k` of a batch."""
+    leaves[k] = leaf
+    first = offsets[k]
+    for j in range(count):
+        ids[first + j] = legal[j]
+    offsets[k + 1] = first + count
 
 
 @entry("g states states ids longs")
@@ -131,32 +157,30 @@ def least_choice(g: Table, states: Rows, w: Rows, out: Words, counts: Words) -> 
 
 @entry("g tree longs states ids ids longs longs")
 def collect(g: Table, t: Tree, slots: Words, w: Rows, out: Words, ids: Words, leaves: Words, offsets: Words) -> int:
-    """Run each slot up to its next leaf; return how many there are.
+    """Run each slot up to its next leaves; return how many there are.
 
     Writes their rows to `leaves` and their legal ids to `ids`, those of leaf i at offsets[i] .. offsets[i + 1].
     """
     k = 0
     for i in range(len(slots)):
         slot = slots[i]
-        waits = t.slot[slot][tree.LEAF] != at.NONE  # it is counted once, however often it is collected
-        if not waits:
-            run_to_leaf(g, t, slot, w[0], out)
-        if t.slot[slot][tree.LEAF] == at.NONE:
-            continue
-        leaf = tree.root_of(t, slot) + t.slot[slot][tree.LEAF]
-        count = t.node[leaf][tree.COUNT]
-        if waits:
-            list_legal(g, t.states[leaf], w[0], out)
-        else:
+        if t.slot[slot][tree.WAITING] > 0:  # collected before; these leaves are counted already
+            root = tree.root_of(t, slot)
+            last = root + t.slot[slot][tree.NODES] - 1
+            for node in range(min(root + 1, last), last + 1):  # the root waits only while it is the only node
+                if t.node[node][tree.VISITS] == 0:
+                    append_leaf(node, out, list_legal(g, t.states[node], w[0], out), k, ids, leaves, offsets)
+                    k += 1
+        while t.slot[slot][tree.WAITING] < t.leaves_max:
+            leaf = run_to_leaf(g, t, slot, w[0], out)
+            if leaf == at.NONE:
+                break
+            t.slot[slot][tree.WAITING] += 1
             t.counters[tree.JUDGED] += 1
-            if count < 2:
+            if t.node[leaf][tree.COUNT] < 2:
                 t.counters[tree.FORCED] += 1
-        leaves[k] = leaf
-        first = offsets[k]
-        for j in range(count):
-            ids[first + j] = out[j]
-        k += 1
-        offsets[k] = first + count
+            append_leaf(leaf, out, t.node[leaf][tree.COUNT], k, ids, leaves, offsets)
+            k += 1
     return k
 
 
@@ -170,20 +194,23 @@ def gather_ids(t: Tree, slots: Words, ids: Words) -> None:
             k += 1
 
 
-@entry("tree longs longs ids floats floats_rows")
-def feed(t: Tree, slots: Words, offsets: Words, ids: Words, logits: Floats, values: FloatRows) -> None:
-    """Take the judgements of the slots' leaves: logits in the order of `ids`, values by seat [k, AGENTS_MAX]."""
+@entry("tree longs longs longs ids floats floats_rows")
+def feed(t: Tree, slots: Words, nodes: Words, offsets: Words, ids: Words, logits: Floats, values: FloatRows) -> None:
+    """Take the evaluations of leaves, given by slot and distance from its root.
+
+    Logits are in the order of `ids`, values by seat [k, AGENTS_MAX].
+    """
     for i in range(len(slots)):
         slot = slots[i]
-        if t.slot[slot][tree.LEAF] == at.NONE:  # another search has begun here
+        if t.slot[slot][tree.WAITING] == 0:  # another search has begun here
             continue
-        leaf = tree.root_of(t, slot) + t.slot[slot][tree.LEAF]
+        leaf = tree.root_of(t, slot) + nodes[i]
         first = offsets[i]
         take_judgement(t, slot, leaf, ids, first, logits, first, values[i])
         keep_judgement(t, cache_key(t, slot, leaf), logits, first, t.node[leaf][tree.COUNT], values[i])
-        if t.slot[slot][tree.LEAF] > 0:
+        if nodes[i] > 0:
             tree.back_up(t, slot, leaf)
-        t.slot[slot][tree.LEAF] = at.NONE
+        t.slot[slot][tree.WAITING] -= 1
 
 
 @kernel

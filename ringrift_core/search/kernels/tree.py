@@ -25,7 +25,7 @@ BUDGET = 0  # simulations to make
 DONE = 1  # simulations made
 NODES = 2  # nodes in use
 CHOICES = 3  # choices in use
-LEAF = 4  # node that waits for a judgement, NONE = nothing waits
+WAITING = 4  # leaves that wait for an evaluation
 NOISE = 5  # 1: Gumbel noise at the root
 CONSIDERED = 6  # most decisions looked at in the root
 JUDGE = 7  # number of the evaluator; the cache keeps their judgements apart
@@ -42,7 +42,8 @@ NEXT = 7  # the same parent's node of the next higher decision, NONE after the l
 PARENT = 8
 DECISION = 9  # that leads here: its id, under the root its place among the root's decisions
 VISITS = 10
-NODE_COLUMNS = 11
+STARTED = 11  # visits, including one whose leaf is waiting; under the root only
+NODE_COLUMNS = 12
 # ---- columns of `stat` ----
 PRIOR = 0  # of the decision that leads here
 NOISED = 1  # its noise + logit, under the root only
@@ -85,6 +86,7 @@ class Tree(NamedTuple):
     nodes: int  # rows of each slot
     choices: int  # of each slot
     kept_max: int  # choices of a node below the root
+    leaves_max: int  # of a slot that may wait at once
     visit_weight: float  # c_visit of the completed-Q transform
     value_weight: float  # c_scale of it, for values in [0, 1]
 
@@ -115,6 +117,7 @@ ARGUMENTS["tree"] = types.NamedTuple(
         types.int64,
         types.int64,
         types.int64,
+        types.int64,
         types.float64,
         types.float64,
     ),
@@ -129,6 +132,12 @@ def root_of(t: Tree, slot: int) -> int:
 
 
 @kernel
+def simulations_started(t: Tree, slot: int) -> int:
+    """Simulations that are done or wait for an evaluation; the root must have its own."""
+    return t.slot[slot][DONE] + t.slot[slot][WAITING]
+
+
+@kernel
 def add_node(g: Table, t: Tree, slot: int, node: int, count: int) -> None:
     """Make `node`, whose state stands and has `count` legal decisions."""
     s = t.states[node]
@@ -136,11 +145,12 @@ def add_node(g: Table, t: Tree, slot: int, node: int, count: int) -> None:
     row = t.node[node]
     row[COUNT] = count
     row[AGENT] = s[at.AGENT + s[at.PLAYER]] - 1
-    row[FIRST] = t.slot[slot][CHOICES]
+    row[FIRST] = 0
     row[KEPT] = 0
     row[SEEN] = 0
     row[CHILD] = at.NONE
     row[VISITS] = 0
+    row[STARTED] = 1
     for agent in range(AGENTS_MAX):
         t.stat[node][WORTH + agent] = 0.0
     t.slot[slot][NODES] += 1

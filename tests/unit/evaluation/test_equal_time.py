@@ -8,9 +8,11 @@ import pytest
 import torch
 
 from benchmarks.contest_statistics import growth_rates
+from config.environment import GPU_LEASES
 from ringrift_core.evaluation import equal_time
 from ringrift_core.evaluation.equal_time import equal_sims, equal_time_match, is_weaker
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.gpu_priority import QUIET, GpuLease
 from ringrift_core.nn import card_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.player import RandomPlayer
@@ -65,7 +67,8 @@ def test_a_larger_net_gains_nothing_if_the_other_has_a_slow_precision_by_mistake
 
 
 @pytest.mark.parametrize(("one", "wanted"), [("random", True), ("heuristic", False)])
-def test_a_net_is_weaker_only_if_it_clearly_loses_at_equal_simulations(one, wanted):
+def test_a_net_is_weaker_only_if_it_clearly_loses_at_equal_simulations(monkeypatch, one, wanted):
+    monkeypatch.setattr(equal_time, "SHORT_GAMES", 60)
     assert is_weaker(KEY, judge_of(one, KEY), judge_of("heuristic", KEY), 1, lambda: None) is wanted
 
 
@@ -78,7 +81,7 @@ def test_a_net_wins_half_of_the_games_against_itself():
     assert np.sum(calls) > 40
 
 
-def sims_on_gpu(monkeypatch, game, waits_s):
+def sims_on_gpu(monkeypatch, game, waits_s, beat=lambda: None):
     """Micro costs four times as much as nano, but batches below 200 positions take both equally long to launch."""
     clock, waits = [0.0], cycle(waits_s)
 
@@ -96,13 +99,21 @@ def sims_on_gpu(monkeypatch, game, waits_s):
     monkeypatch.setattr(card_net, "CardNet", Gpu)
     monkeypatch.setattr(equal_time, "perf_counter", lambda: clock[0])
     nets = [judge(size, NetEvaluator(random_net(game, size), torch.device("cuda"))) for size in ("micro", "nano")]
-    return equal_sims(ConfigKey.parse(game), *nets, 1, lambda: None)
+    return equal_sims(ConfigKey.parse(game), *nets, 1, beat)
 
 
 @pytest.mark.parametrize("game", ["hex8_2p", "square8_4p"])
 @pytest.mark.parametrize("waits_s", [[0.0], [0.04], [0.6, 0.01, 0.03]])
 def test_costs_on_a_gpu_are_those_of_full_batches_without_the_wait_for_it(monkeypatch, game, waits_s):
     assert sims_on_gpu(monkeypatch, game, waits_s) == (16, 64)
+
+
+def test_other_jobs_pause_while_a_gpu_is_timed(monkeypatch, tmp_path):
+    monkeypatch.setenv(GPU_LEASES, str(tmp_path))
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-0")
+    lease, held = GpuLease(QUIET), set()
+    sims_on_gpu(monkeypatch, "hex8_2p", [0.0], lambda: held.add(lease.is_held()))
+    assert (held, lease.is_held()) == ({True}, False)
 
 
 def test_impossible_times_are_replaced_by_operation_counts_with_a_warning(monkeypatch, caplog):

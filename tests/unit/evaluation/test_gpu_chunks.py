@@ -2,12 +2,16 @@
 
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from threading import get_ident
 
+import numpy as np
 import pytest
 
+from ringrift_core.errors import RulesError
 from ringrift_core.evaluation import gauntlet as gauntlets
 from ringrift_core.evaluation.evidence import check_evidence
 from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, joined
+from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import Book
 from ringrift_core.evaluation.series import Series
 from ringrift_core.players.heuristic import HeuristicEvaluator
@@ -24,9 +28,11 @@ class CountingEvaluator:
 
     device: str
     batches: list[int] = field(default_factory=list)
+    threads: set[int] = field(default_factory=set)
 
     def evaluate(self, positions: Positions) -> Evaluation:
         self.batches.append(len(positions))
+        self.threads.add(get_ident())
         return HeuristicEvaluator().evaluate(positions)
 
 
@@ -69,3 +75,33 @@ def test_a_net_on_a_gpu_gets_larger_batches():
         largest[device] = max(net.batches)
     assert largest["cpu"] <= CHUNK_GAMES
     assert largest["cuda"] > 3 * CHUNK_GAMES
+
+
+def play(game, nets, rngs=(1, 2)):
+    one, other = (SearchPlayer("net", net, 16, np.random.default_rng(rng)) for net, rng in zip(nets, rngs, strict=True))
+    book = Book.of(game)
+    return play_match(game, [one, *[other] * (book.key.players - 1)], book.draw(1, 1)).games
+
+
+@pytest.mark.parametrize("game", ["hex8_2p", "square8_3p"])
+def test_two_nets_on_a_gpu_play_the_same_games_in_two_threads_and_fewer_batches(game):
+    cpu, gpu = ([CountingEvaluator(device), CountingEvaluator(device)] for device in ("cpu", "cuda"))
+    assert play(game, gpu) == play(game, cpu)
+    assert 2 * len(gpu[0].batches) < len(cpu[0].batches)
+    assert (len(cpu[0].threads | cpu[1].threads), len(gpu[0].threads | gpu[1].threads)) == (1, 2)
+
+
+def test_players_that_share_a_net_or_a_generator_stay_in_one_thread():
+    one, other = CountingEvaluator("cuda"), CountingEvaluator("cuda")
+    play(KEY, [one, one])
+    play(KEY, [one, other], [np.random.default_rng(1)] * 2)
+    assert one.threads == other.threads == {get_ident()}
+
+
+def test_an_error_in_the_second_thread_ends_the_match():
+    class Broken(CountingEvaluator):
+        def evaluate(self, _positions):
+            raise RulesError("broken net")
+
+    with pytest.raises(RulesError, match="broken net"):
+        play(KEY, [CountingEvaluator("cuda"), Broken("cuda")])

@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from config.environment import GPU_LEASES
 from ringrift_core.evaluation.equal_time import EqualTimeResult
 from ringrift_core.jobs import contest
+from ringrift_core.jobs.gpu_priority import GpuLease
 from ringrift_core.jobs.job_control import Stopped
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
@@ -121,3 +123,11 @@ def test_a_damaged_net_that_was_kept_is_replaced(compete, tmp_path):
     kept.write_bytes(b"no net")
     compete(1, share=0.1)
     assert load_checkpoint(kept).net.arch.name == "micro"
+
+
+def test_the_matches_keep_the_priority_of_the_run(monkeypatch, tmp_path):
+    monkeypatch.setenv(GPU_LEASES, str(tmp_path))
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-0")
+    monkeypatch.setattr("ringrift_core.jobs.gpu_priority.LEASE_MIN_S", 30.0)
+    contest._priority_beat(lambda: False)()
+    assert GpuLease().is_held()

@@ -1,6 +1,7 @@
 """The search against a second one that is written from the definitions with dicts (slow_search.py)."""
 
 import math
+from dataclasses import asdict
 
 import numpy as np
 import pytest
@@ -27,6 +28,9 @@ def check(key: str, states: Int16Array, settings: SearchSettings, *, noise: bool
     search.begin(slots, states, sims, seeds, noise=noise)
     roots = search.run(HashJudge(), slots)
     assert search.counters.forced == 0
+    parallel = GumbelSearch(board, players, k, settings, parallel_leaves=True)
+    parallel.begin(slots, states, sims, seeds, noise=noise)
+    np.testing.assert_equal(asdict(parallel.run(HashJudge(), slots)), asdict(roots))
     for i in range(k):
         slow = SlowSearch(
             board, players, random_judgement, settings.considered, settings.visit_weight, settings.value_weight

@@ -449,3 +449,15 @@ def test_extreme_judgements_stay_finite(states, judgement, visit_weight):
     assert (roots.target >= 0).all()
     assert ((roots.values >= 0) & (roots.values <= 1 + 1e-6)).all()
     assert np.add.reduceat(roots.target, roots.legal.offsets[:-1]) == pytest.approx(np.ones(len(states)), abs=1e-5)
+
+
+def test_parallel_leaves_are_those_of_one_pass_over_the_root_decisions_however_often_they_are_collected():
+    search = GumbelSearch(Board.of("hex8"), 2, 1, SearchSettings(cache_entries=1), parallel_leaves=True)
+    slots, evaluator = np.arange(1), HashJudge()
+    search.begin(slots, GameBatch.start("hex8_2p", 1).states, np.array([64]), slots + 1)
+    while len(positions := search.collect(slots)):
+        again = search.collect(slots)
+        np.testing.assert_equal((again.rows, again.legal.ids), (positions.rows, positions.legal.ids))
+        search.feed(evaluator.evaluate(again))
+    assert evaluator.asked == [1, 16, *[8] * 2, *[4] * 4, *[2] * 8]
+    assert search.counters.evaluated == 65
