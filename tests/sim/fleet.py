@@ -7,7 +7,7 @@ each other; `check` compares the market with what was allowed.
 import asyncio
 import random
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from math import inf
 
 from config.rental import MachineRequest
@@ -27,7 +27,7 @@ from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Market, Rented, State
 from tests.sim.loop import Client, Loop
 from tests.sim.loop_node import FakeNode
-from tests.sim.machines import gpus
+from tests.sim.machines import GpuLearners
 from tests.sim.resources import Link, Volume
 
 CLUSTER = "0123abcd"
@@ -137,7 +137,7 @@ class Fleet:
 
     def _install(self, machine: Rented) -> FakeNode:
         host, hardware, name = machine.host, machine.host.hardware, node_of(machine.order.name)
-        speeds = replace(gpus(host.gpus, host.cores, host.gpus), slots=SLOTS)
+        speeds = GpuLearners(host.gpus / host.cores, SLOTS)
         link, volume = Link.from_mbit(hardware.download_mbit, hardware.upload_mbit), Volume(machine.order.disk_gb * GB)
         link.down.carried["installation"] = INSTALL_GB * GB
         volume.add(INSTALLED_BYTES + ENDED_RUNS_BYTES, files=0)

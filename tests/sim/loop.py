@@ -98,6 +98,7 @@ class Plan:
     wake_s: float = WAKE_S
     polled_s: Mapping[str, float] = field(default_factory=dict)  # deciders that only run at this interval, for speed
     round_trip_s: float = 0.0
+    lan_mbit: float = 10_000  # of `training.trusted_network`, in which all own nodes are
     coarseness: int = 1  # factor on the intervals of shards, audit polls and the efficiency meter, for speed
     is_checked: bool = True  # False: no checks after commands and no history, for speed
 

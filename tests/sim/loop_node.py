@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from ipaddress import ip_network
 from itertools import takewhile
 from math import inf
 from typing import TYPE_CHECKING
@@ -18,7 +19,7 @@ from managers.jobs.gpu_grants import GpuGrants
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.runtime.gpu_probe import Gpu
 from managers.state.cluster_state import Result
-from managers.state.commands import Complete, CountData, Fail, Join, Qualify, Start
+from managers.state.commands import Complete, CountData, Fail, Join, Qualify, ReportNetwork, Start
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.learners import DataCount
 from managers.state.members import Origin
@@ -36,11 +37,12 @@ from managers.state.tasks import (
 from p2p.exchange.retention import SPARE_GB
 from ringrift_core.selfplay.spool import PACK_S
 from tests.commanded import named_origin
+from tests.sim.gpu_sharing import GpuSharing
 from tests.sim.machines import AnyMachines, mean_sims
 from tests.sim.resources import Link, Volume
 from tests.sim.selfplay import Output
 from tests.sim.shards import Shard
-from tests.sim.training_runs import Run, start_run, train
+from tests.sim.training_runs import HELPER_BEGIN_S, Run, claim_gpus, start_run, train, train_rival
 
 if TYPE_CHECKING:
     from tests.sim.loop import Client, Loop
@@ -60,11 +62,13 @@ class Attempt:
     gpu: int | None = None  # that it was granted
     stopped: bool = False
     run: Run | None = None  # of a training
+    outcome: JobOutcome | None = None  # of matches on a GPU, whose duration depends on it
     net: str = ""  # of selfplay, like the rest
     played_t: float = inf  # up to which its games have been played
     games_per_s: float = 0.0
     rows_per_game: float = 0.0
     slots: float = 0.0
+    yielded_s: float = 0.0  # in which other jobs had its GPU
 
 
 @dataclass(slots=True, eq=False)
@@ -98,6 +102,10 @@ class FakeNode:
     _capacity: NodeCapacity | None = None  # cached, like the next
     _report: NodeReport | None = None
     _counter: "Client | None" = None
+    sharing: GpuSharing = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.sharing = GpuSharing(self)
 
     @property
     def reachable(self) -> bool:
@@ -144,9 +152,9 @@ class FakeNode:
     def report(self) -> NodeReport:
         """What the efficiency meter reads of its heartbeats."""
         if self._report is None:
-            jobs = []
+            jobs, share = [], self.sharing.selfplay_share
             for name, attempt in self.running.items():
-                gauge = JobGauge(per_s=attempt.games_per_s * self.disk[attempt.job.game].finishing)
+                gauge = JobGauge(per_s=share * attempt.games_per_s * self.disk[attempt.job.game].finishing)
                 jobs.append(RunningJob(job=name, fence=attempt.job.fence, word=JobProgress(gauge=gauge)))
             self._report = NodeReport(session=self.session, versions=PRESENT, jobs=tuple(jobs))
         return self._report
@@ -175,6 +183,10 @@ class FakeNode:
         assert result.accepted, result.reason
         self.joined = True
         session = self.session
+        if (network := self.sim.settings.training.trusted_network) and not self.is_guest:
+            address = str(ip_network(network)[1 + list(self.sim.nodes).index(self.name)])
+            report = ReportNetwork(node=self.name, session=session, address=address, gpu_model=self.machines.model)
+            self._client("NETWORK").propose(report)
         self.sim.after(1.0, lambda: self._tick(session))
 
     def _client(self, name: str) -> "Client":
@@ -222,6 +234,7 @@ class FakeNode:
             ready_t = max(ready_t, attempt.run.ready_t)
         elif is_child(job.task):
             _, ready_t = sim.shards.fetch_window(job.task.training, self)
+            ready_t = max(ready_t, sim.t + HELPER_BEGIN_S * (job.kind == "helper"))
         self._later(attempt, ready_t - sim.t, lambda: self._start(attempt))
 
     def _start(self, attempt: Attempt) -> None:
@@ -242,13 +255,29 @@ class FakeNode:
         elif attempt.run:
             self._advance(attempt, train(self, attempt))
         elif job.kind == "rival":
-            seconds = self.machines.job_s(job.task.training, rng, self.machines.cost(job.task.training.size))
-            self._later(attempt, seconds, lambda: self._done(attempt))
-        elif job.kind not in {"selfplay", "helper"}:
-            seconds = self.machines.job_s(job.task, rng, 1.0)
+            self._advance(attempt, train_rival(self, attempt))
+        elif job.kind == "helper":
+            claim_gpus(self, attempt, job.task.training)
+        elif job.kind != "selfplay" and self.machines.model:
+            self._advance(attempt, self._play_matches(attempt))
+        elif job.kind != "selfplay":
+            seconds = self.machines.job_s(job.task, rng)
             if isinstance(job.task, GauntletTask) and job.task.champion is not None:
                 self._later(attempt, seconds / 3, lambda: self._qualified(attempt))
             self._later(attempt, seconds, lambda: self._done(attempt))
+
+    def _play_matches(self, attempt: Attempt) -> Iterator[float]:
+        """A gauntlet or a shadow tournament on a GPU; yields the seconds that pass."""
+        task = attempt.job.task
+        size, attempt.outcome = self.sim.world.net_size(nets_of(task)[0]), self._outcome(attempt.job)
+        yield self.machines.start_s
+        if isinstance(task, CanaryTask):
+            yield from self.sharing.play_match(attempt, task.games * len(task.opponents), size)
+            return
+        if task.champion is not None:
+            yield from self.sharing.play_match(attempt, task.form.qualify_games, size)
+            self._qualified(attempt)
+        yield from self.sharing.play_match(attempt, sum(matchup.games for matchup in attempt.outcome.rows), size)
 
     def _advance(self, attempt: Attempt, phases: Iterator[float]) -> None:
         if (seconds := next(phases, None)) is None:
@@ -263,12 +292,12 @@ class FakeNode:
         """It does not run any more; what became of it may still have to be told."""
         if attempt.stopped:
             return
-        self._play()
+        self.sharing.release(attempt)
         attempt.stopped = True
         self.grants.give_back(attempt.job.id)
         if attempt.run:
             self.volume.remove(attempt.run.folder_bytes)
-        game, lasted_s = attempt.job.game, self.sim.t - attempt.began_t
+        game, lasted_s = attempt.job.game, self.sim.t - attempt.began_t - attempt.yielded_s
         if attempt.job.kind == "selfplay":
             self.played_s[game] = self.played_s.get(game, 0.0) + lasted_s * attempt.job.cores
         if attempt.job.kind == "canary":
@@ -307,7 +336,7 @@ class FakeNode:
             else:
                 self._give_up(attempt, f"its completion was refused: {result.reason}", None)
 
-        outcome = self._outcome(job)
+        outcome = attempt.outcome or self._outcome(job)
         if job.kind == "training":
             self.sim.nets.store(self, outcome.candidate, outcome.size_bytes, self.sim.t)
         elif job.kind == "gauntlet" and self.is_guest:
@@ -374,19 +403,30 @@ class FakeNode:
 
     def _set_net(self, attempt: Attempt, net: str) -> None:
         task, cores = attempt.job.task, attempt.job.cores
-        per_core = self.machines.games_per_s(mean_sims(task), self.sim.world.net_size(net))
+        sims, size = mean_sims(task), self.sim.world.net_size(net)
+        per_core = self.machines.games_per_s(sims, size)
         attempt.net, attempt.games_per_s, self._report = net, cores * per_core, None
         attempt.rows_per_game = self.machines.rows_per_game(task)
-        attempt.slots = cores * self.machines.games_in_play(per_core) if uses_gpu(task) else 0.0
-        self.disk[task.game].sims = mean_sims(task)
+        attempt.slots = cores * self.machines.games_in_play(sims, size) if uses_gpu(task) else 0.0
+        self.disk[task.game].sims = sims
+
+    def catch_up(self) -> None:
+        """Selfplay's share of the GPUs is about to change."""
+        self._play()
+        self._report = None
 
     def _play(self) -> None:
         """Let its selfplay catch up with the present."""
-        t, sums = self.sim.t, {}
+        t, sums, gpu_share = self.sim.t, {}, self.sharing.selfplay_share
         for attempt in self.running.values():
             if attempt.played_t < t and not attempt.stopped:
-                job = attempt.job
-                core_s, attempt.played_t = (t - attempt.played_t) * job.cores, t
+                job, elapsed_s = attempt.job, t - attempt.played_t
+                share = gpu_share if uses_gpu(job.task) else 1.0
+                core_s, attempt.played_t = share * elapsed_s * job.cores, t
+                attempt.yielded_s += (1 - share) * elapsed_s
+                if not share:
+                    self.disk[job.game].played_t = t  # a paused process keeps its games
+                    continue
                 audit_s = min(self.owed_s, core_s / 2)
                 self.owed_s -= audit_s
                 work = (core_s - audit_s) / job.cores * attempt.games_per_s

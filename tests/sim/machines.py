@@ -1,110 +1,155 @@
 """How fast the machines of a simulated cluster are."""
 
 from dataclasses import dataclass
+from functools import cache
+from itertools import count
 
 import numpy as np
 
-from managers.deciders.gpu_slots import devices_of
 from managers.state.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.evaluation.equal_time import SHORT_GAMES, SHORT_SIMS
 from ringrift_core.jobs.contest import GAMES
-from ringrift_core.jobs.rounds import ROUNDS
 from ringrift_core.jobs.spec import searches_of
+from ringrift_core.nn.net_size import cost_of
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.games_in_play import GAME_S, LEAST
+from tests.cards import card_speed
 from tests.sim.hidden_strengths import Strengths
-from tests.sim.sized_strengths import SizedStrengths, relative_cost
+from tests.sim.sized_strengths import SizedStrengths
 
 JUDGED_PER_SIM = 756 / 16  # positions of a game of hex8, for each simulation of its searches
-HELPER_BEGIN_S = 45.0  # at least, until helpers have their games and are ready
-LINK_BYTES_S = 125e6  # of the machine that has a shared run
-HELPED_WORTH = 0.3  # of a helper's sample; about the least that `benchmarks.shared_runs` measures
+BOARD, FULL_BATCH = "hex8", 1024
+CPU_POSITIONS_PER_S, CPU_SAMPLES_PER_S = 4_400, 2_500  # with the smallest net
+CPU_SEARCH_COST = 0.3  # in evaluations by the smallest net
+SAMPLE_CPU_S = 16e-6  # in which a rank without loaders prepares a sample
 JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 45.0)}
 
 
 class AnyMachines:
     """Machines whose speed does not matter: jobs take about as long whatever they do."""
 
-    slots = 0  # games that a process plays at a time, at most; 0: games take no time
     start_s = 0.0  # of a selfplay job
+    model = ""  # of their GPUs, if the speed of these is simulated
 
     def world(self, seed: int) -> Strengths:
         """The nets of the world that they are in."""
         return Strengths(seed)
 
-    def cost(self, _size: str) -> float:
-        """How many times as long everything takes with a net of this size as with the smallest."""
-        return 1.0
-
     def games_per_s(self, _sims: float, _size: str) -> float:
-        """Of a core."""
+        """Of a core, with its share of the GPUs."""
         return 1.0
 
-    def games_in_play(self, games_per_s: float) -> float:
-        """Of a process with a net that is this fast."""
-        return min(self.slots, max(LEAST, GAME_S * games_per_s))
+    def games_in_play(self, _sims: float, _size: str) -> float:
+        """Per core; 0: games take no time."""
+        return 0.0
 
     def rows_per_game(self, _task: SelfplayTask) -> float:
         """Rows to learn from."""
         return 30.0
 
-    def job_s(self, task: Task, rng: np.random.Generator, _cost: float) -> float:
-        """How long a job takes that ends by itself; `_cost` times as long with its net as with the smallest."""
+    def job_s(self, task: Task, rng: np.random.Generator) -> float:
+        """How long a job takes that ends by itself, without its training steps."""
         return float(rng.uniform(*JOB_S[task.kind]))
 
-    def steps_s(self, _task: TrainingTask, _cost: float) -> float:
-        """The part of `job_s` that helpers can shorten."""
+    def step_s(self, _size: str, _samples: float) -> float:
+        """Of a training step on one device."""
         return 0.0
 
-    def matches_s(self, _smaller: float, _larger: float) -> float:
-        """How long the matches of a contest take between nets that cost so much."""
+    def contest_s(self, _smaller: str, _larger: str) -> float:
+        """How long the matches of a contest take."""
         return 0.0
 
 
-@dataclass(frozen=True)
 class Learners(AnyMachines):
-    """Machines that learn hex8; all figures are measured on CPU cores, or computed for an A100.
+    """CPU machines that learn hex8, as measured on two cores.
 
-    A game has 60 decisions with a full search each, which judge 756 positions with 16 simulations; a sample costs as
-    much as three positions. A training takes ten seconds to begin and end, and checks what it learns from first.
+    A game has 60 decisions with a full search each, which evaluate 756 positions with 16 simulations. A training run
+    takes ten seconds to begin and end, and checks what it learns from first.
     """
 
-    judged_per_s: float  # positions, by a core with its share of the GPUs
-    samples_per_s: float  # of a training on one device, or on the cores of a small machine
-    beside: float  # what a search costs beside the net, in evaluations by the smallest net
-    devices: int = 1  # that a training may use
-    slots: int = 0
-    start_s: float = 15.0
+    start_s = 15.0
 
     def world(self, seed: int) -> Strengths:
-        """Nets of different sizes."""
-        return SizedStrengths(seed, self.beside)
+        return SizedStrengths(seed, self.position_s)
 
-    def cost(self, size: str) -> float:
-        return relative_cost(size, self.beside)
+    def position_s(self, size: str) -> float:
+        """The time that a device needs for a position, by which a contest compares two sizes."""
+        return _cpu_cost(size) / CPU_POSITIONS_PER_S
 
     def games_per_s(self, sims: float, size: str) -> float:
-        """A search costs what its simulations cost."""
-        return self.judged_per_s / (JUDGED_PER_SIM * max(1.0, sims)) / self.cost(size)
+        return 1 / (JUDGED_PER_SIM * max(1.0, sims) * self.position_s(size))
 
     def rows_per_game(self, task: SelfplayTask) -> float:
         """Only full searches are learned from."""
         return 60 * searches_of(task.sims, task.cheap_sims, task.full_share)[1]
 
-    def job_s(self, task: Task, rng: np.random.Generator, cost: float) -> float:
-        """Trainings take as long as their samples need."""
+    def job_s(self, task: Task, rng: np.random.Generator) -> float:
         if not isinstance(task, TrainingTask):
-            return super().job_s(task, rng, cost)
-        checked_s = 2.5e-6 * max(250_000, task.steps * task.batch)
-        return 10 + checked_s + self.steps_s(task, cost)
+            return super().job_s(task, rng)
+        return 10 + 2.5e-6 * max(250_000, task.steps * task.batch)
 
-    def steps_s(self, task: TrainingTask, cost: float) -> float:
-        return cost * task.steps * task.batch / (self.samples_per_s * min(self.devices, devices_of(task)))
+    def step_s(self, size: str, samples: float) -> float:
+        return samples * _cpu_cost(size) / CPU_SAMPLES_PER_S
 
-    def matches_s(self, smaller: float, larger: float) -> float:
-        """Both matches are played on one device; at equal time both sides cost as much as the smaller net."""
-        sims = GAMES * NET_SIMS * smaller + SHORT_GAMES * SHORT_SIMS * (smaller + larger) / 2
-        return JUDGED_PER_SIM * sims / (3 * self.samples_per_s)
+    def contest_s(self, smaller: str, larger: str) -> float:
+        """At equal time both sides cost as much as the smaller net."""
+        smaller_s, larger_s = self._lone_position_s(smaller), self._lone_position_s(larger)
+        return JUDGED_PER_SIM * (GAMES * NET_SIMS * smaller_s + SHORT_GAMES * SHORT_SIMS * (smaller_s + larger_s) / 2)
+
+    def _lone_position_s(self, size: str) -> float:
+        """For a process that has its device to itself; a sample costs as much as three positions."""
+        return self.step_s(size, 1) / 3
+
+
+@dataclass(frozen=True)
+class GpuLearners(Learners):
+    """Machines with the GPU of tests/cards/card_speed.py."""
+
+    gpus_per_core: float  # a few simulated cores may stand for many real ones
+    slots: int = 0  # games that a process plays at a time, at most; 0: games take no time
+    model: str = "NVIDIA GeForce RTX 4090"
+
+    def position_s(self, size: str) -> float:
+        return card_speed.batch_s(self.model, BOARD, size, FULL_BATCH) / FULL_BATCH
+
+    def games_per_s(self, sims: float, size: str) -> float:
+        load = _gpu_load(self.model, size, _processes(self.model, size))
+        return self.gpus_per_core * load * super().games_per_s(sims, size)
+
+    def games_in_play(self, sims: float, size: str) -> float:
+        processes = self.gpus_per_core * _processes(self.model, size)
+        return processes * min(self.slots, max(LEAST, GAME_S * self.games_per_s(sims, size) / processes))
+
+    def step_s(self, size: str, samples: float) -> float:
+        return max(card_speed.step_s(self.model, BOARD, size, samples), samples * SAMPLE_CPU_S)
+
+    def match_s(self, games: int, size: str) -> float:
+        """The GPU time of a match between two nets."""
+        return games * JUDGED_PER_SIM * NET_SIMS * self.position_s(size)
+
+    def match_share(self, size: str) -> float:
+        """The share of a GPU that a match gets beside selfplay."""
+        processes = _processes(self.model, size) + 1
+        return _gpu_load(self.model, size, processes) / processes
+
+    def _lone_position_s(self, size: str) -> float:
+        return self.position_s(size) + card_speed.SEARCH_S[BOARD]
+
+
+@cache
+def _cpu_cost(size: str) -> float:
+    return (CPU_SEARCH_COST + cost_of("hex8_2p", size) / cost_of("hex8_2p", "nano")) / (CPU_SEARCH_COST + 1)
+
+
+@cache
+def _gpu_load(model: str, size: str, processes: int) -> float:
+    return card_speed.time_shares(model, BOARD, size, processes, training=False)[1]
+
+
+@cache
+def _processes(model: str, size: str) -> int:
+    """The selfplay processes that a node starts to fill a GPU."""
+    return next(number for number in count(3) if _gpu_load(model, size, number) >= 0.95)
 
 
 def mean_sims(task: SelfplayTask) -> float:
@@ -113,15 +158,4 @@ def mean_sims(task: SelfplayTask) -> float:
     return full * task.sims + (1 - full) * cheap
 
 
-def shared_speed(alone_s: float, machines: int, weights: int, link_bytes_s: float) -> float:
-    """How many times as fast a run is with helpers; they wait while weights and changes pass through one link."""
-    round_s, transfers_s = alone_s / ROUNDS / machines, 1 + 2 * (machines - 1) * 2 * weights / link_bytes_s
-    return 1 + (machines - 1) * round_s / (round_s + transfers_s)
-
-
-SMALL = Learners(judged_per_s=4_400, samples_per_s=2_500, beside=0.3)  # two cores
-
-
-def gpus(count: int, cores: int, devices: int) -> Learners:
-    """So many GPUs on machines with `devices` each; `cores` simulated ones stand for all."""
-    return Learners(judged_per_s=135_000 * count / cores, samples_per_s=45_000, beside=10, devices=devices)
+SMALL = Learners()

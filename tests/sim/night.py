@@ -1,6 +1,7 @@
 """A simulated night: an owner with 4 cores and 50/20 Mbit/s rents one-GPU machines, with default settings.
 
-python -m tests.sim.night MACHINES [--hours 10] [--seed 1] [--games 12] [--size huge] [--faults] [--details]
+python -m tests.sim.night MACHINES [--hours 10] [--seed 1] [--games 12] [--size huge] [--gpus 8] [--diloco]
+    [--faults] [--details]
 python -m tests.sim.night --all
 
 Prints each figure with its target and a verdict; exits with 1 if one is missed. GPUs and the provider are simulated.
@@ -11,7 +12,7 @@ import asyncio
 import gc
 import logging
 import sys
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields, replace
 from math import inf
 from time import process_time
 
@@ -22,10 +23,10 @@ from managers.rental import demand
 from managers.rental.traffic import GB, TrafficPrice
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.clouds.account import RateLimitedAccount
-from tests.clouds.market import HOUR, Habits, Host, Market
+from tests.clouds.market import HOUR, MODERN, Habits, Host, Market
 from tests.sim.fleet import NODES, Fleet, kill
 from tests.sim.loop import Loop, Plan
-from tests.sim.machines import SMALL, gpus
+from tests.sim.machines import SMALL, GpuLearners
 from tests.sim.night_figures import describe, list_figures
 from tests.sim.resources import Link, Volume
 from tests.sim.verification import FAULTS
@@ -49,6 +50,8 @@ class Scenario:
     games: int = 1
     faults: bool = False  # spot machines are reclaimed, and three machines turn faulty
     size: str = "auto"  # of the nets
+    gpus: int = 1  # of each machine
+    diloco: bool = False
 
 
 @dataclass(slots=True)
@@ -70,24 +73,39 @@ ALL = [
 
 def build_fleet(scenario: Scenario) -> Fleet:
     """The owner's cluster and a market, at the start."""
+    price = DOLLARS_PER_HOUR * scenario.gpus
+    training = TrainingSettings(size=scenario.size, diloco=scenario.diloco)
     rental = RentalSettings(
-        machines=(MachineRequest(provider="vast", spot=scenario.faults),),
+        machines=(
+            MachineRequest(
+                provider="vast", spot=scenario.faults, gpus=scenario.gpus, max_dollars_per_hour=scenario.gpus
+            ),
+        ),
         max_nodes=scenario.machines,
-        max_dollars_per_hour=scenario.machines,
-        budget_dollars=BUDGET_FACTOR * DOLLARS_PER_HOUR * scenario.machines * scenario.hours,
+        max_dollars_per_hour=scenario.machines * scenario.gpus,
+        budget_dollars=BUDGET_FACTOR * price * scenario.machines * scenario.hours,
     )
     games = sorted(map(str, CONFIG_KEYS), key=lambda game: game != "hex8_2p")[: scenario.games]
     coarseness = 1 if scenario.machines <= FINE_MAX else COARSENESS
     plan = Plan(
-        scenario.seed, Settings(games=tuple(games), rental=rental, training=TrainingSettings(size=scenario.size)),
-        {"owner": OWNER_CORES}, machines=gpus(1, 1, 1),
+        scenario.seed, Settings(games=tuple(games), rental=rental, training=training),
+        {"owner": OWNER_CORES}, machines=GpuLearners(1),
         write_s=(0.001, 0.002), wake_s=10.0 * coarseness, round_trip_s=0.1, coarseness=coarseness, is_checked=False,
         polled_s=POLLED_S,
     )  # fmt: skip
     sim = Loop(plan)
     sim.owner.machines, sim.owner.link, sim.owner.volume = SMALL, Link.from_mbit(*OWNER_MBIT), Volume(OWNER_FREE_BYTES)
+    hardware = replace(MODERN, memory_gb=MODERN.memory_gb * scenario.gpus)
     hosts = [
-        Host(f"h{number}", DOLLARS_PER_HOUR, DOLLARS_PER_HOUR, traffic_price=CENT_PER_GB)
+        Host(
+            f"h{number}",
+            price,
+            price,
+            gpus=scenario.gpus,
+            cores=16 * scenario.gpus,
+            hardware=hardware,
+            traffic_price=CENT_PER_GB,
+        )
         for number in range(scenario.machines + 100)
     ]
     market = Market(hosts, sim.now, Habits(outbid_h=RECLAIMED_H), scenario.seed)
@@ -137,7 +155,8 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--games", type=int, default=1)
     parser.add_argument("--size", default="auto")
-    for flag in ("--faults", "--details", "--all"):
+    parser.add_argument("--gpus", type=int, default=1)
+    for flag in ("--diloco", "--faults", "--details", "--all"):
         parser.add_argument(flag, action="store_true")
     parser.add_argument("--no-depth-limit", action="store_true", help="keep renting however deep the searches get")
     options, missed = parser.parse_args(), 0
@@ -145,7 +164,7 @@ def main() -> int:
         demand.SIMS_USEFUL = sys.maxsize
     logging.disable()
     gc.disable()  # a collection would visit all simulated machines, and count as the owner's time
-    chosen = Scenario(options.machines, options.hours, options.seed, options.games, options.faults, options.size)
+    chosen = Scenario(*(getattr(options, option.name) for option in fields(Scenario)))
     for scenario in ALL if options.all else [chosen]:
         gc.collect()
         began, night = process_time(), simulate(scenario)

@@ -65,6 +65,8 @@ def describe(night: "Night") -> Iterator[str]:
         ("owner, % of a core", _owner_cpu_s(sim), sim.t / 100),
     ):
         yield f"  {title}: {', '.join(f'{name} {amount / unit:.1f}' for name, amount in amounts.most_common())}"
+    sizes = Counter(net.arch for learner in sim.state.learners.values() for net in learner.nets.values())
+    yield f"  nets by size: {dict(sizes)}"
     yield f"  rented and useful machines by hour: {[(poll[1], poll[3]) for poll in night.polls[29::60]]}"
 
 
@@ -143,7 +145,7 @@ def _classify(sim: Loop, shard: Shard) -> str:
 
 
 def _paid_selfplay_s(sim: Loop) -> float:
-    """Machine-seconds of rented selfplay jobs, from their assignment on: with downloads, starts and audits."""
+    """Machine-seconds of rented selfplay jobs, with downloads, starts and audits, but not other jobs' GPU time."""
     return sum(sum(node.played_s.values()) / node.cores for node in sim.nodes.values() if node is not sim.owner)
 
 

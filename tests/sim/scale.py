@@ -1,6 +1,7 @@
 """A simulated loop with all settings left to it, on a laptop or on many GPUs.
 
-`python -m tests.sim.scale GPUS HOURS [--size nano] [--machines 1]` prints as JSON the figures of its last hour.
+`python -m tests.sim.scale GPUS HOURS [--size nano] [--machines 1] [--diloco] [--lan-gbit 10]` prints as JSON the
+figures of its last hour. With `--lan-gbit` all machines are in a trusted network of that speed.
 """
 
 import argparse
@@ -10,7 +11,7 @@ from itertools import pairwise
 
 from config.schema import Settings
 from tests.sim.loop import Loop, Plan
-from tests.sim.machines import SMALL, gpus
+from tests.sim.machines import SMALL, GpuLearners
 
 GAME = "hex8_2p"
 HOUR_S = 3600.0
@@ -18,15 +19,23 @@ LOOK_S = 10.0
 BEGIN_S = 15.0  # of a selfplay job, in which its core waits
 
 
-def plan_of(count: int, size: str = "auto", sharing: int | str = "auto") -> Plan:
+def plan_of(
+    count: int, size: str = "auto", sharing: int | str = "auto", *, diloco: bool = False, lan_gbit: float = 0
+) -> Plan:
     """A laptop for 0 GPUs; ten nodes stand for larger clusters than that, because the deciders see only sums."""
-    settings = Settings.model_validate({"games": (GAME,), "training": {"size": size, "machines": sharing}})
+    training = {
+        "size": size,
+        "machines": sharing,
+        "diloco": diloco,
+        "trusted_network": "10.0.0.0/24" if lan_gbit else None,
+    }
+    settings = Settings.model_validate({"games": (GAME,), "training": training})
     if not count:
         return Plan(1, settings, {"a": 2}, machines=SMALL)
     nodes, cores = [f"n{number}" for number in range(min(count, 10))], 16 if count == 1 else 8
     each = count // len(nodes)
-    machines = gpus(count, cores * len(nodes), min(8, each))  # a real machine has eight at most
-    return Plan(1, settings, dict.fromkeys(nodes, cores), gpus=dict.fromkeys(nodes, each), machines=machines)
+    gpus, machines = dict.fromkeys(nodes, each), GpuLearners(each / cores)  # no batch fills more than eight of them
+    return Plan(1, settings, dict.fromkeys(nodes, cores), gpus=gpus, machines=machines, lan_mbit=1000 * lan_gbit)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +87,10 @@ def main() -> None:
     parser.add_argument("hours", type=int)
     parser.add_argument("--size", default="auto")
     parser.add_argument("--machines", type=int)
+    parser.add_argument("--diloco", action="store_true")
+    parser.add_argument("--lan-gbit", type=float, default=0)
     asked = parser.parse_args()
-    sim = Loop(plan_of(asked.gpus, asked.size, asked.machines or "auto"))
+    sim = Loop(plan_of(asked.gpus, asked.size, asked.machines or "auto", diloco=asked.diloco, lan_gbit=asked.lan_gbit))
     sim.run((asked.hours - 1) * HOUR_S)
     print(json.dumps(asdict(last_hour(sim, asked.gpus))))
 

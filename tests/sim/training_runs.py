@@ -5,10 +5,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from managers.deciders.net_traffic import helper_bytes
+from managers.deciders.trusted_network import local_devices
+from managers.state.child_jobs import assigned_helpers
 from managers.state.commands import ReportPace
 from managers.state.jobs import Job, JobStatus, TrainingPace
+from managers.state.tasks import TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
-from tests.sim.machines import HELPED_WORTH, HELPER_BEGIN_S, LINK_BYTES_S, shared_speed
+from ringrift_core.training.round_files import ROUNDS
+from tests.sim.resources import MBIT
 from tests.sim.shards import Shard
 
 if TYPE_CHECKING:
@@ -16,6 +20,11 @@ if TYPE_CHECKING:
 
 RUN_FILES = 9  # size of a run's folder at its peak, in nets
 ROUND_S = 10.0  # between two counts of a run's helpers
+HELPER_BEGIN_S = 35.0  # at least, from a helper's assignment until it is ready
+LINK_BYTES_S = 125e6  # of the machine that has a DiLoCo run
+HELPED_WORTH = 0.3  # of a DiLoCo helper's sample; about the least that `benchmarks.shared_runs` measures
+RESTART_S = 15.0  # of all ranks, whenever a DDP group changes
+LAN_LATENCY_S = 1e-4
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,33 +47,73 @@ def start_run(node: "FakeNode", job: Job) -> Run:
 
 def train(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
     """Make a run; yields the seconds that pass."""
-    sim, task, machines, began_t = node.sim, attempt.job.task, node.machines, node.sim.t
-    costs = [machines.cost(size) for size in attempt.run.sizes]
-    trainings = sum(other.job.process_kind == "training" for other in node.running.values())
-    slowdown = max(1.0, trainings / node.gpus) if node.gpus else 1.0  # runs on the same device take turns
-    yield slowdown * (machines.job_s(task, sim.rng, sum(costs)) - machines.steps_s(task, sum(costs)))
-    for size, cost in zip(attempt.run.sizes, costs, strict=True):
-        if alone_s := slowdown * machines.steps_s(task, cost):
+    sim, task, began_t = node.sim, attempt.job.task, node.sim.t
+    yield node.machines.job_s(task, sim.rng)
+    claim_gpus(node, attempt, task)
+    for size in attempt.run.sizes:
+        if alone_s := _steps_s(node, task, size):
             yield from _make_steps(node, attempt, TrainingPace(size=size, alone_s=alone_s))
     if task.rival_size:
-        yield slowdown * machines.matches_s(*costs)
+        node.sharing.start_steps(attempt, 1)
+        yield node.machines.contest_s(*attempt.run.sizes)
     sim.nets.copy_run(node, attempt.run.folder_bytes // RUN_FILES, sim.t - began_t)
 
 
+def train_rival(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
+    """Train a larger net beside the loop; yields the seconds that pass."""
+    task = attempt.job.task.training
+    yield node.machines.job_s(task, node.sim.rng)
+    claim_gpus(node, attempt, task)
+    yield _steps_s(node, task, task.size) / node.sharing.training_speed
+
+
+def claim_gpus(node: "FakeNode", attempt: "Attempt", task: TrainingTask) -> None:
+    """A job begins to make steps."""
+    node.sharing.start_steps(attempt, local_devices(node, task.batch))
+
+
+def _steps_s(node: "FakeNode", task: TrainingTask, size: str) -> float:
+    return task.steps * node.machines.step_s(size, task.batch / max(1, local_devices(node, task.batch)))
+
+
 def _make_steps(node: "FakeNode", attempt: "Attempt", pace: TrainingPace) -> Iterator[float]:
-    """Train one net, with the helper jobs that are running in each round."""
-    sim, job, began_t = node.sim, attempt.job, node.sim.t
+    """Train one net, with the helper jobs that are running at each time."""
+    sim, job = node.sim, attempt.job
     attempt.client.propose(ReportPace(job=job.id, fence=job.fence, pace=pace))
-    yield min(pace.alone_s, HELPER_BEGIN_S)
-    weights, left_s, team = weights_of(job.game, pace.size), pace.alone_s - HELPER_BEGIN_S, {}
+    left_s, helped_s, ddp_group, diloco_team = pace.alone_s, 0.0, [], {}
     while left_s > 0:
-        running = (other for other in sim.state.jobs.of_game(job.game, "helper") if other.status is JobStatus.RUNNING)
-        helpers = {other.node: sim.nodes[other.node] for other in running if sim.nodes[other.node].reachable}
-        speed = shared_speed(pace.alone_s, 1 + len(helpers), weights, min(LINK_BYTES_S, node.link.up.bytes_per_s))
-        yield min(ROUND_S, left_s / speed)
-        left_s, team = left_s - ROUND_S * speed, team | helpers
-    saved_s = pace.alone_s - (sim.t - began_t)
-    sim.world.worth[job.task.seed, pace.size] = 1 - (1 - HELPED_WORTH) * saved_s / pace.alone_s
-    for helper in team.values():
+        helpers = {"ddp": [], "diloco": []}
+        for helper in assigned_helpers(sim.state.jobs, job):
+            if helper.status is JobStatus.RUNNING and sim.nodes[helper.node].reachable:
+                helpers[helper.task.engine].append(sim.nodes[helper.node])
+        if helpers["ddp"] != ddp_group:
+            ddp_group = helpers["ddp"]
+            yield RESTART_S
+        diloco_speed = _diloco_speed(node, job.task, pace, len(helpers["diloco"]))
+        speed = node.sharing.training_speed * diloco_speed * _ddp_speed([node, *ddp_group], job.task, pace)
+        done_s = min(left_s, ROUND_S * speed)
+        yield done_s / speed
+        left_s, helped_s = left_s - done_s, helped_s + done_s * (1 - 1 / diloco_speed)
+        diloco_team |= dict.fromkeys(helpers["diloco"])
+    sim.world.worth[job.task.seed, pace.size] = 1 - (1 - HELPED_WORTH) * helped_s / pace.alone_s
+    for helper in diloco_team:
         for channel in (node.link.up, node.link.down, helper.link.up, helper.link.down):
-            channel.carried["helpers"] += helper_bytes(WEIGHT_BYTES * weights) / 2  # `shared_speed` has their time
+            channel.carried["helpers"] += helper_bytes(WEIGHT_BYTES * weights_of(job.game, pace.size)) / 2
+
+
+def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: TrainingPace) -> float:
+    """Relative to the first machine alone. A step waits for the slowest rank, and then for a ring all-reduce."""
+    host, machines = group[0], len(group)
+    if machines == 1:
+        return 1.0
+    samples = task.batch / machines / max(1, local_devices(host, task.batch))
+    compute_s = max(node.machines.step_s(pace.size, samples) for node in group)
+    chunk_s = WEIGHT_BYTES * weights_of(task.game, pace.size) / machines / (host.sim.plan.lan_mbit * MBIT)
+    return pace.alone_s / task.steps / (compute_s + 2 * (machines - 1) * (chunk_s + LAN_LATENCY_S))
+
+
+def _diloco_speed(host: "FakeNode", task: TrainingTask, pace: TrainingPace, helpers: int) -> float:
+    """Relative to the host alone. Helpers wait while weights and changes pass through its link."""
+    round_s, link_bytes_s = pace.alone_s / ROUNDS / (1 + helpers), min(LINK_BYTES_S, host.link.up.bytes_per_s)
+    transfers_s = 1 + 2 * helpers * 2 * weights_of(task.game, pace.size) / link_bytes_s
+    return 1 + helpers * round_s / (round_s + transfers_s)

@@ -142,7 +142,7 @@ class Verification:
         return AuditResult(compared=_compare(counts, rows)), took_s
 
     def _search(self, auditor: "FakeNode", shard: Shard, games: int) -> float:
-        """Search some games again; on a GPU the audit gets as much of it as one selfplay process."""
+        """Search some games again; on a GPU the audit gets one core's share of it."""
         sim = self._sim
         if not auditor.gpus:
             cpu_s = games * self._cpu_s_per_game(shard.net, shard.sims)

@@ -1,0 +1,60 @@
+"""How the jobs of a simulated node share its GPUs, by the rules of ringrift_core/jobs/gpu_priority.py.
+
+Selfplay pauses on a GPU while training makes steps there. A match runs part of the time beside training, and is one
+more process beside selfplay.
+"""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from ringrift_core.jobs.gpu_priority import REST_RATIO
+
+if TYPE_CHECKING:
+    from tests.sim.loop_node import Attempt, FakeNode
+
+MATCH_SHARE = 1 / (1 + REST_RATIO) / 2  # of a training GPU: while a match is not resting, both get equal time slices
+SLICE_S = 20.0  # between two updates of a match's speed
+
+
+class GpuSharing:
+    """The claims of training and matches on a node's GPUs; selfplay gets the rest."""
+
+    def __init__(self, node: "FakeNode") -> None:
+        self._node = node
+        self._training: dict[Attempt, int] = {}  # GPUs on which each is making steps
+        self._matches: dict[Attempt, float] = {}  # share of a GPU that each gets beside selfplay
+
+    @property
+    def selfplay_share(self) -> float:
+        claimed = sum(self._training.values()) + sum(self._matches.values())
+        return max(0.0, 1 - claimed / self._node.gpus) if self._node.gpus else 1.0
+
+    @property
+    def training_speed(self) -> float:
+        """Relative to a run that has its GPUs to itself."""
+        if not self._is_full:
+            return 1.0
+        return self._node.gpus / sum(self._training.values()) * (1 - MATCH_SHARE * bool(self._matches))
+
+    @property
+    def _is_full(self) -> bool:
+        return 0 < self._node.gpus <= sum(self._training.values())
+
+    def start_steps(self, attempt: "Attempt", gpus: int) -> None:
+        self._node.catch_up()
+        self._training[attempt] = gpus
+
+    def release(self, attempt: "Attempt") -> None:
+        self._node.catch_up()
+        self._training.pop(attempt, None)
+        self._matches.pop(attempt, None)
+
+    def play_match(self, attempt: "Attempt", games: int, size: str) -> Iterator[float]:
+        """Yields the seconds that pass."""
+        self._node.catch_up()
+        self._matches[attempt] = self._node.machines.match_share(size)
+        gpu_s = self._node.machines.match_s(games, size)
+        while gpu_s > 0:
+            share = MATCH_SHARE / len(self._matches) if self._is_full else self._matches[attempt]
+            yield min(SLICE_S, gpu_s / share)
+            gpu_s -= SLICE_S * share
