@@ -15,12 +15,11 @@ from managers.deciders.training_machines import machines_for
 from managers.deciders.trusted_network import TrustedNetwork, local_devices
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Cancel, Enqueue, Fail
+from managers.state.commands import Cancel, Enqueue
 from managers.state.jobs import Job, JobCause, TrainingPace
 from managers.state.tasks import Engine, HelperTask, TrainingTask
 
 HELPERS_MAX = 32  # for one net of a run, replacements included
-RESTARTS_S = 30.0  # that a run may spend on admitting and losing helpers before its group counts as slow
 
 
 class GroupPlan(NamedTuple):
@@ -45,26 +44,21 @@ def plan_group(state: ClusterState, settings: Settings, run: Job, pace: Training
     return GroupPlan("diloco", machines, reason=reason if machines == 1 else "")
 
 
-def decide_helpers(settings: Settings, state: ClusterState, now: float) -> Decision:
+def decide_helpers(settings: Settings, state: ClusterState, _now: float) -> Decision:
     """Fill the vacant ranks of all runs that have reported their pace, and end helpers that must not continue."""
     decision = Decision()
     for run in state.jobs.active.values() if state.halt is None else ():
         if run.pace is not None:
-            endings = tuple(_end_helpers(state, settings, run, run.pace, now))
-            decision += Decision(endings) if endings else _fill_group(state, settings, run, run.pace, now)
+            decision += Decision(tuple(_cancel_prohibited(state, settings, run)))
+            decision += _fill_group(state, settings, run, run.pace)
     return decision
 
 
-def _end_helpers(
-    state: ClusterState, settings: Settings, run: Job, pace: TrainingPace, now: float
-) -> Iterator[Cancel | Fail]:
+def _cancel_prohibited(state: ClusterState, settings: Settings, run: Job) -> Iterator[Cancel]:
     for job in state.jobs.of_game(run.game, "helper"):
         assert isinstance(job.task, HelperTask)
-        is_overdue = job.started_at is not None and now - job.started_at > pace.alone_s + RESTARTS_S
         if reason := _prohibition(state, settings, job.task.engine, run.node, job.node):
             yield Cancel(job=job.id, reason=reason)
-        elif is_overdue and _is_speed_checked(settings, job.task.engine):
-            yield Fail(job=job.id, fence=job.fence, reason="", retry_after_s=None, cause=JobCause.SLOW_GROUP)
 
 
 def _prohibition(state: ClusterState, settings: Settings, engine: Engine, *nodes: str | None) -> str:
@@ -76,24 +70,18 @@ def _prohibition(state: ClusterState, settings: Settings, engine: Engine, *nodes
     return next((f"{node} {reason}" for node, reason in exclusions if reason), "")
 
 
-def _is_speed_checked(settings: Settings, engine: Engine) -> bool:
-    """A DiLoCo run never waits for its helpers, so they cannot slow it down."""
-    return engine == "ddp" and settings.training.machines == "auto"
-
-
-def _fill_group(state: ClusterState, settings: Settings, run: Job, pace: TrainingPace, now: float) -> Decision:
+def _fill_group(state: ClusterState, settings: Settings, run: Job, pace: TrainingPace) -> Decision:
     """A helper that failed is replaced; the rank of one that was cancelled stays vacant."""
     group = [
         (job, job.task)
         for job in state.jobs.recent(run.queued_at)
         if job.task.kind == "helper" and (job.task.run_fence, job.task.training.size) == (run.fence, pace.size)
     ]
+    if any(job.cause is JobCause.SLOW_GROUP for job, _ in group):
+        return Decision()
     if group:
-        first, task = min(group, key=lambda helper: helper[0].queued_at)
+        _, task = group[0]
         plan = GroupPlan(task.engine, task.world_size, task.devices)
-        is_futile = now - first.queued_at > pace.alone_s or any(job.cause is JobCause.SLOW_GROUP for job, _ in group)
-        if is_futile and _is_speed_checked(settings, plan.engine):
-            return Decision()
     else:
         plan = plan_group(state, settings, run, pace)
     if plan.reason:

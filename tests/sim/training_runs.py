@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from managers.deciders.net_traffic import helper_bytes
 from managers.deciders.trusted_network import local_devices
 from managers.state.child_jobs import assigned_helpers
-from managers.state.commands import ReportPace
-from managers.state.jobs import Job, JobStatus, TrainingPace
+from managers.state.commands import Fail, ReportPace
+from managers.state.jobs import Job, JobCause, JobStatus, TrainingPace
 from managers.state.tasks import TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from ringrift_core.training.round_files import ROUNDS
@@ -90,11 +90,15 @@ def _make_steps(node: "FakeNode", attempt: "Attempt", pace: TrainingPace) -> Ite
             ddp_group = helpers["ddp"]
             yield RESTART_S
         diloco_speed = _diloco_speed(node, job.task, pace, len(helpers["diloco"]))
-        speed = node.sharing.training_speed * diloco_speed * _ddp_speed([node, *ddp_group], job.task, pace)
+        ddp_speed = _ddp_speed([node, *ddp_group], job.task, pace)
+        speed = node.sharing.training_speed * diloco_speed * ddp_speed
         done_s = min(left_s, ROUND_S * speed)
         yield done_s / speed
         left_s, helped_s = left_s - done_s, helped_s + done_s * (1 - 1 / diloco_speed)
         diloco_team |= dict.fromkeys(helpers["diloco"])
+        if ddp_speed < 1 and sim.settings.training.machines == "auto":
+            for helper in assigned_helpers(sim.state.jobs, job):
+                attempt.client.propose(Fail(job=helper.id, fence=helper.fence, reason="", cause=JobCause.SLOW_GROUP))
     sim.world.worth[job.task.seed, pace.size] = 1 - (1 - HELPED_WORTH) * helped_s / pace.alone_s
     for helper in diloco_team:
         for channel in (node.link.up, node.link.down, helper.link.up, helper.link.down):

@@ -3,12 +3,12 @@
 import pytest
 
 from managers.deciders.learning_pace import LearningPace
-from managers.deciders.training_groups import RESTARTS_S, decide_helpers
+from managers.deciders.training_groups import decide_helpers
 from managers.deciders.trusted_network import SLOW_PAUSE_S
 from managers.report.job_view import Surroundings, why_of
 from managers.report.training_groups import REPORT_S, group_findings
-from managers.state.commands import Cancel, CountData, Expire, ReportNetwork, ReportPace, Start
-from managers.state.jobs import TrainingPace
+from managers.state.commands import Cancel, CountData, Expire, Fail, ReportNetwork, ReportPace
+from managers.state.jobs import JobCause, TrainingPace
 from managers.state.members import CLOCK_SESSION_MIN
 from p2p.net.command_rights import RIGHTS
 from tests.commanded import GAME, OTHER_GAME, A, Commanded, training, training_outcome
@@ -117,14 +117,11 @@ def test_another_gpu_model_is_tried_only_in_a_pair_and_for_lack_of_an_equal_one(
     assert helper.node in candidates
 
 
-def test_a_group_that_is_slower_than_one_machine_ends_and_is_retried_hours_later():
+def test_a_group_that_is_slower_than_one_machine_is_retried_hours_later():
     lan = Lan(dict.fromkeys("abcd", 1))
     (helper,) = lan.train(2048)
-    lan.do(Start(job=helper.id, fence=helper.fence))
-    lan.later(ALONE_S)
-    assert lan.decide()
-    lan.later(RESTARTS_S + 1)
-    assert lan.decide() == lan.decide() == ()
+    lan.do(Fail(job=helper.id, fence=helper.fence, reason="", cause=JobCause.SLOW_GROUP))
+    assert lan.decide() == ()
     assert "RTX 4090 was slower than on one machine" in lan.findings()
     for pause_s, helpers in ((0, 0), (SLOW_PAUSE_S, 1)):
         lan.later(pause_s + 1)
