@@ -149,12 +149,26 @@ class LearningPace:
             load = max(load, BEHIND * new_rows / max(1, window_rows(state.learner(game).total.rows + int(new_rows))))
         # With mixed searches or a net that has grown, this is a lower bound: enough to deepen, but not to go back.
         load /= self._rows(max(SIMS_LEAST, min(lately, default=sims)))
+        load = max(load, self._present_load(state, game, speed))
         is_exact = lately <= {sims} and all(other.growth == 1 for other in competing.values())
         while sims < SIMS_MAX and load * self._rows(sims) > BEHIND:
             sims *= 2
         while is_exact and sims > SIMS_LEAST and load * self._rows(sims // 2) < AHEAD:
             sims = max(SIMS_LEAST, sims // 2)
         return sims
+
+    def _present_load(self, state: ClusterState, game: str, speed: Speed) -> float:
+        """A lower bound on the load since the run in progress was queued, for searches with a row per simulation.
+
+        Finished runs show new machines only ten minutes later, and a hundred GPUs fill many windows in that time.
+        """
+        run = next(iter(state.jobs.of_game(game, "training")), None) if getattr(speed, "on_gpu", True) else None
+        if run is None or run.task.kind != "training" or (elapsed_s := state.now - run.queued_at) < NET_S:
+            return 0.0
+        rows_per_s = (state.learner(game).total.rows - run.task.rows_made) / elapsed_s
+        searches = takewhile(lambda search: search.until >= run.queued_at, _searches(state, game))
+        sims = max(SIMS_LEAST, min((search.sims for search in searches), default=0))
+        return self._load(replace(speed, rows_per_s=rows_per_s)) / self._rows(sims)
 
     def _runs(self, state: ClusterState) -> int:
         if self._concurrent[0] is not state.members:

@@ -4,7 +4,7 @@ import pytest
 
 from config.schema import Settings
 from tests.sim.loop import Faults, Loop, Plan
-from tests.sim.machines import SMALL
+from tests.sim.machines import SMALL, GpuLearners
 
 GAME = "hex8_2p"
 LOOK_S = 20.0
@@ -46,3 +46,41 @@ def test_one_core_nodes_that_share_runs_keep_learning_through_crashes_and_leader
     sim.run(3600)
     later = {(job.kind, job.status) for job in sim.state.jobs.finished.values() if (job.started_at or 0) > calm_at}
     assert later >= {("training", "succeeded"), ("gauntlet", "succeeded"), ("helper", "cancelled")}
+
+
+def lan(mbit):
+    """Four GPUs in a trusted network, whose runs would take one of them five minutes."""
+    training = {"trusted_network": "10.0.0.0/24", "size": "small", "batch_size": 4096, "bootstrap_steps": 2000}
+    settings = Settings.model_validate({"games": ("hex8_2p",), "training": training | {"steps": 2000}})
+    nodes = dict.fromkeys("abcd", 2)
+    return Loop(Plan(1, settings, nodes, gpus=dict.fromkeys(nodes, 1), machines=GpuLearners(0.5), lan_mbit=mbit))
+
+
+def run_until_grouped(sim):
+    for _ in range(400):
+        sim.run(5)
+        helpers = [job for job in sim.state.jobs.active.values() if (job.kind, job.status) == ("helper", "running")]
+        if len(helpers) == 3:
+            return sim.state.jobs.active[helpers[0].task.run], helpers
+    raise AssertionError("no group has formed")
+
+
+def test_a_group_outlasts_a_rank_and_the_leader_and_beats_one_machine():
+    sim = lan(10_000)
+    run, helpers = run_until_grouped(sim)
+    assert [node.sharing.selfplay_share for node in sim.nodes.values()] == [0] * 4
+    sim.nodes[helpers[0].node].crash(600)
+    sim.control.restart()
+    sim.run(run.pace.alone_s)
+    done = sim.state.jobs.finished[run.id]
+    assert (done.status, done.fence) == ("succeeded", run.fence)
+    assert done.ended_at - done.started_at < run.pace.alone_s
+
+
+def test_a_slow_network_is_tried_once():
+    sim = lan(100)
+    run, _ = run_until_grouped(sim)
+    sim.run(1800)
+    jobs = list(sim.state.jobs.recent(run.queued_at))
+    assert sum(job.kind == "training" for job in jobs) > 2
+    assert {job.task.run for job in jobs if job.kind == "helper"} == {run.id}

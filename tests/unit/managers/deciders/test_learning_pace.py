@@ -245,3 +245,15 @@ def test_the_search_stays_when_the_net_of_another_configuration_grows(cluster: L
 def test_simulations_that_a_person_has_set_stay(cluster: Learning):
     busy(cluster, 16, 40_000_000)
     assert pace(selfplay={"sims": 20}).sims(cluster.state, GAME) == 20
+
+
+@pytest.mark.parametrize(("sized_for", "sims"), [("gpu", 128), ("cpu", 16)])
+def test_searches_deepen_during_a_run_when_new_machines_flood_it_with_rows(cluster: Learning, sized_for, sims):
+    """The speed of a CPU says nothing about the GPUs that have just joined."""
+    for _ in range(2):
+        cluster.run(rows=100_000, between_s=100, took_s=20 + BEGIN_S, samples=1_024_000, sized_for=sized_for)
+    cluster.plays(16)
+    cluster.running(cluster.queued(TrainingTask(game=GAME, seed=1, steps=1, rows_made=cluster.rows, games_made=1)))
+    cluster.later(2 * NET_S)
+    cluster.counted(10**6, 40_000_000)
+    assert pace().sims(cluster.state, GAME) == sims
