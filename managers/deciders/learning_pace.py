@@ -7,7 +7,7 @@ deeply: it then makes fewer rows at the same cost.
 All speeds come from the latest runs in the state. Values that a user has set are never changed.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, takewhile
 from typing import NamedTuple
@@ -28,6 +28,7 @@ PASSES = 2.0  # how often each new row is drawn
 SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that wants all of it would wait for ever
 BEGIN_S = 10.0  # about what a run takes to begin and to end
 NET_S = 60.0  # between the starts of two runs, at least
+COUNT_LAG_S = 60.0  # rows that are counted now may have been played this long ago
 CONTEST_S = 240.0  # for the runs of two competing nets; the matches of the largest take the rest of ten minutes
 BATCH_LEAST, BATCH_MAX = 256, 4096  # larger only to use more GPUs
 STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
@@ -53,6 +54,7 @@ class Speed:
     since: float  # when the earlier of them was queued
     latest_at: float  # when the latest was queued
     on_gpu: bool = False  # the runs were sized for a GPU
+    mean_rows_per_s: float = 0.0  # over the runs of the last RUN_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +155,8 @@ class LearningPace:
         is_exact = lately <= {sims} and all(other.growth == 1 for other in competing.values())
         while sims < SIMS_MAX and load * self._rows(sims) > BEHIND:
             sims *= 2
+        # Rows are counted in bursts, so the minute between two short runs can show half of the true rate.
+        load = max(load, self._load(replace(speed, rows_per_s=speed.mean_rows_per_s)) / self._rows(sims))
         while is_exact and sims > SIMS_LEAST and load * self._rows(sims // 2) < AHEAD:
             sims = max(SIMS_LEAST, sims // 2)
         return sims
@@ -162,10 +166,10 @@ class LearningPace:
 
         Finished runs show new machines only ten minutes later, and a hundred GPUs fill many windows in that time.
         """
-        run = next(iter(state.jobs.of_game(game, "training")), None) if getattr(speed, "on_gpu", True) else None
-        if run is None or run.task.kind != "training" or (elapsed_s := state.now - run.queued_at) < NET_S:
+        run = next(iter(state.jobs.of_game(game, "training")), None) if speed.on_gpu else None
+        if run is None or run.task.kind != "training":
             return 0.0
-        rows_per_s = (state.learner(game).total.rows - run.task.rows_made) / elapsed_s
+        rows_per_s = (state.learner(game).total.rows - run.task.rows_made) / (state.now - run.queued_at + COUNT_LAG_S)
         searches = takewhile(lambda search: search.until >= run.queued_at, _searches(state, game))
         sims = max(SIMS_LEAST, min((search.sims for search in searches), default=0))
         return self._load(replace(speed, rows_per_s=rows_per_s)) / self._rows(sims)
@@ -238,7 +242,7 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
     for job in reversed(state.jobs.finished.values()):
         if isinstance(job.task, TrainingTask) and job.status is JobStatus.SUCCEEDED and job.game in runs:
             runs[job.game].append((job, job.task))
-            if all(len(found) >= 2 for found in runs.values()):
+            if all(len(found) > RUN_S / NET_S for found in runs.values()):
                 break
     for game, found in runs.items():
         if not found:
@@ -258,8 +262,16 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
             since=earlier.queued_at,
             latest_at=latest.queued_at,
             on_gpu=run.sized_for == "gpu",
+            mean_rows_per_s=_mean_rows_per_s(found),
         )
         yield game, speed
+
+
+def _mean_rows_per_s(runs: Sequence[tuple[Job, TrainingTask]]) -> float:
+    """The rate of new rows in the RUN_S before the latest run, which is the first of `runs`."""
+    latest, task = runs[0]
+    *_, (earliest, before) = takewhile(lambda run: latest.queued_at - run[0].queued_at <= RUN_S, runs)
+    return (task.rows_made - before.rows_made) / max(1.0, latest.queued_at - earliest.queued_at)
 
 
 def _cost_of_net(job: Job) -> float:

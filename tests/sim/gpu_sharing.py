@@ -1,13 +1,15 @@
 """How the jobs of a simulated node share its GPUs, by the rules of ringrift_core/jobs/gpu_priority.py.
 
-Selfplay pauses on a GPU while training makes steps there. A match runs part of the time beside training, and is one
-more process beside selfplay.
+A run on one GPU leaves selfplay a tenth of it; the ranks of a larger one leave nothing. A match runs part of the time
+beside training, and is one more process beside selfplay. That selfplay also fills the gaps of a run that waits for its
+core is not modelled.
 """
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from ringrift_core.jobs.gpu_priority import REST_RATIO
+from ringrift_core.jobs.selfplay_quota import SPEED_TARGET
 
 if TYPE_CHECKING:
     from tests.sim.loop_node import Attempt, FakeNode
@@ -22,31 +24,35 @@ class GpuSharing:
     def __init__(self, node: "FakeNode") -> None:
         self._node = node
         self._training: dict[Attempt, int] = {}  # GPUs on which each is making steps
+        self._shares: dict[Attempt, float] = {}  # of those GPUs
         self._matches: dict[Attempt, float] = {}  # share of a GPU that each gets beside selfplay
 
     @property
     def selfplay_share(self) -> float:
-        claimed = sum(self._training.values()) + sum(self._matches.values())
+        claimed = sum(gpus * self._shares[attempt] for attempt, gpus in self._training.items())
+        claimed += sum(self._matches.values())
         return max(0.0, 1 - claimed / self._node.gpus) if self._node.gpus else 1.0
 
-    @property
-    def training_speed(self) -> float:
+    def training_speed(self, attempt: "Attempt") -> float:
         """Relative to a run that has its GPUs to itself."""
         if not self._is_full:
-            return 1.0
-        return self._node.gpus / sum(self._training.values()) * (1 - MATCH_SHARE * bool(self._matches))
+            return self._shares[attempt]
+        share = min(self._shares[attempt], 1 - MATCH_SHARE * bool(self._matches))
+        return share * self._node.gpus / sum(self._training.values())
 
     @property
     def _is_full(self) -> bool:
         return 0 < self._node.gpus <= sum(self._training.values())
 
-    def start_steps(self, attempt: "Attempt", gpus: int) -> None:
+    def start_steps(self, attempt: "Attempt", gpus: int, *, is_ddp: bool = False) -> None:
         self._node.catch_up()
         self._training[attempt] = gpus
+        self._shares[attempt] = SPEED_TARGET if gpus == 1 and not is_ddp else 1.0
 
     def release(self, attempt: "Attempt") -> None:
         self._node.catch_up()
         self._training.pop(attempt, None)
+        self._shares.pop(attempt, None)
         self._matches.pop(attempt, None)
 
     def play_match(self, attempt: "Attempt", games: int, size: str) -> Iterator[float]:

@@ -257,7 +257,7 @@ class FakeNode:
         elif job.kind == "rival":
             self._advance(attempt, train_rival(self, attempt))
         elif job.kind == "helper":
-            claim_gpus(self, attempt, job.task.training)
+            claim_gpus(self, attempt, job.task.training, is_ddp=job.task.engine == "ddp")
         elif job.kind != "selfplay" and self.machines.model:
             self._advance(attempt, self._play_matches(attempt))
         elif job.kind != "selfplay":

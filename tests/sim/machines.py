@@ -6,6 +6,7 @@ from itertools import count
 
 import numpy as np
 
+from managers.jobs.gpu_ledger import FULL_PERCENT, SELFPLAY_MIN
 from managers.state.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.evaluation.equal_time import SHORT_GAMES, SHORT_SIMS
 from ringrift_core.jobs.contest import GAMES
@@ -149,7 +150,7 @@ def _gpu_load(model: str, size: str, processes: int) -> float:
 @cache
 def _processes(model: str, size: str) -> int:
     """The selfplay processes that a node starts to fill a GPU."""
-    return next(number for number in count(3) if _gpu_load(model, size, number) >= 0.95)
+    return next(number for number in count(SELFPLAY_MIN) if 100 * _gpu_load(model, size, number) >= FULL_PERCENT)
 
 
 def mean_sims(task: SelfplayTask) -> float:

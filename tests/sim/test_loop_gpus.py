@@ -68,6 +68,7 @@ def run_until_grouped(sim):
 def test_a_group_outlasts_a_rank_and_the_leader_and_beats_one_machine():
     sim = lan(10_000)
     run, helpers = run_until_grouped(sim)
+    sim.run(10)
     assert [node.sharing.selfplay_share for node in sim.nodes.values()] == [0] * 4
     sim.nodes[helpers[0].node].crash(600)
     sim.control.restart()

@@ -64,12 +64,12 @@ def train_rival(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
     task = attempt.job.task.training
     yield node.machines.job_s(task, node.sim.rng)
     claim_gpus(node, attempt, task)
-    yield _steps_s(node, task, task.size) / node.sharing.training_speed
+    yield _steps_s(node, task, task.size) / node.sharing.training_speed(attempt)
 
 
-def claim_gpus(node: "FakeNode", attempt: "Attempt", task: TrainingTask) -> None:
+def claim_gpus(node: "FakeNode", attempt: "Attempt", task: TrainingTask, *, is_ddp: bool = False) -> None:
     """A job begins to make steps."""
-    node.sharing.start_steps(attempt, local_devices(node, task.batch))
+    node.sharing.start_steps(attempt, local_devices(node, task.batch), is_ddp=is_ddp)
 
 
 def _steps_s(node: "FakeNode", task: TrainingTask, size: str) -> float:
@@ -88,10 +88,11 @@ def _make_steps(node: "FakeNode", attempt: "Attempt", pace: TrainingPace) -> Ite
                 helpers[helper.task.engine].append(sim.nodes[helper.node])
         if helpers["ddp"] != ddp_group:
             ddp_group = helpers["ddp"]
+            claim_gpus(node, attempt, job.task, is_ddp=bool(ddp_group))
             yield RESTART_S
         diloco_speed = _diloco_speed(node, job.task, pace, len(helpers["diloco"]))
         ddp_speed = _ddp_speed([node, *ddp_group], job.task, pace)
-        speed = node.sharing.training_speed * diloco_speed * ddp_speed
+        speed = node.sharing.training_speed(attempt) * diloco_speed * ddp_speed
         done_s = min(left_s, ROUND_S * speed)
         yield done_s / speed
         left_s, helped_s = left_s - done_s, helped_s + done_s * (1 - 1 / diloco_speed)

@@ -254,6 +254,13 @@ def test_searches_deepen_during_a_run_when_new_machines_flood_it_with_rows(clust
         cluster.run(rows=100_000, between_s=100, took_s=20 + BEGIN_S, samples=1_024_000, sized_for=sized_for)
     cluster.plays(16)
     cluster.running(cluster.queued(TrainingTask(game=GAME, seed=1, steps=1, rows_made=cluster.rows, games_made=1)))
-    cluster.later(2 * NET_S)
+    cluster.later(60)
     cluster.counted(10**6, 40_000_000)
     assert pace().sims(cluster.state, GAME) == sims
+
+
+def test_one_short_interval_with_few_counts_does_not_make_searches_shallower(cluster: Learning):
+    cluster.plays(64)
+    for rows, sims in ((300_000, 64), (300_000, 64), (300_000, 64), (140_000, 64), (9000, 64), (9000, 32)):
+        cluster.run(rows=rows, between_s=60, took_s=40 + BEGIN_S, samples=409_600)
+        assert pace().sims(cluster.state, GAME) == sims
