@@ -1,54 +1,136 @@
 """`python -m benchmarks.second_look GAME`: what it costs to find out who has played a game, and how sure that is.
 
-The expert plays a slightly changed copy of itself, as a candidate plays a champion, in each precision. Their decisions
-are made again by the same nets, and once by each other (a liar that is hard to find out).
+The expert plays in each precision; those of GPUs are emulated. In a gauntlet its opponent is a slightly changed copy,
+and their decisions are made again by the same nets, and once by each other (a liar that is hard to find out).
+With --selfplay, the games of honest and faulty machines are audited, with one net and with changes in mid-game.
 """
 
-import sys
-from copy import deepcopy
+import argparse
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from datetime import UTC, datetime
+from itertools import cycle, islice
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from time import process_time
+from unittest.mock import patch
 
 import numba
 import numpy as np
 import torch
 
+from benchmarks.audited_players import PRECISIONS, RandomMoves, evaluator_in, perturbed
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import Book
 from ringrift_core.evaluation.second_look import look_again
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.evidence import by_net
+from ringrift_core.jobs.selfplay import settings_of
+from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.fastest import CPU_PRECISIONS
-from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.nn.net import Net
 from ringrift_core.players.names import NET_SIMS, expert_net
 from ringrift_core.players.search_player import SearchPlayer
+from ringrift_core.search.evaluator import Evaluator
+from ringrift_core.selfplay import second_search
+from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
+from ringrift_core.selfplay.played_game import PlayedGame
+from ringrift_core.selfplay.selfplay import Selfplay
+from ringrift_core.selfplay.shard import read_shard, write_shard
+from ringrift_core.selfplay.suspicion import Comparison, Suspicion
 
-BLOCKS = 16
-CHANGE = 0.05  # standard deviation of the factors by which weights are changed
+CHANGE, LARGE_CHANGE = 0.05, 0.3  # standard deviation of the factors by which weights are changed
+SAMPLES_PER_NET = 2  # of a game, which on a small board then has about eight nets
+
+
+def measure_gauntlets(net: Net, precisions: Sequence[str], games: int) -> None:
+    """Print the costs and the shares of odd decisions."""
+    nets, book, rng = (net, perturbed(net, CHANGE)), Book.of(net.key), np.random.default_rng(1)
+    examiners = [by_net(each, NET_SIMS) for each in nets]
+    for name in precisions:
+        players = [SearchPlayer("net", evaluator_in(name, each), NET_SIMS, np.random.default_rng(1)) for each in nets]
+        began = process_time()
+        played = play_match(net.key, players, book.draw(games // net.key.players, 2)).games
+        print(f"{len(played)} games in {name}: {process_time() - began:.1f} s")
+        for who in ("the same nets", "each other") if name == "int8" else ("the same nets",):
+            began, by = process_time(), examiners if who == "the same nets" else examiners[::-1]
+            result = look_again(book, played, dict(enumerate(by)), rng)
+            print(f"  by {who}: {result.odd} of {result.decisions} decisions are odd; {process_time() - began:.1f} s")
+
+
+def measure_selfplay(net: Net, precisions: Sequence[str], spec: SelfplaySpec) -> None:
+    """Print how often each kind of machine is the nearer and the farther one."""
+    successor = perturbed(net, CHANGE)
+    exact, fast = evaluator_in("fp32", net), evaluator_in("int8", net)
+    wrong = evaluator_in("int8", perturbed(net, LARGE_CHANGE))
+    for name in precisions:
+        audit(name, spec, [(evaluator_in(name, net), exact)])
+    audit("int8, auditor in tf32", spec, [(fast, evaluator_in("tf32", net))])
+    changing = [(fast, exact), (evaluator_in("bf16", successor), evaluator_in("fp32", successor))]
+    audit("changing nets and precisions", spec, changing)
+    for suffix, nets in (("", 1), (", changing nets", 2)):
+        audit(f"wrong net{suffix}", spec, [(wrong, exact)] * nets)
+        audit(f"random moves{suffix}", spec, [(fast, exact)] * nets, RandomMoves)
+
+
+def audit(
+    label: str, spec: SelfplaySpec, nets: Sequence[tuple[Evaluator, Evaluator]], kind: type[Selfplay] = Selfplay
+) -> None:
+    """Play with `nets` in turn, each as the player and the auditor evaluate it, and print the comparison."""
+    key, settings = ConfigKey.parse(spec.game), settings_of(spec, by_net=True)
+    selfplay = kind(key, [nets[0][0]], settings, slots=spec.games, seed=spec.seed)
+    ticks, finished = selfplay.play(iter(range(spec.games))), defaultdict[int, list[PlayedGame]](list)
+    ticks_per_sample = round(settings.sims + settings.cheap_sims * (1 / settings.full_share - 1))
+    for turn, (player, _) in cycle(enumerate(nets)):
+        selfplay.change([player])
+        if not (batches := list(islice(ticks, SAMPLES_PER_NET * ticks_per_sample if nets[1:] else None))):
+            break
+        finished[turn] += [game for batch in batches for game in batch]
+    head = ShardHead(key, key.players == 2, (ShardPlayer("net", "0" * 64),), asdict(settings), 1, "", datetime.now(UTC))
+    totals, rng = defaultdict[str, Comparison](Comparison), np.random.default_rng(spec.seed)
+    for turn, games in finished.items():
+        shard, auditor = read_shard(write_shard(spec.out / label, games, head)), nets[turn][1]
+        totals[label] += second_search.compare(shard, 0, len(shard), auditor, rng)
+        if nets[1:]:
+            shard = replace(shard, manifest=replace(shard.manifest, takeovers=None))
+            totals["  without takeovers"] += second_search.compare(shard, 0, len(shard), auditor, rng)
+        else:
+            with patch.object(second_search, "CONTROL_NOISE", 0.0):
+                totals["  without noise"] += second_search.compare(shard, 0, len(shard), auditor, rng)
+    for name, total in totals.items():
+        print(f"{name}: {total}; {extrapolate(total)}", flush=True)
+
+
+def extrapolate(compared: Comparison) -> str:
+    """When a machine is accused if its counts continue at these rates; rare counts are left out as noise."""
+    counts = [pair for pair in (compared.targets, compared.values, compared.choices) if sum(pair) >= 20]
+    for positions in range(10, 20_000, 10):
+        scaled = (np.array(counts) * positions / compared.rows).round().astype(int).tolist()
+        if any(Suspicion().accuses(Comparison(targets=pair)) for pair in scaled):
+            return f"accused after {positions} positions"
+    return "not accused"
 
 
 def main() -> None:
-    """Print the costs and the shares of odd decisions."""
-    key = ConfigKey.parse(sys.argv[1])
+    """The command line."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("game", type=ConfigKey.parse)
+    parser.add_argument("--selfplay", type=int, metavar="SIMS")
+    parser.add_argument("--games", type=int, default=32)
+    parser.add_argument("--precisions", nargs="*", choices=PRECISIONS, default=PRECISIONS)
+    args = parser.parse_args()
     numba.set_num_threads(1)
     torch.set_num_threads(1)
-    torch.manual_seed(1)
-    net = load_checkpoint(expert_net(key), key).net.requires_grad_(requires_grad=False)
-    other = deepcopy(net)
-    for weights in other.parameters():
-        weights.mul_(1 + CHANGE * torch.randn_like(weights))
-    book, rng = Book.of(key), np.random.default_rng(1)
-    examiners = [by_net(it, NET_SIMS) for it in (net, other)]
-    for name, dtype in CPU_PRECISIONS.items():
-        evaluators = (NetEvaluator(it, dtype=dtype) for it in (net, other))
-        players = [SearchPlayer("net", it, NET_SIMS, np.random.default_rng(1)) for it in evaluators]
-        began = process_time()
-        games = play_match(key, players, book.draw(BLOCKS, 2)).games
-        print(f"{len(games)} games in {name}: {process_time() - began:.1f} s")
-        for who in ("the same nets", "each other") if name == "int8" else ("the same nets",):
-            began, by = process_time(), examiners if who == "the same nets" else examiners[::-1]
-            found = look_again(book, games, dict(enumerate(by)), rng)
-            print(f"  by {who}: {found.odd} of {found.decisions} decisions are odd; {process_time() - began:.1f} s")
+    net = load_checkpoint(expert_net(args.game), args.game).net
+    if args.selfplay is None:
+        measure_gauntlets(net, args.precisions, args.games)
+        return
+    with TemporaryDirectory() as out:
+        spec = SelfplaySpec(
+            game=str(args.game), model="expert", out=Path(out), seed=1, games=args.games, sims=args.selfplay
+        )
+        measure_selfplay(net, args.precisions, spec)
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
 from managers.state.line import Line
 from managers.state.record import Digest, Name, Time
-from ringrift_core.selfplay.suspicion import Comparison, Cusum, Suspicion
+from ringrift_core.selfplay.suspicion import LOW_COVERAGE, Comparison, Count, Coverage, Cusum, Suspicion
 
 INTERVAL_S = 120.0  # between two screenings of a guest
 SCREENED_GAMES = 32  # at most; a faulty machine raises the alarm within about ten
@@ -62,6 +62,8 @@ class AuditResult(BaseModel):
     model_config = ConfigDict(frozen=True, allow_inf_nan=False)
 
     compared: Comparison = Comparison()
+    games: Count = 0  # in the shards that were read
+    auditable: Count = 0  # samples of these games that can be searched again
     invalid: Line = ""  # why `shard` is invalid: it does not replay, or matches no job
     shard: Digest | None = None
     error: Line = ""  # why the audit is incomplete; this says nothing about the games
@@ -95,6 +97,7 @@ class _History:
     screened_until: float = 0.0
     rows: int = 0
     chart: Cusum = field(default_factory=Cusum)
+    coverage: Coverage = field(default_factory=Coverage)
     case: _Case | None = None
     error: str = ""
 
@@ -151,6 +154,7 @@ class AuditSchedule:
         if history is None:
             return ""
         history.due_at, history.error = audit.started_at + INTERVAL_S, result.error
+        history.coverage = history.coverage.add(result.games, result.auditable)
         if not result.compared.rows and not result.invalid:
             return ""
         history.checked_at, history.screened_until = now, audit.started_at
@@ -170,10 +174,12 @@ class AuditSchedule:
         return ""
 
     def overdue(self, now: float) -> dict[str, str]:
-        """Return the guests that have played for OVERDUE_S without a verdict, and why."""
+        """Return the guests that have played for OVERDUE_S without a verdict or leave too little to check, and why."""
         reasons = dict[str, str]()
         for guest, history in self._guests.items():
-            if now - history.checked_at > OVERDUE_S:
+            if history.coverage.is_low:
+                reasons[guest] = LOW_COVERAGE
+            elif now - history.checked_at > OVERDUE_S:
                 reasons[guest] = history.error or "it has listed no games that can be checked"
             elif history.case is not None and now - history.case.opened_at > OVERDUE_S:
                 reasons[guest] = "its games look faulty, but too few could be checked to confirm it"

@@ -75,8 +75,7 @@ def shard_options(node: NodeSettings, folder: NodeFolder, game: str, *, is_guest
     """The fields of a selfplay spec that say how a node writes shards; rented machines are spot guests."""
     if not is_guest:
         return {"shard_seconds": SPOT_SHARD_S} if node.spot else {}
-    pooled = {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
-    return {"mark_carried_over": True, **pooled}
+    return {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
 
 
 def precision_here(task: TrainingTask, own: Precision) -> Precision:

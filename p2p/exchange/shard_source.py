@@ -31,7 +31,7 @@ from p2p.exchange.shard_reader import ShardReader
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import Manifest
 from ringrift_core.selfplay.reading import Answer, Question
-from ringrift_core.selfplay.suspicion import Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import LOW_COVERAGE, Comparison, Coverage, Suspicion
 
 FALSE_S = 3600.0  # for which a guest is left alone after a shard that is not what it should be
 SILENT_S = 60.0  # the same after one that could not be fetched
@@ -48,6 +48,7 @@ class ShardSource:
         self._files, self._node = files, files.node
         self._reader = reader
         self._compared: dict[str, Comparison] = defaultdict(Comparison)  # the games of each guest with second searches
+        self._coverage: dict[str, Coverage] = defaultdict(Coverage)  # by guest
         self._budgets: dict[str, TokenBucket] = {}  # seconds of searches, by guest
         self._rejections: dict[str, str] = {}  # why the latest shard of a guest was rejected, if it was
         self._until: dict[str, float] = {}  # when each guest that is left alone is asked again
@@ -64,11 +65,14 @@ class ShardSource:
 
     @property
     def findings(self) -> Iterator[Finding]:
-        """The guests whose games are being rejected."""
+        """The guests whose games are being rejected, or cannot be searched again."""
         for guest, why in tuple(self._rejections.items()):
             if guest in self._node.state.members:
                 advice = f"its latest shard cannot be verified: {why}"
                 yield Finding("audit", f"games of {guest} are not being used", advice=advice, node=guest)
+        for guest, coverage in tuple(self._coverage.items()):
+            if coverage.is_low and guest in self._node.state.members:
+                yield Finding("audit", f"games of {guest} are only partly verified", advice=LOW_COVERAGE, node=guest)
 
     def in_use(self, holders: Holders) -> Holders:
         """The same without the shards of withdrawn guests, as far as this node knows them; reads the disk."""
@@ -178,6 +182,7 @@ class ShardSource:
         question = Question(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
                             limit_s=SEARCH_S)  # fmt: skip
         answer = await self._reader.ask(question)
+        self._coverage[guest] = self._coverage[guest].add(answer.games, answer.auditable)
         budget.spend(answer.searched_s, self._node.clock())
         return answer
 

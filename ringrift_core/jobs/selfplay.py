@@ -12,7 +12,7 @@ import itertools
 import platform
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext, suppress
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 from time import monotonic
@@ -31,9 +31,8 @@ from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.search.winning_turn import can_find_wins
 from ringrift_core.selfplay.games_in_play import GamesInPlay, positions_per_game
-from ringrift_core.selfplay.manifest import CARRIED_OVER, ShardHead, ShardPlayer
+from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
-from ringrift_core.selfplay.second_search import LAST_ROWS
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_manifest, write_shard
 from ringrift_core.selfplay.spool import lock_spool, pack_spool
@@ -73,7 +72,6 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
             players = [judge.sha256 for judge in judges]
             with suppress(RulesError):  # then they are lost
                 selfplay.resume(take_unfinished(left, key, players, datetime.now(UTC).timestamp()))
-            writer.carry_over()
         reported, pause = monotonic(), SelfplayPause()
         ticks = selfplay.play(numbers_of(spec))
         for games in pause.between(ticks) if judges[0].on_card else ticks:
@@ -84,7 +82,6 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
                 writer.pack()
                 if (judge := next_net.take(judges[0])) is not None:
                     writer.flush()  # under the names of those who have played
-                    writer.carry_over()
                     if judge.evaluator is not judges[0].evaluator:
                         ends = DeviceReport(stopped, emit, [judge, *judges[1:]], may_compile=spec.may_compile)
                     judges[0], seats[0] = judge, seat_of(judge, spec)
@@ -173,7 +170,6 @@ class ShardWriter:
         self._evaluations = 0  # already counted in written shards
         self._emit = emit
         self._pending: list[PlayedGame] = []
-        self._earlier_rows: dict[int, int] = {}  # that an earlier net or job has searched, by the seed of a game
         self._written_at = monotonic()  # the last shard
         self._age_s = spec.shard_seconds if any(spec.out.glob("*")) else min(FIRST_SHARD_AGE_S, spec.shard_seconds)
         self.shards = self.games = self.samples = self.size_bytes = 0
@@ -192,11 +188,6 @@ class ShardWriter:
         if self._pending:
             self._write(self._pending)
             self._pending = []
-
-    def carry_over(self) -> None:
-        """Note that the games in play were searched by other players so far; an audit must not compare those rows."""
-        if self._spec.mark_carried_over:
-            self._earlier_rows = {game.seed: len(game.targets) for game in self._selfplay.unfinished()}
 
     def pack(self, *, force: bool = False) -> None:
         """Pack the spool, if there is one and it is due."""
@@ -218,16 +209,7 @@ class ShardWriter:
         )
 
     def _write(self, games: list[PlayedGame]) -> None:
-        def is_carried_over(game: PlayedGame) -> bool:
-            return game.seed in self._earlier_rows and len(game.targets) - self._earlier_rows[game.seed] < LAST_ROWS
-
-        if fresh := [game for game in games if not is_carried_over(game)]:
-            self._write_shard(fresh, self.head())
-        if carried := list(filter(is_carried_over, games)):
-            self._write_shard(carried, replace(self.head(), search={**self._search, CARRIED_OVER: True}))
-
-    def _write_shard(self, games: list[PlayedGame], head: ShardHead) -> None:
-        spool = self._spec.spool
+        head, spool = self.head(), self._spec.spool
         with nullcontext() if spool is None else lock_spool(spool):
             path = write_shard(spool or self._spec.out, games, head)
             manifest = read_manifest(path)

@@ -89,7 +89,6 @@ class SelfplaySpec(Spec):
     shard_seconds: Annotated[float, Field(ge=0, le=3600)] = 30.0  # longest wait of a finished game for its shard
     spool: Path | None = None  # folder in which the jobs of a machine pool their games; None: straight to `out`
     may_compile: bool = True  # switch to a compiled net on a GPU where that is faster
-    mark_carried_over: bool = False  # write games that end just after a change of net to shards that say so
     unfinished: Path | None = None  # folder in which a stopped job leaves its games to the next one; None: lost
     record: RecordSpec | None = None  # None: no game is kept with search data
     device: Device = "auto"

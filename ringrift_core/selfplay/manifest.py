@@ -31,7 +31,6 @@ STEM_DIGITS = 16  # hex digits of the digests that name shards and games
 STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")  # file name of a shard, without its ending
 ARRAYS = ".npz"
 MANIFEST = ".json"
-CARRIED_OVER = "carried_over"  # key in `search`
 QUARANTINE = "quarantine"  # folder for shards that were found to be faulty
 DIGEST = re.compile("[0-9a-f]{64}")
 TIME_FORM = "%Y-%m-%dT%H:%M:%SZ"
@@ -94,6 +93,7 @@ class Manifest:
     rules_digest: str
     counts: Counts
     parts: tuple[ShardPart, ...] = ()  # of a merged shard, in the order of their games
+    takeovers: tuple[int, ...] | None = None  # `PlayedGame.takeover` of each game, if recorded
 
     @property
     def stem(self) -> str:
@@ -106,15 +106,18 @@ class Manifest:
         return self.head.players[0].sha256 not in NET_FREE_DIGESTS
 
     @property
-    def is_carried_over(self) -> bool:
-        """Whether an earlier net or job has searched some of the last positions of its games."""
-        return self.head.search.get(CARRIED_OVER) is True
+    def lacks_takeovers(self) -> bool:
+        """Whether any of its samples may come from an earlier net, as in the shards of releases before 0.4.0."""
+        return self.takeovers is None and self.searched_by_net
 
     def dump(self) -> bytes:
         """The JSON form; InvariantError when `parse` would refuse it."""
         head = self.head
         if head.created_at.tzinfo is None:
             raise InvariantError("created_at needs a time zone")
+        players = [asdict(player) for player in head.players]
+        if self.takeovers is not None:
+            players[0]["takeovers"] = self.takeovers  # earlier releases refuse unknown keys at the top level
         form = {
             "schema": SCHEMA,
             "version": MERGED_VERSION if self.parts else VERSION,
@@ -122,7 +125,7 @@ class Manifest:
             "config_key": str(head.config_key),
             "swap": head.swap,
             "rules_digest": self.rules_digest,
-            "players": [asdict(player) for player in head.players],
+            "players": players,
             "search": dict(head.search),
             "seed": head.seed,
             "host": head.host,
@@ -177,6 +180,7 @@ class Manifest:
             rules_digest=reader.digest("rules_digest"),
             counts=counts,
             parts=() if version == VERSION else reader.parts(counts),
+            takeovers=reader.takeovers(counts),
         )
 
 
@@ -220,6 +224,17 @@ class _ManifestReader:
         return tuple(
             ShardPlayer(reader.text("players", "name"), reader.digest("players", "sha256")) for reader in readers
         )
+
+    def takeovers(self, counts: Counts) -> tuple[int, ...] | None:
+        """Where the first player took over each game; call it after `players`."""
+        takeovers = self.form["players"][0].get("takeovers")
+        if takeovers is None:
+            return None
+        if not isinstance(takeovers, list) or len(takeovers) != counts.games:
+            raise StorageError("manifest: players.takeovers: must be a list with one entry per game")
+        if not all(type(choice) is int and 0 <= choice <= counts.decisions for choice in takeovers):
+            raise StorageError(f"manifest: players.takeovers: must be integers 0..{counts.decisions}")
+        return tuple(takeovers)
 
     def parts(self, counts: Counts) -> tuple[ShardPart, ...]:
         """The parts of a merged shard, which together have its `counts`."""

@@ -74,6 +74,7 @@ class PlayedGame:
     seed: int  # of this game, 0 .. 2^64 - 1
     number: int  # of this game in its run, from 0
     ending: Ending
+    takeover: int | None = None  # choices that earlier nets or jobs made; None if unknown
 
     @property
     def full(self) -> npt.NDArray[np.bool_]:

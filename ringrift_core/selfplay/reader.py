@@ -18,13 +18,15 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.players.roster import NamedEvaluator, judge_of
 from ringrift_core.selfplay.check import check_shard
+from ringrift_core.selfplay.columns import IntArray
 from ringrift_core.selfplay.merged_parts import found_parts
 from ringrift_core.selfplay.reading import Answer, Question
-from ringrift_core.selfplay.second_search import compare
+from ringrift_core.selfplay.second_search import auditable_samples, compare
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.suspicion import Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Suspicion
 
 NICE = 10  # as jobs: what is read later counts later
+BATCH_GAMES_MAX = 256  # whose samples are in memory at once
 EVALUATIONS_MAX = 10_000  # for one decision: more than any search takes
 
 
@@ -42,9 +44,13 @@ def answer_to(question: Question) -> Answer:
         began = monotonic()
         try:
             compared = searched_again(question) if question.player else Comparison()
+            is_auditable = question.player and not verdict.manifest.lacks_takeovers
+            auditable = int(auditable_samples(read_shard(question.shard)).sum()) if is_auditable else 0
         except StorageError as error:
             return Answer(problem=str(error), is_false=True)
-        answer = answer.model_copy(update={"compared": compared, "searched_s": monotonic() - began})
+        answer = answer.model_copy(
+            update={"compared": compared, "auditable": auditable, "searched_s": monotonic() - began}
+        )
     try:
         found = found_parts(question.shard, question.parts) if question.parts else []
     except StorageError as error:
@@ -56,20 +62,30 @@ def searched_again(question: Question) -> Comparison:
     """Search some of a shard's games again; the sender cannot know which."""
     shard, rng = read_shard(question.shard), np.random.default_rng(secrets.randbits(64))
     number = min(question.games_max, int(question.share * len(shard) + rng.random()))
-    judge = judge_called(question.player, shard.manifest.head.config_key) if number else None
+    samples = auditable_samples(shard)
+    judge = judge_called(question.player, shard.manifest.head.config_key) if number and samples.any() else None
     if judge is None:
         return Comparison()
-    first = int(rng.integers(len(shard) - number + 1))
-    last, compared, deadline = first + number, Comparison(), monotonic() + question.limit_s
-    batch = number if judge.on_card else 1  # a GPU takes about as long for all games as for one
+    first, last = _choose_games(samples, number * LAST_ROWS, rng)
+    compared, deadline = Comparison(), monotonic() + question.limit_s
+    batch = last - first if judge.on_card else 1  # a GPU takes about as long for all games as for one
     while first < last:
-        began = monotonic()
+        began, batch = monotonic(), min(batch, BATCH_GAMES_MAX)
         compared += compare(shard, first, min(last, first + batch), judge.evaluator, rng)
         first, game_s = first + batch, (monotonic() - began) / batch
         batch = min(2 * batch, int((deadline - monotonic()) / game_s))
         if batch < 1 or Suspicion().accuses(compared):
             break
     return compared
+
+
+def _choose_games(samples: IntArray, wanted: int, rng: np.random.Generator) -> tuple[int, int]:
+    """A random range of games with up to `wanted` of the `samples` [games]: more games where each has fewer."""
+    ends = np.cumsum(samples)
+    starts = ends - samples
+    latest = np.searchsorted(starts, ends[-1] - wanted)  # from here the range reaches the last game
+    first = int(rng.integers(latest + 1))
+    return first, int(np.searchsorted(ends, starts[first] + wanted, "right"))
 
 
 @lru_cache(maxsize=4)

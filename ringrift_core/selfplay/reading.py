@@ -12,7 +12,8 @@ class Question(BaseModel):
     """What to do with a shard: replay its games, and look for those of `parts`, other shards, in it.
 
     With a `player` (heuristic, random or the file of a net) a `share` of the games is searched again, `games_max` at
-    most. On a CPU no further search starts after `limit_s`.
+    most; more in proportion if a change of net leaves fewer samples of each to compare.
+    On a CPU no further search starts after `limit_s`.
     """
 
     model_config = ConfigDict(frozen=True)
@@ -37,5 +38,6 @@ class Answer(BaseModel):
     rows: int = 0
     evaluations: int = 0  # as the manifest says, within reason
     compared: Comparison = Comparison()  # with the games that were searched again
+    auditable: int = 0  # samples of the whole shard whose targets and values can be compared
     searched_s: float = 0.0  # how long that took
     found: tuple[str, ...] = ()  # names of the parts whose games are all in it

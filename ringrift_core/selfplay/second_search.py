@@ -1,11 +1,11 @@
 """Searches the last positions of games again, to find out whether they were played as their shard says.
 
-A search has noise, so two honest searches of a position differ, too. But an honest shard's record and two new searches
-are exchangeable: whichever of them one is compared with, each of the other two is the farther one equally often. So
-each position is searched twice and counts for or against the shard, unless rounding explains the difference. Over many
-positions these counts distinguish honest players from one that plays or reports something else.
+A search has noise, so two honest searches of a position differ, too. Each position is therefore searched twice: a
+reference, and a control whose evaluations are perturbed by more than rounding changes them. An honest record is farther
+from the reference than the control in at most half of the positions where they differ. Over many positions these counts
+distinguish honest players from one that plays or reports something else (docs/design/verification.md).
 
-Only the last positions count, because a game that is continued by a newer net is recorded under that one.
+A game is recorded under the net that finished it, so only positions after that net took over are compared.
 """
 
 from collections.abc import Mapping
@@ -22,16 +22,36 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.search.noisy_evaluator import NoisyEvaluator
 from ringrift_core.search.winning_turn import can_find_wins, with_wins
 from ringrift_core.selfplay.columns import IntArray, offsets_of, quantised, restored
-from ringrift_core.selfplay.played_game import OPENING
+from ringrift_core.selfplay.played_game import FULL, OPENING
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard import Shard
-from ringrift_core.selfplay.suspicion import Comparison, Counts
+from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Counts
 
-LAST_ROWS = 6  # of each game; a game gets some four a minute on a GPU, and a new net comes every five minutes
-SIMS_MAX = 4096  # in a search; a shard could name any number
-ROUNDING = 0.1  # summed over a policy or the winning chances; bf16 and int8 explain a difference of up to this
+SIMS_MAX = 4096  # longer searches are not repeated
+ROUNDING = 0.1  # summed over a policy or the winning chances; smaller differences do not count
+# Standard deviation of the noise on the control's policy and value logits. A margin cannot replace it: the search
+# multiplies values by 200 or more, so rounding often moves a whole target to another decision.
+CONTROL_NOISE = 0.07
+UNLIKELY = 0.5  # of the probability in a uniform policy
+
+
+def auditable_samples(shard: Shard) -> IntArray:
+    """How many of the last samples of each game can be searched again, [games].
+
+    StorageError when the shard names settings that no search has.
+    """
+    manifest, columns = shard.manifest, shard.columns
+    takeovers = manifest.takeovers if manifest.searched_by_net else None  # only nets take over games
+    sims, _, _ = _settings(manifest.head.search)
+    if sims > SIMS_MAX:
+        return np.zeros(len(shard), np.int64)
+    offsets, samples_before = offsets_of(columns.counts), offsets_of(columns.flags & np.uint8(FULL))
+    firsts = offsets[:-1] + np.minimum(takeovers or 0, columns.counts)
+    counts: IntArray = np.minimum(LAST_ROWS, samples_before[offsets[1:]] - samples_before[firsts])
+    return counts
 
 
 def compare(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.random.Generator) -> Comparison:
@@ -39,15 +59,18 @@ def compare(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.rando
 
     StorageError when a game does not replay, or the shard names settings that no search has.
     """
-    rows = _Rows.of(shard.samples(first, last))
+    rows = _Rows.of(shard.samples(first, last), auditable_samples(shard))
     if not len(rows.states):
         return Comparison()
-    one, other = (_Searched.of(shard, rows, judge, rng) for _ in range(2))
+    control = NoisyEvaluator(judge, CONTROL_NOISE, rng) if shard.manifest.searched_by_net else judge
+    one, other = (_Searched.of(shard, rows, evaluator, rng) for evaluator in (judge, control))
     starts = offsets_of(shard.columns.counts)
     openings = np.add.reduceat((shard.columns.flags & OPENING) != 0, starts[:-1])
     game, number = rows.row_of.T
     played = shard.columns.choices[starts[game] + number].astype(np.int64)
     again = np.where(number - openings[game] < one.drawn_decisions, other.drawn, other.best)
+    if shard.manifest.lacks_takeovers:
+        return Comparison(choices=_count_unexplained_moves(one, played, again), rows=len(rows.states))
     return Comparison(
         targets=_counted(one.apart(rows.policy), one.apart(other.policy), ROUNDING),
         values=_counted(_difference(rows.values, one.values), _difference(other.values, one.values), ROUNDING),
@@ -69,9 +92,10 @@ class _Rows:
     row_of: IntArray
 
     @staticmethod
-    def of(rows: Samples) -> "_Rows":
+    def of(rows: Samples, counts: IntArray) -> "_Rows":
+        """The last `counts[game]` samples of each game."""
         game = rows.row_of[:, 0]
-        which = np.flatnonzero(np.searchsorted(game, game, "right") - np.arange(len(game)) <= LAST_ROWS)
+        which = np.flatnonzero(np.searchsorted(game, game, "right") - np.arange(len(game)) <= counts[game])
         sizes = np.diff(rows.legal.offsets)[which]
         offsets = np.concatenate([[0], np.cumsum(sizes)])
         entries = np.repeat(rows.legal.offsets[which] - offsets[:-1], sizes) + np.arange(offsets[-1])
@@ -124,6 +148,14 @@ class _Searched:
         return found
 
 
+def _count_unexplained_moves(reference: _Searched, played: IntArray, control: IntArray) -> Counts:
+    """Count moves that any net may have chosen: against the shard only if its own target makes them unlikely, too."""
+    rows, sizes = reference.rows, np.diff(reference.rows.offsets)
+    is_unlikely = rows.policy[rows.ids == np.repeat(played, sizes)] < UNLIKELY / sizes
+    gain = reference.chance(played) - reference.chance(control)
+    return int((gain > 0).sum()), int(((gain < 0) & is_unlikely).sum())
+
+
 def _settings(search: Mapping[str, Any]) -> tuple[int, int, SearchSettings]:
     """The simulations, the number of drawn decisions and the other settings that a shard names."""
     try:
@@ -132,7 +164,7 @@ def _settings(search: Mapping[str, Any]) -> tuple[int, int, SearchSettings]:
         raise StorageError(
             f"the search of this shard cannot be repeated, because its recorded settings are invalid: {error!r}"
         ) from None
-    if not (0 <= sims <= SIMS_MAX and settings.cache_entries <= SearchSettings().cache_entries):
+    if sims < 0 or settings.cache_entries > SearchSettings().cache_entries:
         raise StorageError(
             f"the search of this shard cannot be repeated, because its recorded settings are out of range: {sims} "
             f"simulations, {settings}"

@@ -58,6 +58,7 @@ class ActiveGame:
     players: tuple[int, ...]  # by agent: index into the table of players
     opening: int  # random decisions left
     decisions: int = 0  # played since the opening
+    takeover: int = 0  # choices that earlier nets or jobs made
     full: bool = False  # the current search is a full one
     choices: list[int] = field(default_factory=list)
     flags: list[int] = field(default_factory=list)
@@ -75,6 +76,7 @@ class ActiveGame:
             players=game.players,
             opening=0,
             decisions=int(((game.flags & OPENING) == 0).sum()),
+            takeover=len(game.choices),
             choices=game.choices.tolist(),
             flags=game.flags.tolist(),
             targets=list(game.targets),
@@ -99,6 +101,7 @@ class ActiveGame:
             seed=self.seed,
             number=self.number,
             ending=ending,
+            takeover=self.takeover,
         )
 
 
@@ -178,6 +181,8 @@ class Selfplay:
         self._first_judge += len(self._judges)
         self._judges = judges
         self._searching[:] = -1
+        for game in filter(None, self._games):
+            game.takeover = len(game.choices)
         if self._games[0] is not None:
             self._take_place(0, self._games[0])
 

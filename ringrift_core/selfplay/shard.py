@@ -92,13 +92,20 @@ def write_shard(folder: Path, games: Sequence[PlayedGame], head: ShardHead) -> P
         Replayer(head.config_key, columns, swap=head.swap).check_all()
     except StorageError as error:
         raise InvariantError(f"not written: {error}") from error
-    return write_columns(folder, columns, head)
+    takeovers = tuple(game.takeover for game in games if game.takeover is not None)
+    return write_columns(folder, columns, head, takeovers=takeovers if len(takeovers) == len(games) else None)
 
 
-def write_columns(folder: Path, columns: Columns, head: ShardHead, parts: tuple[ShardPart, ...] = ()) -> Path:
+def write_columns(
+    folder: Path,
+    columns: Columns,
+    head: ShardHead,
+    parts: tuple[ShardPart, ...] = (),
+    takeovers: tuple[int, ...] | None = None,
+) -> Path:
     """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""
     content = columns.pack()
-    manifest = Manifest(BlobRef.of(content), head, RULES_DIGEST, columns.count(), parts)
+    manifest = Manifest(BlobRef.of(content), head, RULES_DIGEST, columns.count(), parts, takeovers)
     form = manifest.dump()
     make_folder(folder)
     path = folder / f"{manifest.stem}{ARRAYS}"

@@ -25,6 +25,7 @@ from ringrift_core.selfplay.shard_folder import leftovers, shards_in
 from ringrift_core.storage import make_folder, move_whole, write_whole
 
 PACK_S = 60.0  # between two batches; a machine that vanishes loses the games of about this long
+DATE_LAG_S = 5 * PACK_S  # from games to the date of their shard, at most: audits match that date with their job
 LOCK, PACKING, PACKED = "lock", "packing.txt", "packed.txt"
 
 
@@ -72,9 +73,11 @@ def _finish_batch(spool: Path, out: Path, now: float) -> list[Path]:
     if (spool / PACKING).exists():
         for group in _group_alike(list(_read_batch(spool))):
             evaluations = sum(it.head.evaluations for it in group)
-            head = replace(group[0].head, created_at=datetime.fromtimestamp(now, UTC), evaluations=evaluations)
+            made_at = min(now, max(manifest.head.created_at.timestamp() for manifest in group) + DATE_LAG_S)
+            head = replace(group[0].head, created_at=datetime.fromtimestamp(made_at, UTC), evaluations=evaluations)
             columns = Columns.joined([read_shard(spool / it.stem).columns for it in group])
-            packed.append(write_columns(out, columns, head))
+            takeovers = tuple(choice for manifest in group for choice in manifest.takeovers or ())
+            packed.append(write_columns(out, columns, head, (), takeovers or None))
         move_whole(spool / PACKING, spool / PACKED)
     for name in (spool / PACKED).read_text().split() if (spool / PACKED).exists() else ():
         for suffix in (MANIFEST, ARRAYS):
@@ -95,7 +98,8 @@ def _group_alike(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
     groups: dict[object, list[Manifest]] = {}
     for manifest in manifests:
         head = manifest.head
-        kind = (tuple(it.sha256 for it in head.players), json.dumps(dict(head.search), sort_keys=True))
+        search = json.dumps(dict(head.search), sort_keys=True)
+        kind = (tuple(it.sha256 for it in head.players), search, manifest.takeovers is None)
         if kind in groups and not _fits([*groups[kind], manifest]):
             yield groups.pop(kind)
         groups.setdefault(kind, []).append(manifest)

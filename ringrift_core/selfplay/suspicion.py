@@ -8,8 +8,16 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 
+LAST_ROWS = 6  # samples of each game that are compared, at most
 FIRST_ROWS = 750  # positions of a new player that are compared before less of its games is searched again
 FIRST_SHARE, LATER_SHARE = 1 / 8, 1 / 16  # of its games
+# An honest player has about `full_share` auditable samples per game even if its net changes at every decision.
+AUDITABLE_PER_GAME_MIN = 0.1
+COVERAGE_GAMES = 100  # fewer games may have no auditable sample by chance
+LOW_COVERAGE = (
+    "too few of its samples can be compared with its net. It runs a release before 0.4.0 (upgrade it), searches with "
+    "very many simulations, or attributes nearly all its moves to earlier nets"
+)
 NONE = (0, 0)
 ALARM = 2.5  # log likelihood ratio at which a CUSUM chart asks for a larger sample
 
@@ -42,11 +50,27 @@ class Comparison(BaseModel):
 
 
 @dataclass(frozen=True, slots=True)
+class Coverage:
+    """Notices a player whose recent games leave too little to compare: it says itself where its net took over."""
+
+    deficit: float = 0.0  # games without enough auditable samples (a CUSUM), bounded so that it recovers soon
+
+    def add(self, games: int, auditable: int) -> "Coverage":
+        """The coverage after more games, which have `auditable` samples together."""
+        return Coverage(min(2 * COVERAGE_GAMES, max(0.0, self.deficit + games - auditable / AUDITABLE_PER_GAME_MIN)))
+
+    @property
+    def is_low(self) -> bool:
+        """Whether the owner should be told."""
+        return self.deficit >= COVERAGE_GAMES
+
+
+@dataclass(frozen=True, slots=True)
 class Suspicion:
     """A sequential test of a player.
 
-    The probability that it ever accuses an honest one is below `alpha`. Such a player may be the farther one in up to
-    `share` of the positions, since some were searched by the net before.
+    It accuses with a probability below `alpha`, each time that it starts, if positions are independent and the player
+    is the farther one in at most `share` of those that count. Honest players stay near or below one half.
     """
 
     share: float = 0.65

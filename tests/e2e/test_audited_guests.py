@@ -10,20 +10,22 @@ from managers.state.commands import Drain, TakeRole
 from managers.state.members import LEADER
 from managers.state.tasks import SelfplayTask
 from p2p.exchange.audits import guest_shards
+from p2p.exchange.exchange import Exchange
 from p2p.exchange.shard_reader import ShardReader
 from p2p.net.node_calls import CallRefused
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import UNIFORM_DIGEST
 from ringrift_core.search.evaluator import UniformEvaluator
-from ringrift_core.selfplay.manifest import CARRIED_OVER, ShardPart, ShardPlayer
+from ringrift_core.selfplay.manifest import ShardPart, ShardPlayer
 from ringrift_core.selfplay.reader import answer_to
-from ringrift_core.selfplay.second_search import LAST_ROWS
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import write_columns
-from tests.commanded import training
+from ringrift_core.selfplay.suspicion import LAST_ROWS
+from tests.commanded import added, training
 from tests.e2e.exchange_world import World, run
 from tests.exchange_files import GAME, NOON
 from tests.unit.selfplay.test_second_search import RandomMoves, played
+from tests.unit.selfplay.test_takeovers import NET_DIGEST
 
 OWNER = "owner"
 GUESTS = A, B, C, D, E = tuple(f"guest.1000000{it}" for it in "abcde")
@@ -55,7 +57,7 @@ def begin(world: World) -> None:
 
 def play(world: World, guest: str, games=4, fault="", seed=0) -> str:
     evaluator = UniformEvaluator() if fault == "targets" else HeuristicEvaluator()
-    kind, seed = RandomMoves if fault in {"moves", "carried over"} else Selfplay, 100 * seed + int(guest[-1], 16)
+    kind, seed = RandomMoves if fault == "moves" else Selfplay, 100 * seed + int(guest[-1], 16)
     made = played(world.root / "aside", evaluator, kind, seed=seed, games=games, settings=FAST)
     columns, head, parts = made.columns, replace(made.manifest.head, created_at=NOON), ()
     match fault:
@@ -65,8 +67,6 @@ def play(world: World, guest: str, games=4, fault="", seed=0) -> str:
             head = replace(head, players=(ShardPlayer("uniform", UNIFORM_DIGEST),))
         case "sims":
             head = replace(head, search={**head.search, "sims": 1})
-        case "carried over":
-            head = replace(head, search={**head.search, CARRIED_OVER: True})
         case "merged":
             parts = ShardPart("a" * 16, games - 1, made.manifest.counts.samples, 0), ShardPart("b" * 16, 1, 0, 0)
     return write_columns(world[guest].folder.shards(GAME), columns, head, parts).stem
@@ -150,16 +150,45 @@ def test_other_guests_find_the_three_kinds_of_fault_and_the_games_are_retracted(
     run(tmp_path, test, (OWNER, *GUESTS))
 
 
-def test_a_screening_has_a_fixed_size_and_leaves_out_games_of_an_earlier_net(tmp_path):
+def test_a_screening_has_a_fixed_size(tmp_path):
     async def test(world: World) -> None:
         begin(world)
         auditor, request = world[B].exchange.auditor, AuditRequest(guest=A, after=0)
-        play(world, A, 40, "carried over")
-        assert (await auditor.audit(request)).compared.rows == 0
         play(world, A, 10 * SCREENED_GAMES, seed=1)
         assert SCREENED_GAMES < (await auditor.audit(request)).compared.rows <= SCREENED_GAMES * LAST_ROWS
 
     run(tmp_path, test, (OWNER, A, B))
+
+
+@pytest.mark.parametrize("kept", [None, 0, 1])
+def test_a_guest_that_leaves_nothing_to_search_again_is_named_but_not_accused(tmp_path, monkeypatch, kept):
+    """`kept` choices of each game are by the named net; release 0.3.0 does not record how many."""
+
+    async def fetch_player(*_arguments) -> str:
+        return "heuristic"
+
+    async def test(world: World) -> None:
+        begin(world)
+        world.mesh.cluster.do(added(NET_DIGEST))
+        world.mesh.cluster.queued(SelfplayTask(game=GAME, model=NET_DIGEST, sims=0))
+        for seed, guest in enumerate((A, INVITED)):
+            evaluator = HeuristicEvaluator() if kept else UniformEvaluator()
+            made = played(tmp_path / "aside", evaluator, seed=seed, games=110, settings=FAST)
+            head = replace(made.manifest.head, created_at=NOON, players=(ShardPlayer("net", NET_DIGEST),))
+            takeovers = None if kept is None else tuple((made.columns.counts - kept).tolist())
+            write_columns(world[guest].folder.shards(GAME), made.columns, head, takeovers=takeovers)
+        await world.look(OWNER)
+        owner = world[OWNER].exchange
+        for pause_s in (0, INTERVAL_S):
+            world.elapsed_s += pause_s
+            async with asyncio.TaskGroup() as tasks:
+                owner.audits.start_due(tasks)
+        assert {finding.node for finding in owner.findings} == (set() if kept else {A, INVITED})
+        assert not owner.accused
+        assert world[INVITED].shards() <= world[OWNER].shards()
+
+    monkeypatch.setattr(Exchange, "fetch_player", fetch_player)
+    run(tmp_path, test, (OWNER, A, B, INVITED))
 
 
 @pytest.mark.parametrize("fault", ["merged", "player", "sims"])

@@ -25,7 +25,7 @@ from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
 from ringrift_core.selfplay.reading import Question
-from ringrift_core.selfplay.suspicion import Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Suspicion
 from ringrift_core.storage import make_folder, write_whole
 
 DOWNLOAD_S = 120.0
@@ -64,6 +64,7 @@ class Auditor:
         refs = [ref for ref in listed if ref.own and ref.rows]
         games = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
         compared, error, deadline = Comparison(), "", monotonic() + request.limit_s
+        read_games = auditable = 0
         for ref in _order_shards(refs, request)[:SHARDS_MAX]:
             if games <= 0 or monotonic() >= deadline or Suspicion().accuses(compared):
                 break
@@ -74,8 +75,9 @@ class Auditor:
             if result.invalid:
                 return result
             compared, error = compared + result.compared, result.error or error
-            games -= ref.games if result.compared.rows else 0
-        return AuditResult(compared=compared, error=error)
+            read_games, auditable = read_games + result.games, auditable + result.auditable
+            games -= ceil(result.compared.rows / LAST_ROWS)
+        return AuditResult(compared=compared, games=read_games, auditable=auditable, error=error)
 
     async def _check_shard(self, guest: str, ref: Ref, games: int, deadline: float, reader: ShardReader) -> AuditResult:
         content = await self._download(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
@@ -87,8 +89,6 @@ class Auditor:
             is_settled = any(job.started_at is not None and job.started_at + JOB_LAG_S < ref.at for job in jobs)
             is_settled &= ref.at < self._node.state.now
             return AuditResult(invalid=problem, shard=ref.sha256) if is_settled else AuditResult(error=problem)
-        if manifest.is_carried_over:
-            return AuditResult(error="its games ended too soon after a change of net to be checked")
         player = await self._files.fetch_player(manifest)
         path = self._node.folder.audited_shards / f"{ref.stem}{ARRAYS}"
         arrays = await self._download(guest, ref.sha256, SHARD_BYTES_MAX)
@@ -101,8 +101,9 @@ class Auditor:
             await asyncio.to_thread(remove_shard, path)
         if answer.is_false:
             return AuditResult(invalid=answer.problem, shard=ref.sha256)
-        error = "" if answer.compared.rows else f"{self._node.name} cannot load the net of its games"
-        return AuditResult(compared=answer.compared, error=error)
+        is_skipped = answer.auditable and not answer.compared.rows
+        error = f"{self._node.name} cannot load the net of its games" if is_skipped else ""
+        return AuditResult(compared=answer.compared, games=answer.games, auditable=answer.auditable, error=error)
 
     async def _download(self, guest: str, sha256: str, bytes_max: int) -> bytes:
         path = f"/blobs/{sha256}"

@@ -182,10 +182,10 @@ def test_memory_does_not_grow_with_the_changes(nets: Nets):
     assert living == [living[0]] * 20
 
 
-def test_a_guest_marks_games_that_end_right_after_a_change_of_net_and_packs_all_when_it_ends(nets: Nets):
+def test_a_guest_records_where_its_net_took_over_and_packs_all_when_it_ends(nets: Nets):
     given = {games: "ba"[games % 2] for games in range(2, 12)}
-    reports = play(nets, given, mark_carried_over=True, spool=nets.folder / "spool")
+    reports = play(nets, given, spool=nets.folder / "spool")
     manifests = [read_shard(path).manifest for path in shards_in(nets.folder / "shards")]
     assert sum(it.counts.games for it in manifests) == GAMES
-    assert 0 < sum(it.counts.games for it in manifests if it.is_carried_over) < GAMES
+    assert 0 < sum(choice > 0 for manifest in manifests for choice in manifest.takeovers) < GAMES
     assert len(manifests) == sum(it["event"] == "shard" for it in reports) < reports[-1]["shards"]

@@ -7,13 +7,16 @@ import numpy as np
 import pytest
 import torch
 
+from benchmarks.audited_players import RandomMoves, evaluator_in
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.selfplay import NET_VALUE_WEIGHT
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, expert_net
 from ringrift_core.search.evaluator import UniformEvaluator
+from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.selfplay import second_search
 from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.second_search import LAST_ROWS, compare
@@ -33,18 +36,6 @@ HEAD = ShardHead(
     host="here",
     created_at=datetime(2026, 1, 2, tzinfo=UTC),
 )
-
-
-class RandomMoves(Selfplay):
-    """Reports honest searches and plays something else."""
-
-    def _choose(self, games, roots, *, learner):
-        super()._choose(games, roots, learner=learner)
-        rng = np.random.default_rng(len(games[0].choices))
-        chosen = [int(rng.choice(roots.legal[i])) for i in range(len(games))]
-        for game, choice in zip(games, chosen, strict=True):
-            game.choices[-1] = choice
-        return chosen
 
 
 def played(folder, judge, kind=Selfplay, *, seed=3, games=GAMES, settings=SETTINGS) -> Shard:
@@ -110,6 +101,22 @@ def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dty
     assert excess() <= 5
     monkeypatch.setattr(second_search, "ROUNDING", 0.0)
     assert excess() > 5, "without the margin such a player is accused sooner or later"
+
+
+def test_rounding_does_not_count_against_a_player_whose_search_amplifies_it(tmp_path, monkeypatch):
+    net = load_checkpoint(expert_net(KEY), KEY).net
+    settings = SelfplaySettings(8, 0, 0.3, search=SearchSettings(4, value_weight=NET_VALUE_WEIGHT))
+    shard = played(tmp_path, evaluator_in("int8", net), settings=settings)
+    head = replace(shard.manifest.head, players=(ShardPlayer("expert", "ab" * 32),))
+    shard = Shard(replace(shard.manifest, head=head), shard.columns)
+
+    def farther_share() -> float:
+        nearer, farther = compare(shard, 0, GAMES, NetEvaluator(net), np.random.default_rng(1)).targets
+        return farther / (nearer + farther)
+
+    assert farther_share() < 0.5
+    monkeypatch.setattr(second_search, "CONTROL_NOISE", 0.0)
+    assert farther_share() > 0.5
 
 
 def test_of_a_million_honest_players_none_is_accused():

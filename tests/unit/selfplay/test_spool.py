@@ -5,11 +5,13 @@ from itertools import count
 
 import pytest
 
+from managers.files.guest_shard_rules import JOB_LAG_S
 from ringrift_core.selfplay import spool
 from ringrift_core.selfplay.check import check_folder
+from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import shards_in
 from ringrift_core.selfplay.spool import PACK_S, pack_spool
-from tests.training_shards import games, shard
+from tests.training_shards import NOON, games, shard
 
 
 def fill(folder, numbers):
@@ -51,6 +53,12 @@ def test_a_kill_after_any_step_neither_loses_nor_repeats_a_game(tmp_path, monkey
     fill(pool, range(6, 10))
     pack_spool(pool, out, time.time() + 5, force=True)
     assert packed_games(out) == [2, 2, 3, 3]
+
+
+def test_games_that_a_killed_job_left_long_ago_still_match_that_job(tmp_path):
+    fill(tmp_path / "spool", [0])
+    (packed,) = pack_spool(tmp_path / "spool", tmp_path / "out", NOON.timestamp() + 3600)
+    assert (read_manifest(packed).head.created_at - NOON).total_seconds() < JOB_LAG_S
 
 
 def test_a_damaged_file_holds_up_no_other(tmp_path):
