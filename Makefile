@@ -13,7 +13,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak upgrade hosts night night-sim environments fmt clean
+.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak upgrade gpu-sim hosts night night-sim environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -99,6 +99,10 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.soak.planted_causes $(OUT)/dashboard/causes
 	rm -rf $(OUT)/killed-voters
 	$(BIN)/python -m tests.killer voters $(OUT)/killed-voters --kills 20 --writes 1000
+
+gpu-sim: $(VENV)/dev.stamp kernels  ## training and selfplay share a simulated GPU, on real nodes of three sizes
+	rm -rf $(OUT)/gpu-sim
+	$(BIN)/python -m tests.soak.gpu_sharing $(OUT)/gpu-sim
 
 upgrade: $(VENV)/dev.stamp kernels  ## upgrades from 0.3.0 with real nodes: rolling, back, finalized under kill -9, old nodes that return
 	rm -rf $(OUT)/finalize

@@ -4,7 +4,7 @@ import json
 import runpy
 import sys
 import time
-from functools import partial
+from contextlib import suppress
 from pathlib import Path
 
 from tests.cards.driver import connect_visible
@@ -16,9 +16,19 @@ def plug_in(kind: str, exact_max: int = 0) -> None:
         from tests.cards.fake_torch import install  # once connected, so that loading torch takes time
 
         install(drivers, exact_max=exact_max)
-        time.perf_counter = partial(drivers[0].call, "clock")
+        time.perf_counter = clock = drivers[0].clock
+        with suppress(ImportError):  # 0.3.0 has no leases
+            from ringrift_core.jobs import gpu_priority
+
+            # in real time, a lease would expire while the simulation waits for a loaded host
+            vars(gpu_priority).update(time=clock, monotonic=clock, perf_counter=clock, sleep=drivers[0].sleep)
+
+
+def main() -> None:
+    """Run the job."""
+    plug_in(json.loads(Path(sys.argv[1]).read_text())["kind"])
+    runpy.run_module("ringrift_core.jobs", run_name="__main__")
 
 
 if __name__ == "__main__":
-    plug_in(json.loads(Path(sys.argv[1]).read_text())["kind"])
-    runpy.run_module("ringrift_core.jobs", run_name="__main__")
+    main()

@@ -42,6 +42,16 @@ class Driver:
         self.call("wait", passes)
         self._thread.finished = passes
 
+    def clock(self) -> float:
+        """The simulated time of this process."""
+        return float(self.call("clock"))
+
+    def sleep(self, seconds: float) -> None:
+        """Sleep for simulated seconds."""
+        end = self.clock() + seconds
+        while (left_s := end - self.clock()) > 0:
+            time.sleep(max(left_s, seconds / 4))
+
     def _send(self, request: str, *arguments: object) -> None:
         if not hasattr(self._thread, "connection"):
             self._thread.connection, self._thread.finished = Client(self._address), 0

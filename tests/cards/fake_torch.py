@@ -108,6 +108,7 @@ def forward(net: Net, exact_max: int, inputs: Inputs, *, auxiliary: bool = False
     training = torch.is_grad_enabled() and weight.requires_grad
     if training and net not in optimiser_blocks:
         optimiser_blocks[net] = context.allocate(OPTIMISER_BYTES * cost.weights)
+        context.driver.call("new_run")  # the steps so far were those of the tuner
     activations = [context.allocate(activation_bytes(*batch, training=training))]
     if precision not in context.loaded:
         context.loaded.add(precision)

@@ -139,6 +139,9 @@ class SimulatedGpu:
                 return self.device.reserve(process, size_bytes)
             case ("context",):
                 return self.device.create_context(process)
+            case ("new_run",):
+                process.steps.clear()
+                return True
             case _:
                 memory = self.device.free_bytes, self.device.memory_bytes
                 return {"name": self.name, "clock": now, "memory": memory}[request]

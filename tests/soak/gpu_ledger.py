@@ -1,0 +1,91 @@
+"""`python -m tests.soak.gpu_ledger SPEC`: a job on the simulated GPU whose selfplay records its games and memory."""
+
+import json
+import os
+import sys
+from collections import defaultdict
+from pathlib import Path
+from typing import NamedTuple
+
+from managers.runtime.node_folder import NodeFolder
+from ringrift_core.selfplay.columns import Columns
+from ringrift_core.selfplay.selfplay import Selfplay
+from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.unfinished_files import parts_of, unfinished_in
+from tests.cards.card_job import main
+from tests.cards.driver import FOLDER
+
+TICKS = 8  # between two entries
+
+
+class Entry(NamedTuple):
+    """A line in the ledger of a process."""
+
+    net_changes: int
+    games_in_play: int
+    reserved_bytes: int
+    seeds: list[int]  # of the games that have got their first sample since the last entry
+
+
+class Ledgers:
+    """Reads the ledgers in a folder as they grow."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._offsets: dict[Path, int] = defaultdict(int)
+        # by process and games in play, because memory is comparable only between equal batches
+        self._series: dict[tuple[Path, int], list[Entry]] = defaultdict(list)
+        self.seeds: set[int] = set()
+
+    def update(self) -> None:
+        """Read the new entries."""
+        for path in self._folder.glob("*.ledger"):
+            for line in path.read_bytes()[self._offsets[path] :].split(b"\n")[:-1]:
+                entry = Entry(*json.loads(line))
+                self._offsets[path] += len(line) + 1
+                self._series[path, entry.games_in_play].append(entry)
+                self.seeds.update(entry.seeds)
+
+    @property
+    def nets(self) -> int:
+        """The most changes of net that a process has made at one batch size."""
+        return max(series[-1].net_changes - series[0].net_changes for series in self._series.values())
+
+    @property
+    def growth_bytes(self) -> int:
+        """By how much a process has at most exceeded its peak with the first two nets."""
+        return max(
+            max(entry.reserved_bytes for entry in series)
+            - max(entry.reserved_bytes for entry in series if entry.net_changes <= series[0].net_changes + 1)
+            for series in self._series.values()
+        )
+
+
+def stored_seeds(node: NodeFolder, game: str) -> set[int]:
+    """The games that a stopped node has, finished or not."""
+    folders = filter(Path.exists, (node.shards(game), node.spool(game)))
+    stored = [read_shard(path).columns for folder in folders for path in shards_in(folder)]
+    for path in unfinished_in(node.unfinished):
+        manifest, arrays = parts_of(path.read_bytes())
+        stored.append(Columns.unpack(arrays, manifest))
+    return {seed for columns in stored for seed in columns.seeds.tolist()}
+
+
+def play_and_record(selfplay, numbers, play=Selfplay.play):
+    """`Selfplay.play` with a ledger."""
+    known: set[int] = set()
+    with Path(os.environ[FOLDER], f"{os.getpid()}.ledger").open("w", buffering=1) as ledger:
+        for tick, games in enumerate(play(selfplay, numbers), 1):
+            if tick % TICKS == 0:
+                seeds = {game.seed for game in selfplay._games if game is not None and game.targets}
+                net_changes = selfplay._first_judge // len(selfplay._judges)
+                reserved = sys.modules["torch"].cuda.memory_reserved()
+                ledger.write(json.dumps(Entry(net_changes, selfplay.playing_max, reserved, [*seeds - known])) + "\n")
+                known = seeds
+            yield games
+
+
+if __name__ == "__main__":
+    setattr(Selfplay, "play", play_and_record)  # noqa: B010
+    main()
