@@ -29,6 +29,7 @@ TESTS = (
     "tests/unit/training/test_loader_pool.py::test_any_number_of_loaders_gives_the_batches_of_one_process[2]",
 )
 LIBRARY_TESTS = (  # what the demo does not reach on a CPU
+    "tests/conformance/test_state_logs.py",
     "tests/unit/nn/test_card_net.py",
     "tests/unit/nn/test_compiled_trunk.py",
     "tests/unit/nn/test_device_link.py",
