@@ -22,19 +22,19 @@ logger = logging.getLogger(__name__)
 def accurate_dtype(
     net: Net, device: torch.device, fastest: torch.dtype, positions: Positions, error_max: float
 ) -> torch.dtype:
-    """`fastest` if the net's policy then stays within `error_max` of that in fp32, else a more precise type.
+    """`fastest` if the net's outputs then stay within `error_max` of those in fp32, else a more precise type.
 
     The reference is computed on the device too, because a core needs many seconds for a large net.
     """
     expected = NetEvaluator(net, device).evaluate(positions)
     dtype = fastest
     while dtype != torch.float32:
-        error = _policy_error(NetEvaluator(net, device, dtype), positions, expected)
+        error = _output_error(NetEvaluator(net, device, dtype), positions, expected)
         if error <= error_max:
             break
         # fp16 has three more bits of precision than bf16, and is as fast on a GPU
         fallback = torch.float16 if dtype == torch.bfloat16 and device.type != CPU else torch.float32
-        reason = "overflows" if error == inf else f"has a policy error of {error:.1%} (limit: {error_max:.0%})"
+        reason = "overflows" if error == inf else f"has an error of {error:.1%} (limit: {error_max:.0%})"
         names = PRECISION_NAMES[dtype], PRECISION_NAMES[fallback]
         logger.warning("this net for %s %s in %s: falling back to %s", net.key, reason, *names)
         dtype = fallback
@@ -42,9 +42,10 @@ def accurate_dtype(
     return dtype
 
 
-def _policy_error(evaluator: NetEvaluator, positions: Positions, expected: Evaluation) -> float:
-    """The distance of an evaluator's policy from the expected one; infinite after an overflow."""
+def _output_error(evaluator: NetEvaluator, positions: Positions, expected: Evaluation) -> float:
+    """The larger of an evaluator's policy error and value error; infinite after an overflow."""
     actual = evaluator.evaluate(positions)
     if not all_finite(actual.logits, actual.values, expected.logits):
         return inf
-    return total_variation(actual, expected, positions)
+    value_error = float(abs(actual.values - expected.values).sum(1).mean())
+    return max(total_variation(actual, expected, positions), value_error)

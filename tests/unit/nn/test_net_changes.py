@@ -136,3 +136,9 @@ def test_a_failed_compile_is_never_faster_and_is_retried_with_a_new_compiler(mon
     monkeypatch.setattr(torch, "compile", lambda trunk, **_: trunk)
     compiling.compile_if_faster(evaluator, lambda: None)
     assert evaluator.compiled
+
+
+def test_the_error_limit_also_applies_to_win_probabilities():
+    net = expert()
+    net.win.bias.data.add_(1000)
+    assert tuning.checked_dtype(net, CPU, torch.bfloat16) == torch.float32
