@@ -1,6 +1,7 @@
 """The evidence job: checks a stored gauntlet that guest machines have played, in whole or in part."""
 
 from collections.abc import Callable, Mapping
+from functools import reduce
 from pathlib import Path
 
 import numpy as np
@@ -22,6 +23,10 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.tuning import choose_device, make_evaluator
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
+from ringrift_core.search.noisy_evaluator import NoisyEvaluator
+
+NOISY_SEARCHES = 4  # of a decision that is odd in both fp32 and int8
+NOISE = 0.035  # on their logits, about the error of bf16; more would also excuse the decisions of a similar net
 
 
 def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
@@ -51,12 +56,13 @@ def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) ->
 def by_net(net: Net, sims: int) -> Examiner:
     """Examines a net that may have played in any precision.
 
-    bf16 is near enough to fp32. int8 is not, but it rounds in the same way on every machine.
+    int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
     """
     device = choose_device("auto")
-    exact = by_search(make_evaluator(net, device, deterministic=True), sims)
-    rounded = by_search(NetEvaluator(net, dtype=torch.int8), sims)
-    return by_both(rounded, exact) if device.type == "cpu" else by_both(exact, rounded)  # the faster one first
+    exact, rounded = make_evaluator(net, device, deterministic=True), NetEvaluator(net, dtype=torch.int8)
+    faster, slower = (rounded, exact) if device.type == "cpu" else (exact, rounded)
+    noisy = by_search(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims)
+    return reduce(by_both, [by_search(faster, sims), by_search(slower, sims), *[noisy] * NOISY_SEARCHES])
 
 
 class Examiners:

@@ -3,9 +3,11 @@
 import numpy as np
 import torch
 
+from benchmarks.audited_players import evaluator_in
 from ringrift_core.evaluation.second_look import by_search
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs import evidence
 from ringrift_core.jobs.evidence import by_net
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -15,6 +17,7 @@ from ringrift_core.players.search_player import SearchPlayer
 
 KEY = ConfigKey.parse("hex8_2p")
 SIMS = 64
+CLOSE = [97, 105, 255, 270, 469]  # of `positions`: rounding decides between their best decisions
 
 
 def positions(count: int) -> GameBatch:
@@ -34,6 +37,14 @@ def test_decisions_in_int8_are_not_odd():
     doubted = np.flatnonzero(by_search(NetEvaluator(net), SIMS)(batch, made))
     assert len(doubted) >= 2, "fp32 alone takes rounding for a lie"
     assert not by_net(net, SIMS)(batch.copy(doubted), made[doubted]).any()
+
+
+def test_close_decisions_that_a_gpu_rounds_the_other_way_are_not_odd(monkeypatch):
+    net, batch = load_checkpoint(expert_net(KEY), KEY).net, positions(600).copy(CLOSE)
+    made = made_by(evaluator_in("limit", net), batch)
+    odd = by_net(net, SIMS)(batch, made).sum()
+    monkeypatch.setattr(evidence, "NOISY_SEARCHES", 0)
+    assert odd < by_net(net, SIMS)(batch, made).sum()
 
 
 def test_decisions_of_another_player_are_odd():
