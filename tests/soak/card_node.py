@@ -9,76 +9,19 @@ import argparse
 import asyncio
 import json
 import sys
-import time
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
-from datetime import UTC, datetime
+from collections.abc import Mapping
 from pathlib import Path
 
-import pytest
-
-from config.environment import cache_dir, process_environment
-from config.loading import load, parse_override
+from config.loading import parse_override
 from config.yaml_file import Plain
-from managers.jobs.gpu_grants import GpuGrants
-from managers.pipeline import Pipeline
-from managers.runtime.gpu_probe import GpuProbe
-from managers.runtime.node_folder import NodeFolder
-from managers.state.commands import AddNet, Promote
 from managers.state.jobs import JobStatus
 from managers.state.wording import job_reason
-from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry import ModelRegistry
-from tests.cards.driver import FOLDER
-from tests.cards.nvml import SimulatedNvml
+from tests.cards.node import playing_node
 from tests.cards.simulated_gpu import SimulatedGpu
-from tests.e2e.test_loop_faults import World, node
-from tests.unit.registry.nets import saved_net
 from tests.waiting import until
 
 NAME = "NVIDIA H100 PCIe"
-GRANT_DEFAULTS = GpuGrants.__init__.__defaults__ or ()
 BAD = {JobStatus.FAILED, JobStatus.LOST}
-
-
-async def add_net(pipeline: Pipeline, folder: Path, game: str, size: str, label: int) -> str:
-    """Add a net with random weights to the node in `folder`; returns its digest."""
-    net = saved_net(folder, label, key=ConfigKey.parse(game), size=size)
-    version = ModelRegistry(NodeFolder(folder / "node").models).register(net.path, datetime.now(UTC))
-    net.path.unlink()
-    command = AddNet(game=game, sha256=net.sha256, size_bytes=version.size_bytes, arch=size, version=label, parent=None)
-    assert (await pipeline.node.proposer("person").propose(command)).accepted
-    return net.sha256
-
-
-@asynccontextmanager
-async def playing_node(
-    folder: Path,
-    gpu: SimulatedGpu,
-    game: str,
-    overrides: Mapping[str, Plain],
-    size: str = "small",
-    program: str = "tests.cards.card_job",
-) -> AsyncIterator[Pipeline]:
-    """A node with this GPU and a champion of this size; `program` is the module of its jobs."""
-    base = {"games": (game,), "node.node_id": "a", "node.data_dir": str(folder / "node"), "node.disk_floor_gb": 0}
-    idle = load(environment={}, overrides={**base, "node.disable_local_tasks": True}).settings
-    async with node(idle, World()) as pipeline:
-        champion = await add_net(pipeline, folder, game, size, 1)
-        promotion = Promote(game=game, candidate=champion, expected=None, how="manual", reason="first")
-        assert (await pipeline.node.proposer("person").propose(promotion)).accepted
-    cache = folder / "cache"
-    cache.mkdir()  # the tuner measures this GPU anew
-    (cache / "kernels").symlink_to(cache_dir() / "kernels")
-    environment = {**process_environment(), FOLDER: str(gpu.folder), "RINGRIFT_CACHE_DIR": str(cache)}
-    world = World(command=(sys.executable, "-m", program), environment=environment)
-    clocked = [(lambda: gpu.device.now) if default is time.monotonic else default for default in GRANT_DEFAULTS]
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("CUDA_VISIBLE_DEVICES", gpu.uuid)
-        patch.setitem(GpuProbe.__init__.__kwdefaults__ or {}, "nvml", SimulatedNvml(gpu))
-        patch.setattr(GpuGrants.__init__, "__defaults__", tuple(clocked))
-        async with node(load(environment={}, overrides={**base, **overrides}).settings, world, session=2) as pipeline:
-            yield pipeline
 
 
 async def busy_share(gpu: SimulatedGpu, seconds: float) -> float:

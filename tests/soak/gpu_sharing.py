@@ -30,10 +30,10 @@ from managers.state import learners
 from managers.state.jobs import JobStatus
 from ringrift_core.nn.arch import ARCHS
 from ringrift_core.selfplay.shard import write_shard
+from tests.cards.node import add_net, playing_node
 from tests.cards.simulated_gpu import SimulatedGpu
 from tests.e2e.test_loop_faults import jobs
 from tests.played_games import played_games, shard_head
-from tests.soak.card_node import add_net, playing_node
 from tests.soak.gpu_ledger import Ledgers, stored_seeds
 from tests.soak.upgrade import ROOT, released_tree
 
@@ -46,7 +46,7 @@ MACHINES = {
 RELEASED_MACHINES = ("8GiB-12", "24GiB-16")  # with a process for each of 64 cores, the host would need 30 GB
 TRAINING_SPEED_MIN = 0.8
 BUSY_MIN = 0.9
-GROWTH_MIB_MAX = 8  # of a process; batches are not always full
+GROWTH_MIB_MAX = 8  # of a process; to time the compiler it copies its net once, which takes 6 MiB with `small`
 FIRST_GAMES = 800  # that the node is given once it is playing; waiting for its own would double the time
 POLL_S = 0.25
 START_S = 900.0  # kernels may have to be compiled
@@ -178,7 +178,7 @@ def run_released(folder: Path, commit: str, options: list[str]) -> int:
     """Run this program in the tree of a release, with today's simulated GPU."""
     tree = released_tree(folder, commit)
     shutil.copytree(ROOT / "tests/cards", tree / "tests/cards", dirs_exist_ok=True)
-    for name in ("card_node.py", "gpu_ledger.py", "gpu_sharing.py"):
+    for name in ("gpu_ledger.py", "gpu_sharing.py"):
         shutil.copy(ROOT / "tests/soak" / name, tree / "tests/soak")
     command = [sys.executable, "-m", "tests.soak.gpu_sharing", str(folder), *options]
     return subprocess.run(command, cwd=tree, env={**os.environ, "PYTHONPATH": str(tree)}, check=False).returncode
