@@ -133,10 +133,9 @@ class Run:
         if not rank.writes:
             self._wait()
         sample = sample_of(self._stream_of(self._window), self._assembler)
-        steps = StepTimer(self._net, self._device, spec.batch // rank.of, sample)
+        steps = StepTimer(self._net, self._device, spec.batch // rank.of, sample, quiet_gpu)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
-        with quiet_gpu(drain_s=0.0):  # the choice is usually cached, and a measurement warms up first
-            way = fastest_steps(steps, TuningChoices(spec.precision, threads), spec.out / TUNED)
+        way = fastest_steps(steps, TuningChoices(spec.precision, threads), spec.out / TUNED)
         if rank.writes:
             self._wait()
         return way

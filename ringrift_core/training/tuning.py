@@ -5,6 +5,7 @@ slower when a net is small or a core is busy with something else. fp16 is for GP
 """
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import cache, partial
@@ -69,6 +70,7 @@ class StepTimer:
     device: torch.device
     batch: int
     sample: Sample
+    quiet: Callable[[], AbstractContextManager[None]] = nullcontext  # pauses other work on the device
 
     def timed(self, precision: str, threads: int, rows: int) -> RunSettings:
         """Measure the speed of steps with `rows` rows."""
@@ -82,7 +84,9 @@ class StepTimer:
             if on_card:
                 cards.wait_for(self.device)
 
-        speed = measure_speed(partial(step, *sample), rows, partial(step, *first))
+        step(*first)  # loading kernels takes seconds, in which others can still use the device
+        with self.quiet():
+            speed = measure_speed(partial(step, *sample), rows, warm_up=lambda: None)
         return RunSettings(precision, self.batch, speed, threads)
 
 
