@@ -13,7 +13,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak upgrade gpu-sim hosts night night-sim environments fmt clean
+.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak upgrade gpu-sim hosts ddp night night-sim environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -127,7 +127,14 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	$(BIN)/python -m tests.soak.debian $(CURDIR)/$(OUT)/hosts/debian
 	$(BIN)/python -m tests.soak.rented_from_node $(OUT)/hosts/rented
 	$(BIN)/python -m tests.soak.slurm_shared_disk $(OUT)/hosts/slurm
+	$(BIN)/python -m tests.soak.ddp_nodes $(OUT)/hosts/ddp slurm
+	$(BIN)/python -m tests.soak.ddp_faults $(OUT)/hosts/ddp
 	$(BIN)/python -m tests.killer cluster $(OUT)/hosts/killed --hosts --kills 100
+
+ddp: $(VENV)/dev.stamp kernels  ## as root, on two idle cores: two nodes train through torch.distributed; speed, weights, either one lost
+	@sh tests/get_network_tools.sh
+	rm -rf $(OUT)/ddp
+	$(BIN)/python -m tests.soak.ddp_nodes $(OUT)/ddp speed host
 
 night: $(VENV)/dev.stamp kernels  ## as root: an owner rents three real nodes over slow links, loses one, sleeps, and gets two champions
 	@sh tests/get_network_tools.sh

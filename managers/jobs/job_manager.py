@@ -25,7 +25,7 @@ from managers.jobs.gpu_grants import CPU, POLL_S, GpuGrants, device_in, device_t
 from managers.jobs.job_meter import JobMeter
 from managers.jobs.job_outcome import outcome_of
 from managers.jobs.job_progress import JobGauge
-from managers.jobs.job_spec import shard_options, spec_of
+from managers.jobs.job_spec import group_options, shard_options, spec_of
 from managers.jobs.memory_share import memory_share
 from managers.jobs.next_nets import GivenNet, NextNets, given_net, lead_to
 from managers.jobs.play_process import recorded_bytes_max
@@ -91,6 +91,7 @@ class ActiveJob:
     given: tuple[GivenNet, ...] = ()  # the net of each selfplay process that can change it
     device: str = ""  # where its first process reports that its net has computed: "cpu" or a UUID; "" before that
     parent_size: str | None = None  # of the net from which a run continues
+    trusted_network: str | None = None  # when the job began
 
     @property
     def gauge(self) -> JobGauge | None:
@@ -132,6 +133,13 @@ class JobHost:
         """The settings for this node's jobs now."""
         return self.live_settings.for_own_jobs
 
+    @property
+    def trusted_network(self) -> str | None:
+        """The network in which this node's jobs may use torch.distributed; None if they may not."""
+        settings = self.settings
+        is_excluded = self.is_guest or settings.uses_slurm or settings.training.machines == 1
+        return None if is_excluded else settings.training.trusted_network
+
     async def order(self, job: Job, cores: int, gpus: str = "") -> Order:
         """Make the folders of a job and return the launcher's order for it; StorageError when they cannot be made."""
         kept = self.folder
@@ -147,6 +155,10 @@ class JobHost:
         if isinstance(spec, SelfplaySpec):
             own = {"memory_bytes_max": memory.planned_bytes, "find_wins": settings.selfplay.find_wins}
             spec = spec.model_copy(update=own | shard_options(settings.node, kept, job.game, is_guest=self.is_guest))
+        if job.process_kind == "training" and not job.id.startswith(OWN):
+            is_auto = settings.training.machines == "auto"
+            options = await asyncio.to_thread(group_options, job, kept, self.trusted_network, only_if_faster=is_auto)
+            spec = spec.model_copy(update=options)
         folders = (kept.shards(job.game), kept.fetched_shards(job.game), kept.results(job.game), kept.job(job.id))
         leases = kept.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
         for path in filter(None, (*folders, leases)):
@@ -285,6 +297,8 @@ class JobManager:
                 self._stop(running, "the job is no longer assigned to this node", group)
             elif state.halt is not None:
                 self._stop(running, f"halted by {state.halt.by}", group)
+            elif job.kind == "training" and running.trusted_network != self.host.trusted_network:
+                self._stop(running, "training.trusted_network has changed", group)  # its ports must follow
             elif self.selfplay_pause and job.kind == "selfplay":
                 self._stop(running, self.selfplay_pause, group)
         if self._closing or state.halt is not None:
@@ -294,7 +308,12 @@ class JobManager:
                 cores = max(1, min(job.cores, state.members[self._identity.node].cores))
                 task = group.create_task(self._run_job(name, inputs), name=name)
                 self._running[name] = ActiveJob(
-                    job, cores, task, stopping=self.pause, parent_size=parent_size(job, state)
+                    job,
+                    cores,
+                    task,
+                    stopping=self.pause,
+                    parent_size=parent_size(job, state),
+                    trusted_network=self.host.trusted_network,
                 )  # in a pause it is only given back
         given = [net for it in self._running.values() if not it.stopping for net in it.given]
         self._next_nets.update(state, given, group, inputs)

@@ -1,11 +1,13 @@
 """Makes the spec for a job's child process from its task: digests become paths on this node."""
 
+from contextlib import suppress
 from typing import Literal
 
 from config.node_section import NodeSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import seed_of
 from managers.state.jobs import Job
+from managers.state.ports import LaunchError
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
     CanaryTask,
@@ -16,9 +18,12 @@ from managers.state.tasks import (
     SelfplayTask,
     TrainingTask,
 )
+from ringrift_core.errors import TrainingError
+from ringrift_core.jobs.ddp.interface import find_interface
 from ringrift_core.jobs.spec import (
     CanarySpec,
     GauntletSpec,
+    GroupSpec,
     OpponentSpec,
     PartSpec,
     Rates,
@@ -76,6 +81,20 @@ def shard_options(node: NodeSettings, folder: NodeFolder, game: str, *, is_guest
     if not is_guest:
         return {"shard_seconds": SPOT_SHARD_S} if node.spot else {}
     return {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
+
+
+def group_options(job: Job, folder: NodeFolder, network: str | None, *, only_if_faster: bool) -> dict[str, object]:
+    """The fields of a training spec that let it host or join a DDP group; blocks while it lists the interfaces."""
+    task, home = job.task, folder.job(job.id)
+    if isinstance(task, HelperTask) and task.engine == "ddp":
+        if network is None:
+            raise LaunchError("this node is not in training.trusted_network")
+        group = GroupSpec(network=network, folder=home, helper=job.id, machines=task.world_size)
+        return {"helps": None, "group": group}
+    with suppress(TrainingError):  # /advice reports an unusable address
+        if isinstance(task, TrainingTask) and network is not None and find_interface(network):
+            return {"group": GroupSpec(network=network, folder=home, only_if_faster=only_if_faster)}
+    return {}
 
 
 def precision_here(task: TrainingTask, own: Precision) -> Precision:

@@ -30,6 +30,7 @@ from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.consensus.following import Proposed
 from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
+from p2p.exchange.group_invitation import GroupInvitation
 from p2p.exchange.refs import ChunkList, ManifestPage, RunRef
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from p2p.exchange.spread_plans import ParentAnswer, ParentForm
@@ -382,6 +383,8 @@ ROUTES = (
           None, RunRef),
     get("/cluster/runs/{job}", "this node's newest copy of a training run, for another node to resume from",
         RunRef, NODES),
+    get("/cluster/runs/{job}/group", "the torch.distributed endpoint and the window of a training run, for its helpers",
+        GroupInvitation, NODES),
     Route("POST", "/cluster/runs/{job}/helpers", NODES, "sent by nodes of 0.3.0 to recruit a helper; always "
           "declined with 409", None, HelpRequest, status=204),
     Route("POST", "/cluster/runs/{job}/rounds", NODES, "train from the caller's weights for one round; responds with "

@@ -8,6 +8,7 @@ from aiohttp import web
 from p2p.api.guard import SENDER
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from p2p.exchange.run_helper import RunHelper
+from p2p.exchange.shared_runs import SharedRuns
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, serialized_answer
 from ringrift_core.errors import RingriftError
@@ -37,6 +38,19 @@ def run_helper_handlers(helper: RunHelper) -> Handlers:
         "POST /cluster/runs/{job}/rounds": train,
         "POST /cluster/runs/{job}/team": plan,
     }
+
+
+def group_handlers(runs: SharedRuns) -> Handlers:
+    """The handler through which DDP helpers find their run."""
+
+    async def invite(request: web.Request) -> web.Response:
+        try:
+            invitation = await runs.invite(request[SENDER], request.match_info["job"])
+        except RingriftError as error:
+            raise RequestError(str(error), 409, code="not_helping") from error
+        return serialized_answer(invitation.model_dump_json())
+
+    return {"GET /cluster/runs/{job}/group": invite}
 
 
 def _refusal(error: RingriftError | str) -> RequestError:

@@ -19,6 +19,7 @@ from p2p.exchange.handover import Handover
 from p2p.exchange.job_inputs import ExchangeInputs
 from p2p.exchange.model_keeper import ModelKeeper
 from p2p.exchange.net_retention import NetRetention
+from p2p.exchange.network_reporter import NetworkReporter
 from p2p.exchange.new_shards import NewShards
 from p2p.exchange.node_files import NodeFiles, champions_of
 from p2p.exchange.part_keeper import PartKeeper
@@ -58,11 +59,12 @@ class Exchange(NodeFiles):
         self.runs = RunCopies(self)
         self.inputs = ExchangeInputs(self, RunMover(self, self.runs.store), self.guest_shards)
         self.shared_runs, self.helper = SharedRuns(self), RunHelper(self)
+        self.network = NetworkReporter(node)
         self.unfinished = UnfinishedGames(self)
         self.keepers = self.shards, self.models  # whose passes people can request
         shards = self.shards, self.new_shards, self.merger, Retention(self), self.policy, self.replicator, self.audits
         others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
-        self.services = tuple(part.service for part in (*shards, *others, self.shared_runs))
+        self.services = tuple(part.service for part in (*shards, *others, self.shared_runs, self.network))
 
     @property
     def handlers(self) -> Handlers:
@@ -109,8 +111,8 @@ class Exchange(NodeFiles):
 
     @property
     def findings(self) -> Iterator[Finding]:
-        """What is wrong with the verification of games."""
-        for part in (self.policy, self.audits, self._source):
+        """What is wrong with the verification of games, and with shared runs."""
+        for part in (self.policy, self.audits, self._source, self.shared_runs, self.network):
             yield from part.findings
 
     @property

@@ -1,7 +1,7 @@
-"""HelperTeam: sends each round of a training run to its helper jobs, and collects their changes.
+"""HelperTeam: follows the helper jobs of a training run, and holds DiLoCo's rounds with them.
 
-It fails the job of a helper that holds up the others or sends a bad change, and the leader replaces that helper. The
-run continues in any case (ringrift_core/jobs/rounds.py).
+It fails the job of a helper that is lost, holds up the others or sends a bad change, and the leader replaces that
+helper. The run continues in any case (ringrift_core/jobs/rounds.py, ringrift_core/jobs/ddp).
 """
 
 import asyncio
@@ -11,12 +11,16 @@ from time import monotonic
 
 from pydantic import ValidationError
 
+from managers.jobs.job_progress import number
+from managers.runtime.finding import Finding
 from managers.state.commands import Fail
-from managers.state.jobs import ASSIGNED, Job, JobStatus
+from managers.state.jobs import ASSIGNED, Job, JobCause, JobStatus, ReportedCause
+from managers.state.line import one_line
 from managers.state.ports import Report
 from p2p.exchange.node_files import ANSWER_BYTES_MAX, NodeFiles
 from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, offer_weights
 from ringrift_core.errors import RingriftError
+from ringrift_core.jobs.ddp.protocol import GroupEndpoint
 from ringrift_core.storage import write_whole
 from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, read_round_head
 
@@ -31,11 +35,14 @@ logger = logging.getLogger(__name__)
 class HelperTeam:
     """The helpers of one run of one net."""
 
-    def __init__(self, files: NodeFiles, job: Job, size: str) -> None:
+    def __init__(self, files: NodeFiles, job: Job, size: str, endpoint: GroupEndpoint | None = None) -> None:
+        self.endpoint = endpoint  # of a run that can have DDP helpers
+        self._machines = 1  # in its DDP group
+        self.findings: tuple[Finding, ...] = ()
         self.job, self._files, self._size = job, files, size
         self.folder = files.node.folder.rounds(job.id) / size
-        self._helpers: dict[str, Job] = {}  # those that are ready, by node
-        self._dropped: dict[int, str] = {}  # reasons, by the fence of a helper job
+        self._helpers: dict[str, Job] = {}  # the DiLoCo helpers that are ready, by node
+        self._dropped: dict[int, Fail] = {}  # by the fence of a helper job
         self._joined, self._begun = asyncio.Event(), asyncio.Event()
 
     def on_report(self, report: Report) -> None:
@@ -44,6 +51,31 @@ class HelperTeam:
             self._begun.set()
         elif report["event"] == "rejected" and (helper := self._helpers.get(str(report.get("helper")))):
             self._drop(helper, report.get("reason"))
+        elif report["event"] == "helper_dropped":
+            for job in self._list_assigned():
+                if job.id == report.get("job"):
+                    self._drop(job, report.get("reason"))
+        elif report["event"] == "group_failed":
+            logger.warning("%s is resuming from its checkpoint: %s", self.job.id, one_line(str(report.get("reason"))))
+        elif report["event"] == "group":
+            machines = int(number(report, "machines") or 1)
+            level = logging.WARNING if machines < self._machines else logging.INFO
+            logger.log(level, "%s is continuing with a group size of %d", self.job.id, machines)
+            self._machines, self.findings = machines, ()
+        elif report["event"] == "slow_group":
+            self._on_slow_group(number(report, "relative_speed") or 0.0)
+
+    def _on_slow_group(self, relative_speed: float) -> None:
+        """End a slow DDP group, unless the owner has chosen its size."""
+        node = self._files.node
+        text = f"the group of {self.job.id} is training at {relative_speed:.0%} of the speed of one machine"
+        if node.settings.training.machines == "auto":
+            for job in self._list_assigned():
+                self._drop(job, text, JobCause.SLOW_GROUP)
+        elif not self.findings:
+            advice = "use a faster network or equal machines, or set training.machines to auto"
+            self.findings = (Finding("helpers", text, advice=advice, node=node.name),)
+            logger.warning("%s", self.findings[0].sentence)
 
     async def run(self) -> None:
         """Hold rounds whenever helpers are ready, until cancelled; StorageError (grouped) if the disk fails."""
@@ -63,14 +95,13 @@ class HelperTeam:
         while True:
             assigned = self._list_assigned()
             ready = (job for job in assigned if job.status is JobStatus.RUNNING and job.fence not in self._dropped)
-            self._helpers = {job.node: job for job in ready if job.node is not None}
+            self._helpers = {job.node: job for job in ready if job.node is not None and _is_diloco(job)}
             if self._helpers:
                 self._joined.set()
             for job in assigned:
                 deadline = deadlines.setdefault(job.fence, monotonic() + READY_S)
                 if job.fence in self._dropped:
-                    failure = Fail(job=job.id, fence=job.fence, reason=self._dropped[job.fence], retry_after_s=None)
-                    await self._files.node.proposer(CLIENT).propose(failure)
+                    await self._files.node.proposer(CLIENT).propose(self._dropped[job.fence])
                 elif job.status is JobStatus.LEASED and monotonic() > deadline:
                     self._drop(job, f"the helper was not ready within {READY_S:g} s")
             await asyncio.sleep(POLL_S)
@@ -111,8 +142,8 @@ class HelperTeam:
 
         try:
             async with limit, asyncio.TaskGroup() as group:
-                for number, node in enumerate(helpers):
-                    group.create_task(collect(node, self.folder / f"{number}-{CHANGE}"))
+                for index, node in enumerate(helpers):
+                    group.create_task(collect(node, self.folder / f"{index}-{CHANGE}"))
         except TimeoutError:
             for node in helpers.keys() - changes.keys():
                 self._drop(helpers[node], "its change did not arrive in time")
@@ -124,8 +155,15 @@ class HelperTeam:
         response = await calls.ask(node, "POST", path, body, timeout_s=ROUND_S + CALL_S, bytes_max=ANSWER_BYTES_MAX)
         return WeightsRef.model_validate_json(response)
 
-    def _drop(self, helper: Job, why: object) -> None:
+    def _drop(self, helper: Job, why: object, cause: ReportedCause | None = None) -> None:
         if helper.fence not in self._dropped:
-            logger.info("%s is continuing without help from %s: %s", self.job.id, helper.node, why)
-            self._dropped[helper.fence] = f"dropped from {self.job.id}: {why}"
+            logger.warning("%s is continuing without help from %s: %s", self.job.id, helper.node, why)
+            reason = f"dropped from {self.job.id}: {why}"
+            self._dropped[helper.fence] = Fail(
+                job=helper.id, fence=helper.fence, reason=reason, retry_after_s=None, cause=cause
+            )
             self._helpers = {node: job for node, job in self._helpers.items() if job.fence != helper.fence}
+
+
+def _is_diloco(job: Job) -> bool:
+    return job.task.kind == "helper" and job.task.engine == "diloco"

@@ -18,10 +18,11 @@ from managers.jobs.distillation import NAME as DISTILLATION
 from managers.jobs.job_manager import OWN
 from managers.state.jobs import Job
 from managers.state.ports import LaunchError
-from managers.state.tasks import TrainingTask, nets_of, process_task
+from managers.state.tasks import HelperTask, TrainingTask, nets_of, process_task
 from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
+from p2p.exchange.group_invitation import fetch_invitation
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import Holders, nodes_of
 from p2p.exchange.run_mover import RunMover
@@ -52,7 +53,9 @@ class ExchangeInputs:
             async with asyncio.timeout(READY_S):
                 for sha256 in () if is_alone else nets_of(job.task):
                     await self._net_of(job, sha256)
-                if isinstance(task := process_task(job.task), TrainingTask):
+                if isinstance(job.task, HelperTask) and job.task.engine == "ddp":
+                    await self._fetch_group_window(job, await fetch_invitation(self._files, job, job.task))
+                elif isinstance(task := process_task(job.task), TrainingTask):
                     if job.kind == "training" and not job.id.startswith(OWN):  # only these runs are copied
                         await self._runs.bring(job)
                     if not (await self._continues(job) or is_alone):
@@ -96,6 +99,18 @@ class ExchangeInputs:
             )
             await self._runs.begin_anew(job)
         return missing is not None and not lost
+
+    async def _fetch_group_window(self, job: Job, host: str) -> None:
+        """Fetch all shards of the run that a DDP helper joins, preferably from its node, which is nearby."""
+        missing = await asyncio.to_thread(self._missing_in, self._node.folder.run(job.id), job.game)
+        if not missing:
+            return
+        await self._refresh([host])
+        places: Holders = self._files.peers.holders_by_digest("shard", job.game, among={host})
+        if not places.keys() >= {*missing}:
+            places = {**await self._find_holders(job), **places}
+        if errors := await self._fetch_shards(job.game, missing, places):
+            raise FetchError(errors[0])
 
     def _missing_in(self, run: Path, game: str) -> list[str] | None:
         """Return the shards that a run reads and that are not here; None if no run has begun in this folder."""

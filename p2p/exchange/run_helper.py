@@ -1,4 +1,4 @@
-"""RunHelper: passes the weights of a round to this node's helper job, and returns the change that it makes."""
+"""RunHelper: passes the weights of a DiLoCo round to this node's helper job, and returns its change."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""SHARED_RUNS: reports the pace of each training run on this node, and holds rounds with the helpers that it gets."""
+"""SHARED_RUNS: reports the pace of each training run on this node, and attends to the helpers that it gets."""
 
 import asyncio
 import logging
@@ -6,15 +6,20 @@ import shutil
 
 from pydantic import ValidationError
 
+from managers.runtime.finding import Finding
 from managers.runtime.service import Beat, Service
+from managers.state.child_jobs import assigned_helpers
 from managers.state.commands import ReportPace
 from managers.state.jobs import Job, TrainingPace
-from managers.state.ports import Report
+from managers.state.ports import LaunchError, Report
+from p2p.exchange.group_invitation import GroupInvitation, build_invitation
 from p2p.exchange.helper_team import CLIENT, HelperTeam
 from p2p.exchange.node_files import NodeFiles
 from ringrift_core.errors import StorageError
+from ringrift_core.jobs.ddp.protocol import GroupEndpoint
 
 CHECK_S = 1.0  # between two checks whether a run has ended
+STATE_LAG_CHECKS = 10  # a helper may learn of its job before this node does
 
 logger = logging.getLogger(__name__)
 
@@ -33,13 +38,31 @@ class SharedRuns:
         if report.get("event") == "pace" and self._group is not None:
             try:
                 pace = TrainingPace.model_validate({name: report.get(name) for name in TrainingPace.model_fields})
+                endpoint = GroupEndpoint.model_validate(report) if "port" in report else None
             except ValidationError:
                 logger.warning("%s reported an invalid pace and is continuing without helpers", job.id)
                 return
-            self._teams[job.id] = team = HelperTeam(self._files, job, pace.size)  # a contest has one team after another
+            team = HelperTeam(self._files, job, pace.size, endpoint)
+            self._teams[job.id] = team  # a contest has one team after another
             self._group.create_task(self._attend(team, pace))
         elif job.id in self._teams:
             self._teams[job.id].on_report(report)
+
+    @property
+    def findings(self) -> list[Finding]:
+        """The groups that are slower than one machine."""
+        return [finding for team in self._teams.values() for finding in team.findings]
+
+    async def invite(self, sender: str, run: str) -> GroupInvitation:
+        """Let a node join the DDP group of a run here; RingriftError unless the node has one of its helper jobs."""
+        team = self._teams.get(run)
+        if team is None or team.endpoint is None:
+            raise LaunchError(f"{run} is not listening for helpers on this node")
+        for _ in range(STATE_LAG_CHECKS):
+            if any(job.node == sender for job in assigned_helpers(self._node.state.jobs, team.job)):
+                return await build_invitation(self._files, team.job, team.endpoint)
+            await asyncio.sleep(CHECK_S)
+        raise LaunchError(f"{sender} is not a helper of {run}")
 
     async def _run(self, _beat: Beat) -> None:
         async with asyncio.TaskGroup() as group:

@@ -49,7 +49,7 @@ from p2p.api.promotion_api import promotion_handlers
 from p2p.api.relay_api import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.run_copies_api import run_copies_handlers
-from p2p.api.run_helper_api import run_helper_handlers
+from p2p.api.run_helper_api import group_handlers, run_helper_handlers
 from p2p.api.server import ServerParts, listening
 from p2p.api.session_api import session_handlers
 from p2p.api.settings_api import SettingsApi, settings_translations
@@ -208,6 +208,7 @@ class NodeServer:
             **new_shards_handlers(exchange.shards),
             **run_copies_handlers(exchange.runs),
             **run_helper_handlers(exchange.helper),
+            **group_handlers(exchange.shared_runs),
         }
 
     async def _services(self, gate: Gate, metrics: RequestMetrics) -> list[Service]:

@@ -1,6 +1,6 @@
 """`python -m ringrift_core.jobs SPEC`: run one job, reporting one JSON object per line.
 
-A job runs in this process, except for a training run on several GPUs, which has a process for each (torchrun.py).
+A job runs in this process, except for a training run on several GPUs (torchrun.py) or in a trusted network (ddp/).
 
 SIGTERM and SIGINT stop it gracefully: finished work is written first. It also stops when the process that reads its
 reports, or the one that started it, exits.
@@ -19,8 +19,18 @@ from ringrift_core.jobs.gpu_priority import MatchThrottle
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, JobControl
 from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.jobs.selfplay import run_selfplay
-from ringrift_core.jobs.spec import AnySpec, CanarySpec, EvidenceSpec, GauntletSpec, PartSpec, SelfplaySpec, read_spec
-from ringrift_core.jobs.torchrun import processes_for, run_ranks
+from ringrift_core.jobs.spec import (
+    AnySpec,
+    CanarySpec,
+    EvidenceSpec,
+    GauntletSpec,
+    GroupSpec,
+    PartSpec,
+    SelfplaySpec,
+    TrainingSpec,
+    read_spec,
+)
+from ringrift_core.jobs.torchrun import is_rank, processes_for, run_ranks
 from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled, progress
 from ringrift_core.priority import lower_priority
 
@@ -44,6 +54,8 @@ def main() -> int:
     try:
         spec = read_spec(asked.spec)
         processes = processes_for(spec, asked.processes)
+        if isinstance(spec, TrainingSpec) and spec.group is not None and not is_rank():
+            return run_group(asked.spec, spec, spec.group, processes, stop)
         if processes > 1:
             return run_ranks(asked.spec, processes, stop)
         run(spec, stop)
@@ -68,6 +80,17 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
+def run_group(path: Path, spec: TrainingSpec, group: GroupSpec, processes: int, stop: JobControl) -> int:
+    """Supervise this machine's ranks of a run that may span machines; returns the exit code."""
+    if group.helper is not None:
+        from ringrift_core.jobs.ddp.helper import GroupHelper  # noqa: PLC0415 - imports torch
+
+        return GroupHelper(path, spec, group, processes, stop).run()
+    from ringrift_core.jobs.ddp.host import GroupHost  # noqa: PLC0415
+
+    return GroupHost(path, spec, group, processes, stop).run()
+
+
 def run(spec: AnySpec, stop: JobControl) -> None:
     """Run the job of a spec, once the kernels that it needs are compiled."""
     await_kernels(part_of(spec), stop)
@@ -89,6 +112,10 @@ def run(spec: AnySpec, stop: JobControl) -> None:
         from ringrift_core.jobs.canary import run_canary  # noqa: PLC0415
 
         run_canary(spec, stop.emit, MatchThrottle(stop))
+    elif spec.group is not None and spec.group.helper is not None:
+        from ringrift_core.jobs.helper import run_ddp_rank  # noqa: PLC0415
+
+        run_ddp_rank(spec, stop.emit, stop)
     elif spec.helps is not None:
         from ringrift_core.jobs.helper import run_helper  # noqa: PLC0415
 

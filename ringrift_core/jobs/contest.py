@@ -36,12 +36,11 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
         if rank.writes:  # the other ranks wait for it in the first run
             with suppress(Stopped):  # that run then stops all ranks together
                 _drop_if_behind(spec, rival, emit, _priority_beat(stopped))
-        train(_part_of(spec, SMALLER), rank, reports[0], stopped)
+        train(contestant_spec(spec, is_larger=False), rank, reports[0], stopped)
         if reports[0].stopped:
             return
         window = read_window(spec.out / SMALLER / WINDOW)  # selfplay goes on, so a new one would have newer games
-        first = rival.kept if is_net(rival.kept, rival.size) else spec.parent
-        train(_part_of(spec, LARGER, parent=first, size=rival.size), rank, reports[1], stopped, window)
+        train(contestant_spec(spec, is_larger=True), rank, reports[1], stopped, window)
     if reports[1].stopped or not rank.writes:
         return
     try:
@@ -82,9 +81,19 @@ def _drop_if_behind(spec: TrainingSpec, rival: RivalSpec, emit: Emit, beat: Call
         emit({"event": "behind"})
 
 
-def _part_of(spec: TrainingSpec, folder: str, **changes: object) -> TrainingSpec:
+def contestant_spec(spec: TrainingSpec, *, is_larger: bool) -> TrainingSpec:
     """The training run of one of the two nets."""
-    return spec.model_copy(update={"rival": None, "registry": None, "out": spec.out / folder, **changes})
+    rival = spec.rival
+    assert rival is not None, "only a contest has two nets"
+    changes: dict[str, object] = {"rival": None, "registry": None, "out": contestant_folder(spec, is_larger=is_larger)}
+    if is_larger:
+        changes |= {"parent": rival.kept if is_net(rival.kept, rival.size) else spec.parent, "size": rival.size}
+    return spec.model_copy(update=changes)
+
+
+def contestant_folder(spec: TrainingSpec, *, is_larger: bool) -> Path:
+    """The run folder of one of the two nets."""
+    return spec.out / (LARGER if is_larger else SMALLER)
 
 
 def is_net(path: Path, size: str) -> bool:

@@ -1,4 +1,4 @@
-"""The helper's job: makes steps for a run on another machine (rounds.py), from its own window, until it is stopped."""
+"""The ranks of a helper job, which work for a run on another machine through DDP (ddp/) or DiLoCo (rounds.py)."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -13,14 +13,29 @@ from ringrift_core.jobs.training import Run
 from ringrift_core.training.batches import Batch
 from ringrift_core.training.round_files import CHANGE, START, RoundHead
 from ringrift_core.training.round_weights import read_weights, write_weights
+from ringrift_core.training.run_folder import WINDOW
 from ringrift_core.training.trainer import Trainer
+from ringrift_core.training.window import read_window
 
 POLL_S = 0.02
 WARMUP_STEPS = 10  # a helper joins with a new optimiser, whose first steps are too long
 
 
+def run_ddp_rank(spec: TrainingSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+    """Train with the group; outside one, make a trial step, which also tunes this machine and compiles its kernels."""
+    with ranks(spec) as rank:
+        run = Run(spec, rank, emit, read_window(spec.out / WINDOW))
+        run.begin()
+        if rank.local is not None:
+            run.go(stopped)
+            return
+        with run.feed() as batches:
+            run.trainer.step(*next(batches), rate=0.0)
+        run.report("device", device=run.trainer.computed_on)
+
+
 def run_helper(spec: TrainingSpec, folder: Path, emit: Emit, stopped: Callable[[], bool]) -> None:
-    """Answer each START in the folder with a CHANGE; reports `ready` whenever it waits for the next one."""
+    """DiLoCo: write a CHANGE for each START in the folder; reports `ready` whenever it waits for the next one."""
     with ranks(spec) as rank:
         run = Run(spec, rank, emit)
         run.begin()

@@ -1,34 +1,74 @@
 """The processes of one training run: joins those that torchrun started, and lets them stop at the same step."""
 
+import re
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 import torch
 import torch.distributed as dist
 
-from ringrift_core.errors import RulesError
+from config.environment import process_environment
+from ringrift_core.errors import RulesError, TrainingError
+from ringrift_core.jobs.ddp.protocol import PEER_LOST
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.tuning import choose_device
+from ringrift_core.storage import read_bounded, write_whole
 from ringrift_core.training.rank import Rank
+from ringrift_core.training.train_state import STATE_BYTES_MAX
 
 
 @contextmanager
 def ranks(spec: TrainingSpec) -> Iterator[Rank]:
     """Join the process group if torchrun started this process; yields its rank, or a single rank without torchrun."""
-    if not dist.is_torchelastic_launched():
+    environment = process_environment()
+    if not dist.is_torchelastic_launched() or environment.get("WORLD_SIZE") == "1":
         yield Rank()
         return
     on_gpu = choose_device(spec.device).type == "cuda"
     if on_gpu:
         take_own_gpu(dist.get_node_local_rank(), torch.cuda.device_count())
-    dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `StopVote` counts on CPUs
+    local = Rank(dist.get_node_local_rank(), int(environment["LOCAL_WORLD_SIZE"]))
+    spans_machines = spec.group is not None and local.of < int(environment["WORLD_SIZE"])
     try:
-        rank = Rank(dist.get_rank(), dist.get_world_size())
-        if spec.batch % rank.of:
+        dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `StopVote` counts on CPUs
+        rank = Rank(dist.get_rank(), dist.get_world_size(), local if spans_machines else None)
+        if spec.batch % rank.of and spec.group is None:
             raise RulesError(f"a batch of {spec.batch} cannot be divided among {rank.of} processes")
         yield rank
+    except RuntimeError as error:
+        if spans_machines and is_connection_error(error):
+            detail = re.sub(
+                r"^\[.*?\] |(\. |\n).*", "", str(error), flags=re.DOTALL
+            )  # the first sentence, no source path
+            raise TrainingError(f"{PEER_LOST}: {detail}") from error
+        raise
     finally:
-        dist.destroy_process_group()
+        # With a lost machine, NCCL would block here and hold back the error.
+        if dist.is_initialized() and not (spans_machines and sys.exception()):
+            dist.destroy_process_group()
+
+
+def is_connection_error(error: RuntimeError) -> bool:
+    """Whether an error comes from a collective; gloo has no exception type of its own."""
+    return isinstance(error, dist.DistError) or any(word in str(error).lower() for word in ("gloo", "nccl"))
+
+
+def broadcast_file(path: Path, rank: Rank) -> None:
+    """Give all machines the content that a file has on the first one, or remove it there; all ranks must call this."""
+    content = bytearray(read_bounded(path, STATE_BYTES_MAX) if rank.writes and path.exists() else b"")
+    size = int(of_first_rank(torch.tensor(len(content))))
+    if not 0 <= size <= STATE_BYTES_MAX:
+        raise TrainingError(f"the first rank announced an invalid size for {path.name}: {size} bytes")
+    if size:
+        content = content or bytearray(size)
+        of_first_rank(torch.frombuffer(content, dtype=torch.uint8))
+    if rank.on_machine.writes and not rank.writes:
+        path.unlink(missing_ok=True)
+        if size:
+            write_whole(path, bytes(content))
+    dist.barrier()
 
 
 def take_own_gpu(local_rank: int, devices: int) -> None:

@@ -1,4 +1,4 @@
-"""Lets other machines make some of the steps of a run (docs/design/training.md#several-machines).
+"""DiLoCo: lets other machines make some of the steps of a run (docs/design/multi-machine.md#diloco).
 
 The run never waits for them. Its node closes a round when their changes have arrived; the run then merges these with
 its own, counts their steps as made, and writes the weights for the next round.

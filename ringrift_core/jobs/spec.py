@@ -18,6 +18,7 @@ from pydantic import (
 )
 
 from config.hyperparameters import Hyperparameters
+from config.networks import parse_private_network
 from config.text_file import read_text
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.sprt import SprtOutcome
@@ -120,6 +121,16 @@ class RivalSpec(Spec):
     kept: Path  # the net itself, from one contest that it has lost to the next
 
 
+class GroupSpec(Spec):
+    """Lets a run use several machines through torch.distributed."""
+
+    network: Annotated[str, BeforeValidator(parse_private_network)]  # no port is opened outside it
+    folder: Path  # of the job
+    only_if_faster: bool = False  # admit no helpers when the restart would cost more time than they save
+    helper: str | None = None  # the name of this job, if it joins a run on another machine
+    machines: Annotated[int, Field(ge=2)] = 2  # that are planned for the group which it joins
+
+
 class TrainingSpec(Hyperparameters, Spec):
     """Train a net on shards and write a candidate."""
 
@@ -133,6 +144,7 @@ class TrainingSpec(Hyperparameters, Spec):
     rival: RivalSpec | None = None  # a larger net that competes with this one (contest.py)
     rounds: Path | None = None  # folder through which other machines may make some of the steps (rounds.py)
     helps: Path | None = None  # folder through which this job makes steps for another run instead (helper.py)
+    group: GroupSpec | None = None  # None: no DDP across machines
     seed: Seed
     steps: Annotated[int, Field(ge=0)] = 0  # 0: two passes over the window, if the rows allow that many
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256

@@ -1,26 +1,32 @@
 """Runs training as several processes, one on each GPU of its job, with PyTorch's launcher as a child.
 
-The job passes on signals, errors and the exit code of these processes. They write their reports to its standard output,
-and none of them outlives it. `python -m ringrift_core.jobs.torchrun` is PyTorch's launcher, which ends with the job.
+The job passes on signals, reports, errors and the exit code of these processes, and none of them outlives it.
+`python -m ringrift_core.jobs.torchrun` is PyTorch's launcher, which ends with the job and listens on one address only.
 """
 
+import argparse
 import ctypes
+import json
+import os
 import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
+from queue import Empty, Queue
 from threading import Thread
 from time import monotonic
-from typing import IO
+from typing import IO, Self
 
 import psutil
 
 from config.environment import process_environment
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.job_control import JobControl
+from ringrift_core.jobs.ddp.interface import LOOPBACK, Interface, require_interface, serve_store
+from ringrift_core.jobs.job_control import Emit, JobControl
 from ringrift_core.jobs.parent import end_with_parent
 from ringrift_core.jobs.spec import AnySpec, TrainingSpec
 
@@ -31,8 +37,26 @@ STOP_S = 60.0  # for all processes to save and end
 END_S = 10.0  # for killed processes to vanish
 ERROR = "error: "  # begins the line with which a process says why it cannot continue
 ENDED_EARLY = "(SIGTERM) received by PID"  # what the launcher writes about a process without a handler for it yet
+KILLED = "(SIGKILL) received by PID"
 SHARED_MEMORY = "/dev/shm"  # noqa: S108 - only its size is of interest
 NCCL_SHARED_BYTES = 512 << 20  # enough for 8 GPUs: NCCL puts 10 MB there for each connection between two
+REPORTS_MAX = 1024  # that wait to be passed on
+
+Report = dict[str, object]
+
+
+@dataclass(frozen=True, slots=True)
+class Rendezvous:
+    """The address of torchrun's store, and this machine's place among those that meet there."""
+
+    address: str = "127.0.0.1"
+    port: int = 0
+    machines: int = 1
+    node_rank: int = 0
+    listen_fd: int | None = None  # of the store, on node 0
+
+
+ONE_MACHINE = Rendezvous()
 
 
 def processes_for(spec: AnySpec, wanted: int = 0) -> int:
@@ -58,56 +82,142 @@ def is_rank() -> bool:
     return dist.is_torchelastic_launched()
 
 
-def arguments_of(spec: Path, processes: int) -> Sequence[str]:
+def arguments_of(spec: Path, processes: int, rendezvous: Rendezvous = ONE_MACHINE) -> Sequence[str]:
     """The command that runs a job in several processes; -P: do not import from the current folder."""
-    launcher = [*MODULE, "ringrift_core.jobs.torchrun", "--standalone", f"--nproc-per-node={processes}", "--no-python"]
-    return [*launcher, *MODULE, "ringrift_core.jobs", str(spec)]
+    host = f"[{rendezvous.address}]" if ":" in rendezvous.address else rendezvous.address
+    options = [
+        *(() if rendezvous.listen_fd is None else (f"--listen-fd={rendezvous.listen_fd}",)),
+        "--rdzv-backend=static",
+        f"--rdzv-endpoint={host}:{rendezvous.port}",
+        f"--nnodes={rendezvous.machines}",
+        f"--node-rank={rendezvous.node_rank}",
+        f"--nproc-per-node={processes}",
+    ]
+    return [*MODULE, "ringrift_core.jobs.torchrun", *options, "--no-python", *MODULE, "ringrift_core.jobs", str(spec)]
 
 
-def run_ranks(spec: Path, processes: int, stop: JobControl) -> int:
-    """Run the job of a spec in several processes; returns the exit code.
+def run_ranks(spec: Path, processes: int, stop: JobControl, emit: Emit | None = None) -> int:
+    """Run the job of a spec in several processes of this machine; returns the exit code.
 
     TrainingError with the reason that the first of them gave when it could not continue.
     """
-    adopt_orphans()
-    launcher = subprocess.Popen(  # noqa: S603 - our own module
-        arguments_of(spec, processes),
-        stderr=subprocess.PIPE,
-        text=True,
-        errors="replace",
-        env=rank_environment(),
-        process_group=0,  # a signal for the job's group is passed on once, to those that can save
-    )
-    assert launcher.stderr is not None
-    errors = ErrorLines(launcher.stderr)
-    try:
-        code = attend(launcher, stop)
-    finally:
-        end_descendants()
-        launcher.wait()
-        errors.join()
-    if errors.reason:
-        raise TrainingError(errors.reason)
-    stopped = stop.stop_requested and (code == -signal.SIGTERM or errors.ended_early)
-    return int(code != 0 and not stopped)
+    with Launch(spec, processes, require_interface(LOOPBACK)) as launch:
+        for report in launch.poll_reports():
+            if report:
+                (emit or stop.emit)(report)
+            if stop.stop_requested:
+                launch.request_stop()
+    return launch.result()
 
 
-def attend(launcher: "subprocess.Popen[str]", stop: JobControl) -> int:
-    """Wait for the end and return its exit code; pass on a request to stop."""
-    stop_at = None
-    while True:
-        with suppress(subprocess.TimeoutExpired):
-            return launcher.wait(POLL_S)
-        if stop_at is None and stop.stop_requested:
-            stop_at = monotonic() + STOP_S
-            with suppress(psutil.Error):
-                process = psutil.Process(launcher.pid)
-                for it in process.children() or [process]:  # the launcher would report its own end as a failure
-                    it.terminate()
-        if stop_at is not None and monotonic() > stop_at:
-            raise TrainingError(
-                f"the processes of this training run were still running {STOP_S:.0f} s after they were asked to stop"
+class Launch:
+    """One start of torchrun on this machine; leaving `with` kills whatever remains of it."""
+
+    def __init__(self, spec: Path, processes: int, interface: Interface, rendezvous: Rendezvous = ONE_MACHINE) -> None:
+        """Node 0 serves the store on a free port of `interface`."""
+        if rendezvous.node_rank == 0:
+            descriptor, port = interface.listen()
+            rendezvous = replace(rendezvous, address=interface.address, port=port, listen_fd=descriptor)
+        descriptors = () if rendezvous.listen_fd is None else (rendezvous.listen_fd,)
+        adopt_orphans()
+        try:
+            self._launcher = subprocess.Popen(  # noqa: S603 - our own module
+                arguments_of(spec, processes, rendezvous),
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                text=True,
+                errors="replace",
+                env=interface.confine(rank_environment()),
+                pass_fds=descriptors,
+                process_group=0,  # a signal for the job's group is passed on once, to those that can save
             )
+        finally:
+            for descriptor in descriptors:
+                os.close(descriptor)
+        assert self._launcher.stdout is not None and self._launcher.stderr is not None  # noqa: PT018
+        self.port = rendezvous.port
+        self._reports, self._errors = ReportLines(self._launcher.stdout), ErrorLines(self._launcher.stderr)
+        self._stop_at: float | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        end_descendants()
+        self._launcher.wait()
+        self._errors.join(END_S)
+
+    @property
+    def reason(self) -> str:
+        """Why a rank could not continue; "" if none has given a reason."""
+        return self._errors.reason
+
+    @property
+    def was_interrupted(self) -> bool:
+        """Whether a request to stop has ended a process that had no handler for it."""
+        return self._stop_at is not None and (self._launcher.returncode == -signal.SIGTERM or self._errors.ended_early)
+
+    @property
+    def was_killed(self) -> bool:
+        """Whether torchrun has reported a rank that SIGKILL ended."""
+        return self._errors.killed
+
+    def poll_reports(self) -> Iterator[Report]:
+        """Yield the ranks' reports until torchrun has ended, and an empty one whenever POLL_S passes without any."""
+        while self._launcher.poll() is None:
+            yield self._reports.take()
+            if self._stop_at is not None and monotonic() > self._stop_at:
+                raise TrainingError(
+                    f"the processes of this training run were still running {STOP_S:.0f} s after they were asked "
+                    "to stop"
+                )
+        end_descendants()  # they hold the pipes open
+        self._reports.join(END_S)
+        self._errors.join(END_S)
+        while not self._reports.queue.empty():
+            yield self._reports.take()
+
+    def request_stop(self) -> None:
+        """Have the ranks save and end; further calls do nothing."""
+        if self._stop_at is None and self._launcher.returncode is None:
+            self._stop_at = monotonic() + STOP_S
+            with suppress(psutil.Error):
+                launcher = psutil.Process(self._launcher.pid)
+                for process in launcher.children() or [launcher]:  # the launcher would report its own end as a failure
+                    process.terminate()
+
+    def result(self) -> int:
+        """The job's exit code once torchrun has ended; TrainingError if a rank gave a reason."""
+        if self.reason:
+            raise TrainingError(self.reason)
+        return int(self._launcher.returncode != 0 and not self.was_interrupted)
+
+
+class ReportLines(Thread):
+    """Queues the reports of the ranks; what a library prints goes to standard error."""
+
+    def __init__(self, pipe: IO[str]) -> None:
+        super().__init__(daemon=True)
+        self.queue: Queue[Report] = Queue(REPORTS_MAX)
+        self._pipe = pipe
+        self.start()
+
+    def run(self) -> None:
+        """Read to the end."""
+        with self._pipe:
+            for line in self._pipe:
+                with suppress(ValueError):
+                    if isinstance(report := json.loads(line), dict) and "event" in report:
+                        self.queue.put(report)
+                        continue
+                sys.stderr.write(line)
+
+    def take(self) -> Report:
+        """The next report; an empty one after POLL_S."""
+        try:
+            return self.queue.get(timeout=POLL_S)
+        except Empty:
+            return {}
 
 
 class ErrorLines(Thread):
@@ -116,7 +226,7 @@ class ErrorLines(Thread):
     def __init__(self, pipe: IO[str]) -> None:
         super().__init__(daemon=True)
         self.reason = ""
-        self.ended_early = False
+        self.ended_early = self.killed = False
         self._pipe = pipe
         self.start()
 
@@ -125,6 +235,7 @@ class ErrorLines(Thread):
         with self._pipe:
             for line in self._pipe:
                 self.ended_early |= ENDED_EARLY in line
+                self.killed |= KILLED in line
                 if line.startswith(ERROR) and not self.reason:
                     self.reason = line.removeprefix(ERROR).strip()
                 elif not self.reason:  # after it comes the launcher's own report
@@ -165,7 +276,12 @@ def main() -> None:
     from torch.distributed.run import main as launch  # noqa: PLC0415
 
     end_with_parent(sys.exit)
-    launch()
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--listen-fd", type=int)
+    own, arguments = parser.parse_known_args()
+    # While this store exists, torchrun shares its socket instead of binding all addresses.
+    _store = None if own.listen_fd is None else serve_store(own.listen_fd)
+    launch(arguments)
 
 
 if __name__ == "__main__":

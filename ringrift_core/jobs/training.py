@@ -3,8 +3,8 @@
 The folder holds `run.json` (settings), `window.json` (the shards it reads), `state.pt` (the last saved state),
 `train.jsonl` and `tensorboard/` (losses) and, at the end, `candidate.pth`. Started again with the same spec, a run
 continues from its last saved state and ends with the weights that it would have had without the interruption. Under
-torchrun each rank takes its part of every batch, and only rank 0 writes files. Steps that other machines make
-(rounds.py) depend on timing, so a run with helpers does not repeat exactly.
+torchrun each rank takes its part of every batch, and only rank 0 writes files. Steps that DiLoCo helpers make
+(rounds.py) depend on timing, so such a run does not repeat exactly.
 """
 
 import hashlib
@@ -23,9 +23,10 @@ import torch.distributed as dist
 from ringrift_core.errors import StorageError, TrainingError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.ddp.speed import SpeedReporter
 from ringrift_core.jobs.gpu_priority import GpuLease, quiet_gpu
 from ringrift_core.jobs.job_control import Emit
-from ringrift_core.jobs.ranks import StopVote, device_of, ranks
+from ringrift_core.jobs.ranks import StopVote, broadcast_file, device_of, ranks
 from ringrift_core.jobs.rounds import Rounds
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
@@ -102,7 +103,7 @@ class Run:
         settings = TrainerSettings(steps=self._steps, ema=spec.ema, **spec.hyperparameters)
         self._stream = self._stream_of(self._window)
         self._assembler = BatchBuilder(self._key, self._device)
-        self._cores = max(1, spec.threads // rank.of)
+        self._cores = max(1, spec.threads // rank.on_machine.of)
         way = self._tuned()
         alone_on_cores = rank.of == 1 and self._device.type == "cpu"
         self._threads = ThreadTuner(way.threads, self._cores if alone_on_cores else 1)
@@ -113,7 +114,10 @@ class Run:
             bf16=way.precision == "bf16",
             fp16=way.precision == "fp16",
             distributed=rank.of > 1,
+            loss_weight=rank.loss_weight(spec.batch),
         )
+        if rank.local is not None:
+            broadcast_file(spec.out / STATE, rank)
         if (spec.out / STATE).exists():
             self._resume()
 
@@ -128,8 +132,8 @@ class Run:
             raise StorageError(f"{self._spec.out / STATE}: not a resumable training state")
 
     def _tuned(self) -> RunSettings:
-        """The fastest precision and number of threads here; the first rank measures them while the others wait."""
-        spec, rank = self._spec, self._rank
+        """The fastest precision and number of threads here; one rank per machine measures while the others wait."""
+        spec, rank = self._spec, self._rank.on_machine
         if not rank.writes:
             self._wait()
         sample = sample_of(self._stream_of(self._window), self._assembler)
@@ -175,12 +179,15 @@ class Run:
         self.report("device", device=trainer.computed_on)
         shared, every = self._spec.rounds, self._spec.save_every
         rounds = None if shared is None else Rounds(shared, trainer, self._rank, self.report)
+        speed = None if self._spec.group is None else SpeedReporter(self.report)
         while (before := trainer.step_number) < self._steps:
             pending.append(trainer.step(*next(batches)))
             self._threads.after_step()
             if rounds is not None:
                 rounds.after_step()
             step = trainer.step_number
+            if speed is not None:
+                speed.after_step(self._steps - step)
             stopping = vote(stopped())
             saving = stopping or step // every > before // every or step == self._steps
             if saving or step // LOG_EVERY > before // LOG_EVERY:
@@ -355,7 +362,7 @@ class Run:
     def _resume(self) -> None:
         path = self._spec.out / STATE
         state = read_state(path)
-        if state.run != self._identity:
+        if self._rank.writes and state.run != self._identity:
             raise StorageError(f"{path} belongs to another run; choose another folder")
         try:
             self.trainer.resume(state.trainer)
@@ -410,8 +417,8 @@ class Run:
             dist.barrier()
 
     def report(self, event: str, **values: object) -> None:
-        """Emit a report with the step of the run, on the first rank only."""
-        if self._rank.writes:
+        """Emit a report with the step of the run, on the first rank of each machine only."""
+        if self._rank.on_machine.writes:
             standing = {} if event == "window" else {"step": self.trainer.step_number, "steps": self._steps}
             self._emit({"event": event, **standing, **values})
 

@@ -9,6 +9,16 @@ class Rank:
 
     number: int = 0
     of: int = 1
+    local: "Rank | None" = None  # its place on its own machine, if the run spans machines without a shared disk
+
+    @property
+    def on_machine(self) -> "Rank":
+        """Its place among the processes that share its cores and files."""
+        return self.local or self
+
+    def loss_weight(self, batch: int) -> float:
+        """The factor that makes the mean over ranks equal the mean over a batch which they divide unevenly."""
+        return len(range(batch)[self.part]) * self.of / batch
 
     @property
     def writes(self) -> bool:

@@ -13,6 +13,7 @@ from ringrift_core.storage import read_bounded, sync_folder, write_whole
 from ringrift_core.training.stream import Cursor
 
 FORMAT = "ringrift.train-state/1"
+STATE_BYTES_MAX = 4 * SIZE_MAX  # weights, their average and two moments
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +35,7 @@ def write_state(path: Path, state: TrainState) -> None:
 
 def read_state(path: Path) -> TrainState:
     """Read a state file; StorageError when it is damaged or no state file."""
-    form = parse_container(path, read_bounded(path, 4 * SIZE_MAX), FORMAT)
+    form = parse_container(path, read_bounded(path, STATE_BYTES_MAX), FORMAT)
     try:
         state = TrainState(str(form["run"]), Cursor(**form["cursor"]), dict(form["trainer"]))
     except (KeyError, TypeError, ValueError):

@@ -56,6 +56,7 @@ class Trainer:
         bf16: bool = False,
         fp16: bool = False,
         distributed: bool = False,
+        loss_weight: float = 1.0,
     ) -> None:
         """`distributed` needs an initialised process group; every rank makes each step with its part of the batch."""
         self._format = weight_format(device)
@@ -66,6 +67,7 @@ class Trainer:
         self.learning_rate = 0.0  # of the last step
         self.gain = 1.0  # factor on the learning rate while other machines help
         self.settings = settings
+        self._loss_weight = loss_weight  # see `Rank.loss_weight`
         self._parts = 1  # number of parts into which a batch is split
         if distributed:
             fp16 = agree_on_fp16(wanted=fp16)
@@ -152,6 +154,7 @@ class Trainer:
         with self._precision.autocast():
             outputs = forward(inputs, auxiliary=True)
         losses = self._losses(outputs, inputs, targets)
+        share *= self._loss_weight
         self._precision.backward(losses.total * share)
         return detached(losses, share)
 

@@ -14,7 +14,7 @@ from managers.deciders.training_groups import decide_helpers
 from managers.state.commands import Cancel, HaltAll, TakeRole
 from managers.state.ports import EndCause, LaunchError
 from managers.state.proposer import Proposer
-from p2p.api.run_helper_api import run_helper_handlers
+from p2p.api.run_helper_api import group_handlers, run_helper_handlers
 from p2p.exchange import helper_team
 from p2p.exchange.exchange import Exchange
 from p2p.exchange.round_transfer import WeightsRef
@@ -38,9 +38,10 @@ async def until(what):
 class Machine(Node):
     """What the exchange reads of a LocalNode, with processes that the test plays."""
 
-    def __init__(self, root, mesh, name, machines=3):
-        super().__init__(root / name, mesh.cluster, name=name, training={"machines": machines})
+    def __init__(self, root, mesh, name, machines=3, **training):
+        super().__init__(root / name, mesh.cluster, name=name, training={"machines": machines, **training})
         self.name, self.jobs, self.silent, self.machines = name, self.manager, {}, {}
+        self.session = 1
         self.live_settings = self.jobs.host.live_settings
         self.settings, self.folder, self.clock = self.jobs.host.settings, self.jobs.host.folder, lambda: 0.0
         self.proposer = cache(lambda client: Proposer(self.consensus, f"{name}/1/{client}", self.clock))
@@ -63,11 +64,11 @@ class Machine(Node):
 class Team:
     """`n1` has the run, and `n2` is the leader, whose settings count."""
 
-    def __init__(self, root):
+    def __init__(self, root, **settings):
         self.mesh = mesh = Mesh()
         for name in ("n1", *OTHERS):
             mesh.join(name)
-        self.nodes = {name: Machine(root, mesh, name) for name in ("n1", *OTHERS)}
+        self.nodes = {name: Machine(root, mesh, name, **settings) for name in ("n1", *OTHERS)}
         mesh.cluster.do(TakeRole(role="LEADER", node="n2", session=1, lease_s=999))
         mesh.cluster.running(name := mesh.cluster.queued(training()), "n1")
         self.job = self.nodes["n1"].jobs.own_trainings[name] = mesh.cluster.job(name)
@@ -120,6 +121,7 @@ class Team:
                 calls = await stack.enter_async_context(self.mesh.calls(name))
                 node.exchange = made = Exchange(node, calls, intake_of(node.folder), fresh())
                 node.jobs._on_report, helping = made.helper.on_report, run_helper_handlers(made.helper)
+                helping |= group_handlers(made.shared_runs)
                 await stack.enter_async_context(self.mesh.serving(name, {**made.handlers, **helping}))
             group = await stack.enter_async_context(asyncio.TaskGroup())
             for work in (self.nodes["n1"].exchange.shared_runs.service.run(lambda: None), self.schedule(group)):

@@ -204,6 +204,9 @@ def first_saved(run: "subprocess.Popen[str]", ranks: int) -> list[psutil.Process
     assert len(jobs) == (ranks if ranks > 1 else 0)
     loaders = [it for it in started if "ringrift_core.training.loader" in it.cmdline()]
     assert len(loaders) == 2 * (ranks == 1)
+    sockets = [connection for process in started for connection in process.net_connections()]
+    addresses = {connection.laddr.ip for connection in sockets if connection.status == psutil.CONN_LISTEN}
+    assert addresses == ({"127.0.0.1"} if ranks > 1 else set())
     return started
 
 

@@ -546,3 +546,17 @@ def test_a_job_that_is_taken_away_while_its_inputs_come_stops_at_once(tmp_path: 
         assert node.job(name).status == "queued"
 
     run(main)
+
+
+def test_a_run_is_requeued_when_its_network_is_no_longer_trusted(tmp_path: Path, cluster: Commanded):
+    node = Node(tmp_path, cluster, training={"trusted_network": "127.0.0.0/8"})
+    name = assigned(cluster, cluster.queued(training().model_copy(update={"size": "nano"})))
+
+    async def main(group: asyncio.TaskGroup) -> None:
+        assert b"127.0.0.0/8" in (await node.started(group)).order.spec
+        node.manager.host = Node(tmp_path, cluster).manager.host
+        node.manager.reconcile(cluster.state, group)
+        await until(lambda: not node.manager.running)
+
+    run(main)
+    assert (node.job(name).status, node.job(name).attempts) == ("queued", 0)

@@ -74,6 +74,7 @@ PATHS = (
     | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "audit-policy")}
     | {("POST", f"/cluster/{what}"): {V, W} for what in ("handover", "audits")}
     | {(method, "/cluster/runs/training-1"): {V, W} for method in ("GET", "POST")}
+    | {("GET", "/cluster/runs/training-1/group"): {V, W}}
     | {("POST", f"/cluster/runs/training-1/{what}"): {V, W} for what in ("helpers", "rounds", "team")}
     | {("POST", f"/blobs/{'a' * 64}/parent"): {V, W}, ("GET", "/cluster/rental"): {V, W}}
 )

@@ -1,0 +1,75 @@
+"""Observes a DDP run from outside: its listening sockets, and whether its steps are those of one process."""
+
+import shutil
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+import torch
+
+from ringrift_core.training.run_folder import RUN, STATE, WINDOW, saved_step
+from ringrift_core.training.train_state import read_state
+from tests.training_shards import train
+from tests.waiting import wait_until
+
+TRUSTED = "198.51.100.0/24"  # of tests/hosts
+UNTRUSTED = "203.0.113.7"
+ERROR_MAX = 1e-3  # mean difference of the weights, as a share of their mean change
+
+
+def add_untrusted_interface(net, name):
+    """The host's name resolves to the new interface, so gloo would choose it."""
+    for command in ("link add eth0 type veth peer eth1", f"address add {UNTRUSTED}/24 dev eth0", "link set eth0 up"):
+        subprocess.run(["ip", "-n", f"{net}.{name}", *command.split()], check=True)
+    Path(f"/etc/netns/{net}.{name}/hosts").write_text(f"127.0.0.1 localhost\n{UNTRUSTED} {name}\n")
+
+
+def listening_addresses(net, name, except_pid=0):
+    command = ["ip", "netns", "exec", f"{net}.{name}", "ss", "-Hlntup"]
+    lines = subprocess.run(command, check=True, capture_output=True, text=True).stdout.splitlines()
+    return {line.split()[4].rpartition(":")[0] for line in lines if f"pid={except_pid}," not in line}
+
+
+def training_processes(folder):
+    """The job processes, launchers and ranks whose spec is below a folder."""
+    processes = []
+    for process in psutil.process_iter():
+        with suppress(psutil.Error):
+            words = process.cmdline()
+            if "ringrift_core.jobs" in words and Path(words[-1]).is_relative_to(folder):
+                processes.append(process)
+    return processes
+
+
+def await_saves(run, count=1):
+    for _ in range(count):
+        step = saved_step(run)
+        wait_until(lambda step=step: saved_step(run) > step, f"a state after step {step}", poll_s=0.05)
+
+
+def record_steps(run, copy):
+    """Copy a working run, and return a later state of it."""
+    copy.mkdir()
+    await_saves(run)
+    for name in (RUN, WINDOW, STATE):
+        shutil.copy(run / name, copy)
+    step = read_state(copy / STATE).trainer["step"]
+    wait_until(lambda: saved_step(run) > step, "the next state", poll_s=0.02)
+    return read_state(run / STATE)
+
+
+def compare_with_one_process(spec, copy, later):
+    """Repeat the recorded steps in this process."""
+    start = read_state(copy / STATE).trainer
+    steps = later.trainer["step"] - start["step"]
+    train(spec.model_copy(update={"out": copy, "group": None, "rounds": None, "registry": None}), stop_at=steps)
+    alone = read_state(copy / STATE)
+    error, change = (
+        torch.cat([(state["net"][name] - weights).abs().flatten() for name, weights in alone.trainer["net"].items()])
+        for state in (later.trainer, start)
+    )
+    result = {"steps": steps, "error_mean": float(error.mean()), "change_mean": float(change.mean())}
+    assert alone.cursor == later.cursor
+    assert error.mean() < ERROR_MAX * change.mean(), result
+    return result
