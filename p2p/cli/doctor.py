@@ -100,7 +100,7 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
         trial = Trial(settings, plan, Path(folder), probe, lambda line: typer.echo(line, err=True))
         found = asyncio.run(trial.run())
     findings = judged(found)
-    passed = all(it.level is Level.OK for it in findings)
+    passed = all(finding.level is not Level.FAIL for finding in findings)
     if as_json:
         rows = [it.model_dump(mode="json") for it in findings]
         typer.echo(json.dumps({"form": GPU_FORM, "ok": passed, "findings": rows, "measured": found.model_dump()}))

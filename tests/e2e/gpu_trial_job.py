@@ -1,26 +1,45 @@
 """`python -m tests.e2e.gpu_trial_job net|job SPEC`: the programs of `doctor --gpu` on simulated GPUs (tests/cards).
 
-Faults are planted by RINGRIFT_PLANTED: `fp32`: jobs evaluate positions in fp32; `no-cuda`: PyTorch finds no GPU.
+RINGRIFT_PLANTED names faults: `fp32`: jobs evaluate small batches in fp32; `no-cuda`: PyTorch finds no GPU; `leak`:
+each net gets a new CUDA stream; `starvation`: selfplay ignores the priority of training.
 """
 
 import os
 import sys
 
+import torch
+
+from config.environment import GPU_LEASES
 from p2p.doctor.gpu import bare_net
+from ringrift_core.jobs import selfplay, training
 from ringrift_core.jobs.__main__ import main
 from ringrift_core.nn import tuning
+from ringrift_core.nn.card_net import CardNet
 from ringrift_core.nn.fastest import RunSettings
+from ringrift_core.selfplay import games_in_play
 from tests.cards import fake_torch
 from tests.cards.card_job import plug_in
 
-PLANTED = os.environ.get("RINGRIFT_PLANTED", "")
+PLANTED = os.environ.get("RINGRIFT_PLANTED", "").split()
+
+
+def leak_stream(net: CardNet, _weights: object) -> None:
+    net._stream = torch.cuda.Stream()
+
 
 if __name__ == "__main__":
     program = sys.argv.pop(1)
     fake_torch.LOADING_S = 0.0  # the tuner has tests of its own
-    bare_net.MEASURE_S = 0.5  # these GPUs always have the same speed
-    if PLANTED != "no-cuda":
+    bare_net.MEASURE_S = 0.2  # these GPUs always have the same speed
+    selfplay.REPORT_EVERY_S = training.REPORT_EVERY_S = games_in_play.GROWS_EVERY_S = 0.5
+    training.LOG_EVERY = 10
+    if "no-cuda" not in PLANTED:
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU
-    if PLANTED == "fp32":
-        setattr(tuning, "tuned", lambda _net, _device: RunSettings("fp32", 1024, 0.0))  # noqa: B010
+    if "fp32" in PLANTED:
+        batch = 1024 if program == "net" else 128
+        setattr(tuning, "tuned", lambda _net, _device: RunSettings("fp32", batch, 0.0))  # noqa: B010
+    if "leak" in PLANTED:
+        CardNet.load_weights = leak_stream
+    if "starvation" in PLANTED:
+        os.environ.pop(GPU_LEASES, None)
     sys.exit(bare_net.main() if program == "net" else main())

@@ -5,6 +5,7 @@ from math import ceil
 
 from p2p.doctor.finding import CheckResult, fail, ok
 from p2p.doctor.gpu.measured import Measured, MeasuredGpu, Work
+from p2p.doctor.gpu.sharing_checks import REPORT_BUG, check_sharing
 
 SELFPLAY_BUSY = 0.9  # pass marks: share of the time in which the GPU computes
 TRAINING_BUSY = 0.7
@@ -46,6 +47,7 @@ def judged_gpu(gpu: MeasuredGpu, found: Measured) -> Iterator[CheckResult]:
     if busy < SELFPLAY_BUSY and not gpu.selfplay.trouble:
         yield why_selfplay_idles(f"{name} cause", gpu, busy, found)
     yield check_training(f"{name} training", gpu, found)
+    yield from check_sharing(name, gpu)
     if gpu.heat.slowed_share >= HOT_SHARE:
         degrees = "overheated" if gpu.heat.celsius is None else f"reached {gpu.heat.celsius} °C"
         text = f"it {degrees} and was thermally throttled {gpu.heat.slowed_share:.0%} of the time"
@@ -90,10 +92,8 @@ def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured
     """The cause for a GPU that waits for selfplay."""
     work, possible = gpu.selfplay, max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
     wanted = possible if found.slots is None else min(found.slots, possible)
-    if work.jobs < wanted:
-        free = "unknown" if gpu.memory_free_bytes is None else f"{gpu.memory_free_bytes / GB:.1f} GB"
-        text = f"free GPU memory ({free}) is enough for {jobs(work.jobs)}, not for {wanted}"
-        return fail(name, text, "stop other programs that use GPU memory")
+    if work.jobs < wanted and work.limit != "load":
+        return why_few_jobs(name, gpu, wanted)
     if wanted < possible:
         limit = f"only {jobs(work.jobs)} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
         text = f"{limit}, but {possible} cores are free"
@@ -108,10 +108,25 @@ def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured
         text = (
             f"cause unclear: {jobs(work.jobs)} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
         )
-        return fail(name, text, "rerun the test with --json, and include the output in a bug report")
+        return fail(name, text, REPORT_BUG)
+    if work.jobs < wanted:
+        text = f"only {jobs(work.jobs)} of {wanted} had started; a node keeps adding jobs until the GPU is full"
+        return fail(name, text, "run `ringrift-p2p doctor` beside a running node to see the GPU's load")
     needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
     text = f"{possible} cores are not enough for this GPU: a {found.size} net needs about {needed}"
     return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
+
+
+def why_few_jobs(name: str, gpu: MeasuredGpu, wanted: int) -> CheckResult:
+    """The cause for fewer selfplay jobs than the cores and the settings allow."""
+    enough = f"is enough for {jobs(gpu.selfplay.jobs)}, not for {wanted}"
+    if gpu.selfplay.limit == "exclusive":
+        text = "the GPU's compute mode allows only one process"
+        return fail(name, text, f"run `sudo nvidia-smi -i {gpu.index} -c DEFAULT`")
+    if gpu.selfplay.limit == "host_memory":
+        return fail(name, f"this machine's memory {enough}", "add memory, or raise the container's limit")
+    free = "unknown" if gpu.memory_free_bytes is None else f"{gpu.memory_free_bytes / GB:.1f} GB"
+    return fail(name, f"free GPU memory ({free}) {enough}", "stop other programs that use GPU memory")
 
 
 def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> CheckResult:

@@ -1,45 +1,63 @@
 """JobWatch: reads the reports of a running job, and measures how much it did in an interval."""
 
-import asyncio
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from managers.jobs.gpu_grants import GpuGrants
 from managers.state.ports import Child, Ending, Report
 
 COUNTS: Mapping[str, tuple[str, ...]] = {"selfplay": ("judged", "decisions"), "training": ("step",)}
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class JobWatch:
     """One job on one GPU; `read` runs until the job has ended."""
 
-    uuid: str  # of the GPU that it was granted
     kind: str
     child: Child
+    grants: GpuGrants | None = None  # which get its reports
     device: str = ""  # where its net computed
     ending: Ending | None = None
     reports: list[tuple[float, Report]] = field(default_factory=list)  # monotonic seconds and progress
     last: Report = field(default_factory=dict)
-    settled: asyncio.Event = field(default_factory=asyncio.Event)  # it works, or has ended
+    net_changes: int = 0  # after which it has reported progress
+    _nets_loaded: int = 0
+    _last_uuid: str = ""  # outlasts the grant of a job that has failed
 
     async def read(self) -> None:
         """Take the reports."""
         async for report in self.child.reports():
             self.last = report
-            if report.get("event") == "device":
-                self.device = str(report.get("device"))
-            elif report.get("event") == "progress":
-                self.reports.append((time.monotonic(), report))
-            if self.works:
-                self.settled.set()
+            if self.grants is not None:
+                self.grants.check_report(self.child.name, report)
+            match report:
+                case {"standby": 1}:
+                    self.device, self.reports, self._last_uuid = "", [], ""
+                case {"event": "device", "device": device}:
+                    self.device = str(device)
+                case {"event": "net"}:
+                    self._nets_loaded += 1
+                case {"event": "progress"}:
+                    self.reports.append((time.monotonic(), report))
+                    self.net_changes = self._nets_loaded
         self.ending = await self.child.wait()
-        self.settled.set()
+
+    @property
+    def uuid(self) -> str:
+        """The GPU that it was granted; "" on standby."""
+        if self.grants is not None and (granted := self.grants.granted(self.child.name)):
+            self._last_uuid = granted[0].uuid
+        return self._last_uuid
 
     @property
     def works(self) -> bool:
         """Whether its net has computed and its speed can be measured."""
         return bool(self.device and self.reports)
+
+    def has_rates(self, since: float) -> bool:
+        """Whether it has reported twice since then."""
+        return len(self.reports) >= 2 and self.reports[-2][0] >= since
 
     def rates(self, since: float, until: float) -> dict[str, float]:
         """What it did per second in a time span, by name of the count; 0 without two reports in it."""

@@ -36,6 +36,10 @@ class LoadWatch:
             self._samples += [Sample(now, gpu) for gpu in found.devices]
             await asyncio.sleep(LOOK_S)
 
+    def latest(self, gpu: Gpu) -> Gpu:
+        """A GPU as it was last sampled."""
+        return next((sample.gpu for sample in reversed(self._samples) if sample.gpu.uuid == gpu.uuid), gpu)
+
     def busy_share(self, uuid: str, since: float, until: float) -> float | None:
         """The share of a time span in which a GPU computed; None if its driver does not report that."""
         return mean_load(it.gpu for it in self._samples if it.gpu.uuid == uuid and since <= it.at <= until)

@@ -1,10 +1,13 @@
 """What was measured on the GPUs of a machine. These records are also the JSON of `doctor --gpu --json`."""
 
 from pathlib import Path
+from typing import Literal
 
 from pydantic import Field
 
 from p2p.doctor.facts import Fact
+
+JobLimit = Literal["exclusive", "gpu_memory", "host_memory", "load"]
 
 
 class NetSpec(Fact):
@@ -50,7 +53,18 @@ class Work(Fact):
     busy_share: float | None = None  # of the time in which the GPU computed; None: the driver does not report it
     cores_busy: float = 0.0  # cores that the jobs used on average
     machine_busy_share: float = 0.0  # of all cores, by any program
+    limit: JobLimit | None = None  # of the number of selfplay jobs, if cores and settings allow more
     trouble: str = ""  # why nothing was measured, or where the net computed instead
+
+
+class Sharing(Fact):
+    """Selfplay and training on one GPU at the same time, and the memory that changes of net take."""
+
+    selfplay: Work = Work()
+    training: Work = Work()
+    training_share: float | None = None  # of its speed alone; None: that was not measured
+    net_changes: int = 0
+    growth_per_net_bytes: int | None = None  # of all processes; None: not measured
 
 
 class Heat(Fact):
@@ -81,6 +95,7 @@ class MeasuredGpu(Fact):
     net: BareNet = BareNet()
     selfplay: Work = Work()
     training: Work = Work()
+    sharing: Sharing | None = None
     heat: Heat = Heat()
 
 

@@ -1,4 +1,4 @@
-"""Trial: runs selfplay and training on all GPUs of this machine for some seconds each, and measures them.
+"""Trial: runs selfplay and training on all GPUs of this machine alone and together, and measures them.
 
 The jobs are those of a node: the same orders, launcher, environment and number of jobs on each GPU. They work in their
 own folder, with a net of random weights and with games that the heuristic plays at the beginning.
@@ -8,8 +8,8 @@ import asyncio
 import shutil
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,20 +18,21 @@ import psutil
 from config.environment import cache_dir
 from config.schema import Settings
 from managers.deciders.learning_pace import SIMS_LEAST
-from managers.jobs.gpu_grants import GpuGrants, device_trouble, name_of
+from managers.jobs.gpu_grants import name_of
 from managers.jobs.job_manager import JobHost
 from managers.jobs.local_launcher import JOB_COMMAND, LocalLauncher
 from managers.runtime.gpu_probe import Gpu, GpuProbe, Gpus
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
-from managers.state.jobs import Job
 from managers.state.ports import Child, Order, Report
-from managers.state.tasks import SelfplayTask, Task, TrainingTask
+from managers.state.tasks import SelfplayTask, TrainingTask
 from p2p.doctor.facts import Fact
 from p2p.doctor.gpu.job_watch import JobWatch
 from p2p.doctor.gpu.load_watch import LoadWatch, mean_load
-from p2p.doctor.gpu.measured import BareNet, Measured, MeasuredGpu, NetSpec, Program, Work
-from ringrift_core.capacity import CpuMeter, usable_cores
+from p2p.doctor.gpu.measured import BareNet, Measured, MeasuredGpu, NetSpec, Program, Sharing
+from p2p.doctor.gpu.node_jobs import NodeJobs, trial_job
+from p2p.doctor.gpu.workload import Workload
+from ringrift_core.capacity import usable_cores
 from ringrift_core.errors import RingriftError
 
 NET_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.bare_net")
@@ -41,7 +42,7 @@ AUTO_BATCH = 512  # what the loop chooses where one GPU plays and learns
 END_S = 1.0  # until the driver has forgotten processes that ended
 LOOKS, LOOK_S = 8, 0.25  # at the GPUs before anything runs there
 
-Found = dict[str, dict[str, Fact]]  # by UUID of the GPU, then by field of MeasuredGpu
+Found = dict[str, dict[str, Fact | None]]  # by UUID of the GPU, then by field of MeasuredGpu
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,17 +52,19 @@ class Plan:
     game: str = "hex8_2p"
     size: str = "small"
     begin_s: float = 240.0  # at most, for games and a net; on a new machine the rules are compiled first
-    total_s: float = 560.0  # at most, for all; the net alone has what the others leave, because it may be compiled
+    total_s: float = 585.0  # at most, for all; the net alone has what the others leave, because it may be compiled
     start_s: float = 60.0  # at most, until all jobs of a kind compute
     settle_s: float = 25.0  # until selfplay has most of its games in play
     measure_s: float = 15.0
+    limit_s: float = 20.0  # at most, for one measurement of speed or memory
+    net_changes: int = 5  # before training starts, and again beside it
     job_command: Sequence[str] = JOB_COMMAND
     net_command: Sequence[str] = NET_COMMAND
 
     @property
     def most_s(self) -> float:
-        """The longest time that the jobs of one kind may take."""
-        return self.start_s + self.settle_s + self.measure_s
+        """The longest time for all jobs: two kinds start, and there are five measurements."""
+        return 2 * self.start_s + self.settle_s + 5 * self.limit_s
 
 
 class TrialError(RingriftError):
@@ -117,23 +120,17 @@ class Trial:
 
     async def _find(self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu]) -> "Found":
         plan, end = self._plan, time.monotonic() + self._plan.total_s
-        self._say(f"1 of 4: generating training games, at most {plan.begin_s:.0f} s")
+        self._say(f"1 of 5: generating training games, at most {plan.begin_s:.0f} s")
         try:
             sha256 = await self._prepare(jobs, nets)
         except TrialError as error:
             raise TrialError(f"cannot set up the test: {error}") from None
-        net_s = end - time.monotonic() - 2 * plan.most_s
-        self._say(f"2 of 4: measuring the net alone, at most {net_s:.0f} s")
+        net_s = end - time.monotonic() - plan.most_s
+        self._say(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
         bare = await asyncio.gather(*(self._bare(nets, gpu, sha256, net_s) for gpu in gpus))
         able = [gpu for gpu, net in zip(gpus, bare, strict=True) if not net.trouble]
-        self._say(f"3 of 4: measuring selfplay, at most {plan.most_s:.0f} s")
-        selfplay = await self._work(jobs, able, self._selfplay(sha256), self._cores)
-        self._say(f"4 of 4: measuring training, at most {plan.most_s:.0f} s")
-        training = await self._work(jobs, able, self._training(sha256), len(able))
-        found: Found = {gpu.uuid: {"net": net} for gpu, net in zip(gpus, bare, strict=True)}
-        for gpu in able:
-            found[gpu.uuid] |= {"selfplay": selfplay[gpu.uuid], "training": training[gpu.uuid]}
-        return found
+        work = await self._run_jobs(jobs, able, sha256) if able else {}
+        return {gpu.uuid: {"net": net, **work.get(gpu.uuid, {})} for gpu, net in zip(gpus, bare, strict=True)}
 
     def _measured(self, gpus: tuple[MeasuredGpu, ...], trouble: str = "") -> Measured:
         slots = self._settings.jobs.gpu_slots_per_device
@@ -144,7 +141,7 @@ class Trial:
             cores=self._cores,
             slots=None if slots == "auto" else slots,
             batch=self._batch,
-            threads=self._host.threads(self._job("training", self._training("0" * 64)), self._training_cores, 1),
+            threads=self._host.threads(trial_job("training", self._training("0" * 64)), self._training_cores, 1),
             precision=self._settings.training.precision,
             choices=str(cache_dir() / "tuning"),
             gpus=gpus,
@@ -160,10 +157,10 @@ class Trial:
     async def _prepare(self, jobs: LocalLauncher, nets: LocalLauncher) -> str:
         """Play games for training and make a net; returns its digest."""
         games = SelfplayTask(game=self._plan.game, model="heuristic", games=GAMES, sims=0)
-        playing = await jobs.start(await self._host.order(self._job("games", games), 1))
+        playing = await jobs.start(await self._host.order(trial_job("games", games), 1))
         made = await self._done(await nets.start(self._net_order("make", only_make=True)), self._plan.begin_s)
         sha256 = str(made["sha256"])
-        await asyncio.to_thread(shutil.move, self._made, self._folder.net(sha256))
+        await asyncio.to_thread(shutil.copy, self._made, self._folder.net(sha256))  # selfplay alternates between both
         done = await self._done(playing, self._plan.begin_s)
         self._decisions_per_game = float(str(done["decisions"])) / GAMES
         return sha256
@@ -195,7 +192,7 @@ class Trial:
 
     async def _done(self, child: Child, limit_s: float) -> Report:
         """The last report of a job that ends on its own; TrialError when it fails or takes too long."""
-        watch = JobWatch("", "", child)
+        watch = JobWatch("", child)
         try:
             async with asyncio.timeout(limit_s):
                 await watch.read()
@@ -216,9 +213,6 @@ class Trial:
     @property
     def _training_cores(self) -> int:
         return self._settings.training.threads or 1
-
-    def _job(self, name: str, task: Task) -> Job:
-        return Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0.0, fence=1)
 
     def _selfplay(self, sha256: str) -> SelfplayTask:
         chosen = self._settings.selfplay
@@ -248,54 +242,53 @@ class Trial:
             precision=chosen.precision,
         )
 
-    async def _work(self, jobs: LocalLauncher, gpus: Sequence[Gpu], task: Task, count: int) -> dict[str, Work]:
-        """Run `count` jobs, as far as a node would give GPUs to them, and measure them together; by UUID."""
-        if not gpus:
-            return {}
-        grants = GpuGrants.of(self._host.live_settings, lambda: tuple(gpus))
-        cores = self._training_cores if task.kind == "training" else 1
-        watches: list[JobWatch] = []
-        reading: list[asyncio.Task[None]] = []
+    async def _run_jobs(self, launcher: LocalLauncher, gpus: Sequence[Gpu], sha256: str) -> "Found":
+        await asyncio.sleep(END_S)  # the grants must not count the bare net's load and memory
+        jobs = NodeJobs(self._host, launcher, lambda: tuple(map(self._load.latest, gpus)))
         try:
-            for name in (f"{task.kind}-{number}" for number in range(count)):
-                if granted := grants.take(name, task.kind):
-                    order = await self._host.order(self._job(name, task), cores, name_of(granted[0]))
-                    watches.append(JobWatch(granted[0].uuid, task.kind, await jobs.start(order)))
-                    reading.append(asyncio.create_task(watches[-1].read()))
-            return await self._watched(task, gpus, watches)
+            return await self._measure_jobs(jobs, sha256)
         finally:
-            await asyncio.gather(*(it.child.stop(0.0) for it in watches))
-            await asyncio.gather(*reading)
+            await jobs.close()
 
-    async def _watched(self, task: Task, gpus: Sequence[Gpu], watches: Sequence[JobWatch]) -> dict[str, Work]:
-        plan = self._plan
-        with suppress(TimeoutError):
-            async with asyncio.timeout(plan.start_s):
-                await asyncio.gather(*(it.settled.wait() for it in watches))
-        await asyncio.sleep(plan.settle_s if task.kind == "selfplay" else 0.0)
-        meter = CpuMeter()
-        meter.percent()
-        since, before_s = time.monotonic(), {it.child.name: it.child.usage().cpu_s for it in watches}
-        await asyncio.sleep(plan.measure_s)
-        until, machine = time.monotonic(), round(meter.percent() / 100, 3)
-        found = {}
-        for gpu in gpus:
-            mine = [it for it in watches if it.uuid == gpu.uuid]
-            rates = [it.rates(since, until) for it in mine]
-            used_s = sum(it.child.usage().cpu_s - before_s[it.child.name] for it in mine)
-            decisions = sum(it.get("decisions", 0.0) for it in rates)
-            selfplay = task.kind == "selfplay"
-            batch = 1 if selfplay else self._batch
-            found[gpu.uuid] = Work(
-                jobs=len(mine),
-                per_s=round(batch * sum(it["judged" if selfplay else "step"] for it in rates), 1),
-                games_per_h=round(3600 * decisions / self._decisions_per_game) if selfplay else None,
-                busy_share=self._load.busy_share(gpu.uuid, since, until),
-                cores_busy=round(used_s / (until - since), 2),
-                machine_busy_share=machine,
-                trouble=trouble_of(gpu, mine, plan.start_s),
+    async def _measure_jobs(self, jobs: NodeJobs, sha256: str) -> "Found":
+        """As on a node, training starts while selfplay fills the GPUs; it is measured alone at the end."""
+        plan, nets = self._plan, (self._folder.net(sha256), self._made)
+        workload = Workload(jobs, self._load, self._batch, self._decisions_per_game, plan.start_s, plan.limit_s)
+        self._say("3 of 5: measuring selfplay")
+        await jobs.start_selfplay(self._selfplay(sha256), self._cores)
+        await jobs.wait_until("selfplay", lambda watch: watch.works, time.monotonic() + plan.start_s)
+        await asyncio.sleep(plan.settle_s)
+        await jobs.drop_unstarted()
+        selfplay = await workload.speed("selfplay", plan.measure_s)
+        self._say("4 of 5: measuring selfplay and training together, with changes of net")
+        # also before training: a paused job does not evaluate with its new net, which hides some leaks
+        growth = [await workload.memory_growth(nets, plan.net_changes)]
+        deadline = time.monotonic() + plan.start_s
+        await jobs.start_training(self._training(sha256), plan.size, self._training_cores)
+        await jobs.wait_until("training", lambda watch: watch.works, deadline)
+        growth.append(await workload.memory_growth(nets, plan.net_changes))
+        together = await asyncio.gather(*(workload.speed(kind, plan.measure_s) for kind in ("selfplay", "training")))
+        self._say("5 of 5: measuring training alone")
+        await jobs.stop_selfplay()
+        training = await workload.speed("training", plan.measure_s)
+
+        def sharing(uuid: str) -> Sharing | None:
+            if self._settings.uses_slurm:  # which gives each job its own GPUs
+                return None
+            shared_selfplay, shared_training = (work[uuid] for work in together)
+            alone_per_s = training[uuid].per_s
+            return Sharing(
+                selfplay=shared_selfplay,
+                training=shared_training,
+                training_share=round(shared_training.per_s / alone_per_s, 3) if alone_per_s else None,
+                net_changes=workload.net_changes,
+                growth_per_net_bytes=max((size for phase in growth if (size := phase[uuid]) is not None), default=None),
             )
-        return found
+
+        return {
+            uuid: {"selfplay": selfplay[uuid], "training": training[uuid], "sharing": sharing(uuid)}
+            for uuid in selfplay
+        }
 
 
 def why_none(found: Gpus, visible: str | None) -> str:
@@ -306,19 +299,9 @@ def why_none(found: Gpus, visible: str | None) -> str:
     return "" if visible is None else f"CUDA_VISIBLE_DEVICES is {visible!r} and hides all GPUs; unset it"
 
 
-def trouble_of(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) -> str:
-    """Why jobs did not compute on the GPU that they were granted; "" if all did."""
-    for it in watches:
-        if it.ending is not None:
-            return f"a job ended: {it.ending.error or it.ending.cause.value}"
-        if not it.works:
-            return f"a job did not start computing within {start_s:.0f} s"
-        if trouble := device_trouble(name_of(gpu), it.device):
-            return f"a job ran on the wrong device: {trouble}"
-    return ""
-
-
-def described(gpu: Gpu, before: Sequence[Gpus], after: Gpus, found: Mapping[str, Fact], load: LoadWatch) -> MeasuredGpu:
+def described(
+    gpu: Gpu, before: Sequence[Gpus], after: Gpus, found: Mapping[str, Fact | None], load: LoadWatch
+) -> MeasuredGpu:
     """A GPU with what was `found` there, and with those who used it before and after, when no job of ours ran."""
     programs = {it.pid: it for looked in (after, *before) for it in looked.programs if it.uuid == gpu.uuid}
     looks = [it for looked in before[1:] for it in looked.devices if it.uuid == gpu.uuid]

@@ -7,6 +7,7 @@ import pytest
 from p2p.doctor.finding import Level
 from p2p.doctor.gpu.checks import has_usable_gpu, judged
 from p2p.doctor.gpu.measured import Measured
+from p2p.doctor.gpu.workload import growth_per_net
 
 GB = 10**9
 HEALTHY: dict[str, Any] = {
@@ -146,3 +147,54 @@ def test_a_machine_without_a_usable_gpu_says_why():
     assert line.text == "the NVIDIA driver was upgraded; restart the machine"
     assert judged(Measured())[0].text == "this machine has no NVIDIA GPU; see nvidia-smi"
     assert not has_usable_gpu(Measured())
+
+
+SHARING = {
+    "selfplay": {"jobs": 16, "per_s": 20_000}, "training": {"jobs": 1, "busy_share": 0.95}, "training_share": 0.91,
+    "net_changes": 10, "growth_per_net_bytes": 0,
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("changes", "check", "level", "words"),
+    [
+        ({}, "sharing", "ok", "training runs at 91% of its speed alone, and the GPU is 95% busy"),
+        ({}, "memory", "ok", "grows by 0 MB per net (10 changes of net)"),
+        ({"selfplay": {"jobs": 0}}, "sharing", "ok", "selfplay leaves the GPU"),
+        ({"training_share": 0.08, "selfplay": {"jobs": 16, "per_s": 340_000}}, "sharing", "warn", "does not yield"),
+        ({"training_share": 0.79}, "sharing", "warn", "look for other programs"),
+        ({"training_share": None}, "sharing", "warn", "too few steps"),
+        ({"training": {"busy_share": 0.8}}, "sharing", "warn", "raise training.batch_size"),
+        ({"selfplay": {"trouble": "a job ended: out of memory"}}, "sharing", "fail", "out of memory"),
+        ({"growth_per_net_bytes": 16 * 86_000_000}, "memory", "warn", "grows by 1,376 MB per net"),
+        ({"growth_per_net_bytes": None}, "memory", "warn", "not measured"),
+    ],
+)
+def test_sharing_and_memory_growth_are_reported(changes, check, level, words):
+    lines = {line.check: line for line in judged(found({"": {"sharing": SHARING | changes}}))}
+    line = lines.pop(f"GPU 0 {check}")
+    assert line.level == level
+    assert words in f"{line.text}; {line.advice}"
+    assert {other.level for other in lines.values()} == {Level.OK}
+
+
+@pytest.mark.parametrize(
+    ("limit", "words"),
+    [
+        ("exclusive", "compute mode"),
+        ("host_memory", "this machine's memory"),
+        ("gpu_memory", "free GPU memory"),
+        ("load", "keeps adding jobs"),
+    ],
+)
+def test_the_limit_on_selfplay_jobs_is_named(limit, words):
+    lines = judged(found({"selfplay": {"jobs": 1, "busy_share": 0.2, "limit": limit}}))
+    assert words in next(line.text for line in lines if line.check == "GPU 0 cause")
+
+
+@pytest.mark.parametrize(
+    ("free_bytes", "growth"),
+    [([90, 80, 70, 60], 10), ([90, 20, 20, 20], 0), ([90, 80, 95, 85], 10), ([90, 80], None), ([None] * 4, None)],
+)
+def test_only_memory_that_most_nets_take_counts_as_growth(free_bytes, growth):
+    assert growth_per_net(free_bytes) == growth

@@ -1,0 +1,88 @@
+"""Workload: measures the running jobs of a trial: their speed, the GPUs' load, and memory growth across new nets."""
+
+import asyncio
+import time
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+from pathlib import Path
+from statistics import median_low
+
+from managers.jobs.gpu_grants import device_trouble, name_of
+from managers.runtime.gpu_probe import Gpu
+from p2p.doctor.gpu.job_watch import JobWatch
+from p2p.doctor.gpu.load_watch import LoadWatch
+from p2p.doctor.gpu.measured import Work
+from p2p.doctor.gpu.node_jobs import NodeJobs
+from ringrift_core.capacity import CpuMeter
+
+NO_ROOM = "no run could start: the GPU has too little free memory"
+
+
+@dataclass(slots=True)
+class Workload:
+    """All results are by UUID of the GPU."""
+
+    jobs: NodeJobs
+    load: LoadWatch
+    batch: int  # samples in a training step
+    decisions_per_game: float
+    start_s: float  # that jobs had to begin computing
+    limit_s: float  # for one measurement
+    net_changes: int = field(init=False, default=0)
+
+    async def speed(self, kind: str, seconds: float) -> dict[str, Work]:
+        """Measure the jobs of a kind for `seconds`, or longer if they report too rarely."""
+        meter = CpuMeter()
+        meter.percent()
+        since, before_s = time.monotonic(), {watch: watch.child.usage().cpu_s for watch in self.jobs.on_gpu(kind)}
+        await asyncio.sleep(seconds)
+        await self.jobs.wait_until(kind, lambda watch: watch.has_rates(since), since + self.limit_s)
+        until, machine_busy = time.monotonic(), round(meter.percent() / 100, 3)
+        is_selfplay, work = kind == "selfplay", {}
+        for gpu in self.jobs.gpus():
+            watches = [watch for watch in before_s if watch.uuid == gpu.uuid]
+            rates = [watch.rates(since, until) for watch in watches]
+            used_s = sum(watch.child.usage().cpu_s - before_s[watch] for watch in watches)
+            decisions = sum(rate.get("decisions", 0.0) for rate in rates)
+            work[gpu.uuid] = Work(
+                jobs=len(watches),
+                per_s=round(sum(rate["judged"] if is_selfplay else self.batch * rate["step"] for rate in rates), 1),
+                games_per_h=round(3600 * decisions / self.decisions_per_game) if is_selfplay else None,
+                busy_share=self.load.busy_share(gpu.uuid, since, until),
+                cores_busy=round(used_s / (until - since), 2),
+                machine_busy_share=machine_busy,
+                limit=self.jobs.selfplay_limit(gpu) if is_selfplay else None,
+                trouble=trouble_of(gpu, watches, self.start_s) if watches or is_selfplay else NO_ROOM,
+            )
+        return work
+
+    async def memory_growth(self, nets: Sequence[Path], changes: int) -> dict[str, int | None]:
+        """Change selfplay's net several times; returns the bytes that each change takes."""
+        deadline = time.monotonic() + self.limit_s
+        free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in self.jobs.gpus()}
+        for _ in range(changes):
+            if not self.jobs.on_gpu("selfplay") or not await self.jobs.change_net(nets, deadline):
+                break
+            self.net_changes += 1
+            for gpu in self.jobs.gpus():
+                free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
+        return {uuid: growth_per_net(readings) for uuid, readings in free_bytes.items()}
+
+
+def growth_per_net(free_bytes: Sequence[int | None]) -> int | None:
+    """The median drop between readings, so that a single allocation is not a leak; None with too few readings."""
+    drops = [before - after for before, after in pairwise(free_bytes) if before is not None and after is not None]
+    return max(0, median_low(drops)) if len(drops) >= 2 else None
+
+
+def trouble_of(gpu: Gpu, watches: Iterable[JobWatch], start_s: float) -> str:
+    """Why jobs did not compute on the GPU that they were granted; "" if all did."""
+    for watch in watches:
+        if watch.ending is not None:
+            return f"a job ended: {watch.ending.error or watch.ending.cause.value}"
+        if not watch.works:
+            return f"a job did not start computing within {start_s:.0f} s"
+        if trouble := device_trouble(name_of(gpu), watch.device):
+            return f"a job ran on the wrong device: {trouble}"
+    return ""
