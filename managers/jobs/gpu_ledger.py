@@ -109,15 +109,19 @@ class GpuLedger:
         """Whether one more selfplay process would get more work out of this GPU."""
         if len(playing := self.preemptible) < SELFPLAY_MIN:
             return True
-        if self.is_training or now - self.full_at < FULL_S:
+        if now - self.full_at < FULL_S:
             return False
+        if (busy := self.gpu.busy_percent) is None:
+            return True
         starting = sum(now - grant.settled_at < PROBE_S for grant in playing)
-        return self.gpu.busy_percent is None or starting < STARTING_MAX
+        measured = len(playing) - starting
+        would_fill = measured > 0 and busy * len(playing) / measured >= FULL_PERCENT
+        return starting < STARTING_MAX and not would_fill
 
     def record_probe(self, gpu: Gpu, now: float) -> None:
         """Take over the latest probe."""
         self.gpu = gpu
-        if (gpu.busy_percent or 0.0) >= FULL_PERCENT:
+        if self.is_training or (gpu.busy_percent or 0.0) >= FULL_PERCENT:  # paused selfplay hides its load
             self.full_at = now
 
     def reserve(self, wanted_bytes: int) -> None:

@@ -94,13 +94,13 @@ class GpuLease:
 
 
 @contextmanager
-def quiet_gpu(drain_s: float = DRAIN_S) -> Iterator[None]:
+def quiet_gpu() -> Iterator[None]:
     """Pause selfplay and matches on this process's GPU for a measurement, for at most LEASE_MAX_S."""
     lease = GpuLease(QUIET)
     lease.hold(LEASE_MAX_S)
     try:
         if lease.is_held():
-            sleep(drain_s)
+            sleep(DRAIN_S)
         yield
     finally:
         lease.release()

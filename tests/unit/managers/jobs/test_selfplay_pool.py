@@ -102,7 +102,14 @@ def fail(child, *events):
 
 @pytest.mark.parametrize(
     ("hardware", "expected"),
-    [({}, 12), ({"process_percent": 30}, 4), ({"gib": 8}, 7), ({"host_gib": 8}, 2), ({"exclusive": True}, 1)],
+    [
+        ({}, 12),
+        ({"process_percent": 30}, 4),
+        ({"process_percent": 22}, 5),
+        ({"gib": 8}, 7),
+        ({"host_gib": 8}, 2),
+        ({"exclusive": True}, 1),
+    ],
 )
 def test_only_the_processes_that_fill_the_gpu_and_fit_in_memory_run(simulate, hardware, expected):
     async def scenario(machine):
@@ -143,6 +150,18 @@ def test_selfplay_leaves_an_exclusive_gpu_for_a_run_and_returns_with_a_new_seed(
         assert not machine.node.manager.device_trouble
 
     simulate(scenario, exclusive=True)
+
+
+def test_the_load_of_paused_selfplay_starts_no_processes_after_a_run(simulate):
+    async def scenario(machine):
+        await machine.play()
+        machine.process_percent = 10
+        await machine.train()
+        machine.processes("training")[0].end()
+        await machine.wait(4)
+        assert len(machine.processes()) == 4
+
+    simulate(scenario, process_percent=30)
 
 
 def test_configurations_take_turns_on_a_full_gpu(simulate):
