@@ -142,15 +142,16 @@ class Verification:
         return AuditResult(compared=_compare(counts, rows)), took_s
 
     def _search(self, auditor: "FakeNode", shard: Shard, games: int) -> float:
-        """Search some games again; on a GPU the audit gets one core's share of it."""
+        """Search some games again; on a GPU the audit gets as much of it as one selfplay process."""
         sim = self._sim
         if not auditor.gpus:
             cpu_s = games * self._cpu_s_per_game(shard.net, shard.sims)
             sim.load.modelled_s["auditing"] += cpu_s if auditor is sim.owner else 0.0
             return cpu_s
-        took_s = games * AUDITED_SHARE / auditor.machines.games_per_s(shard.sims, sim.world.net_size(shard.net))
-        auditor.owed_s += took_s
-        return took_s
+        machines, size = auditor.machines, sim.world.net_size(shard.net)
+        core_s = games * AUDITED_SHARE / machines.games_per_s(shard.sims, size)
+        auditor.owed_s += core_s
+        return core_s * auditor.gpus / auditor.cores / machines.match_share(size)
 
 
 def _compare(counts: np.ndarray, rows: int) -> Comparison:
