@@ -13,9 +13,10 @@ from itertools import chain, takewhile
 from typing import NamedTuple
 
 from config.schema import Settings
+from config.sections import MACHINES_MAX
 from managers.deciders.gpu_slots import ROWS_PER_DEVICE, devices_of
 from managers.deciders.net_traffic import net_interval_s
-from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs, machines_max, training_gpus
+from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs, training_gpus
 from managers.deciders.trusted_network import DDP_SHARE_S, TrustedNetwork
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, Jobs, JobStatus
@@ -55,6 +56,7 @@ class Speed:
     latest_at: float  # when the latest was queued
     on_gpu: bool = False  # the runs were sized for a GPU
     mean_rows_per_s: float = 0.0  # over the runs of the last RUN_S
+    speedup: float = 1.0  # the factor in `samples_per_s` that is due to helpers
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +112,7 @@ class LearningPace:
         samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained.rows)
         if cost > 1:
             # Helpers start again for each net, so two shared runs are slower than the measured one.
-            starting_s = SHARE_S if speed is not None and self.machines_per_run(state, speed.batch) > 1 else 0.0
+            starting_s = SHARE_S * (1 - 1 / self.speedup(state, game))
             most *= (CONTEST_S - starting_s) / RUN_S / cost
             samples = min(most, max(samples, window_rows(learner.total.rows)))
         batch = training.batch_size
@@ -122,10 +124,10 @@ class LearningPace:
             batch = _batch(samples, steps_max, max(_trainers(state, self.settings), _round_trainers(grouped)))
         return RunSize(max(1, round(samples / batch)), batch)
 
-    def machines_per_run(self, state: ClusterState, batch: int) -> int:
-        """How many machines may share a long run with this batch size."""
-        grouped = TrustedNetwork(state, self.settings).machines_max(batch)
-        return grouped if grouped > 1 else machines_max(state, self.settings, max(1, batch // ROWS_PER_DEVICE))
+    def speedup(self, state: ClusterState, game: str) -> float:
+        """How many times as fast as one machine a configuration's measured run was."""
+        speed = self.speeds(state).get(game)
+        return 1.0 if speed is None else speed.speedup
 
     def sims(self, state: ClusterState, game: str) -> int:
         """Simulations of a full search in a configuration's selfplay by nets."""
@@ -239,8 +241,11 @@ def _searches(state: ClusterState, game: str) -> Iterator[PastSearch]:
 def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Speed]]:
     """The speed of each configuration by its latest two runs that succeeded."""
     runs: dict[str, list[tuple[Job, TrainingTask]]] = {game: [] for game in settings.games}
+    shared = set[str]()
     for job in reversed(state.jobs.finished.values()):
-        if isinstance(job.task, TrainingTask) and job.status is JobStatus.SUCCEEDED and job.game in runs:
+        if job.task.kind == "helper":
+            shared.add(job.task.run)
+        elif isinstance(job.task, TrainingTask) and job.status is JobStatus.SUCCEEDED and job.game in runs:
             runs[job.game].append((job, job.task))
             if all(len(found) > RUN_S / NET_S for found in runs.values()):
                 break
@@ -263,6 +268,7 @@ def _speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, Spee
             latest_at=latest.queued_at,
             on_gpu=run.sized_for == "gpu",
             mean_rows_per_s=_mean_rows_per_s(found),
+            speedup=_speedup(job, run) if job.id in shared else 1.0,
         )
         yield game, speed
 
@@ -272,6 +278,11 @@ def _mean_rows_per_s(runs: Sequence[tuple[Job, TrainingTask]]) -> float:
     latest, task = runs[0]
     *_, (earliest, before) = takewhile(lambda run: latest.queued_at - run[0].queued_at <= RUN_S, runs)
     return (task.rows_made - before.rows_made) / max(1.0, latest.queued_at - earliest.queued_at)
+
+
+def _speedup(job: Job, task: TrainingTask) -> float:
+    alone_s = 0.0 if job.pace is None else job.pace.alone_s
+    return min(MACHINES_MAX, max(1.0, alone_s * _samples_per_s(job, task) / (task.steps * task.batch)))
 
 
 def _cost_of_net(job: Job) -> float:

@@ -124,7 +124,7 @@ class TrainingCoordinator:
         if rival is None or not isinstance(task, TrainingTask):
             return None
         run = self._pace.run_size(state, game, run_cost(game, learner.nets[learner.player or ""], rival.size))
-        steps = run.steps * run.batch // (task.batch * self._pace.machines_per_run(state, task.batch))
+        steps = int(run.steps * run.batch / task.batch / self._pace.speedup(state, game))
         changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}
         return RivalTask(run=job.id, training=task.model_copy(update=changes), node=rival.node)
 
