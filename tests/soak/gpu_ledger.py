@@ -64,7 +64,7 @@ class Ledgers:
 
 def stored_seeds(node: NodeFolder, game: str) -> set[int]:
     """The games that a stopped node has, finished or not."""
-    folders = filter(Path.exists, (node.shards(game), node.spool(game)))
+    folders = filter(Path.exists, (node.shards(game), node.root / "data/spool" / game))  # 0.3.0 has no spool
     stored = [read_shard(path).columns for folder in folders for path in shards_in(folder)]
     for path in unfinished_in(node.unfinished):
         manifest, arrays = parts_of(path.read_bytes())
