@@ -1,0 +1,14 @@
+"""A short tests/soak/gpu_sharing.py, with the same limits: one run on a node with 8 GiB and 12 cores."""
+
+import asyncio
+
+import pytest
+
+from tests.soak.gpu_sharing import MACHINES, Scenario, measure
+
+
+@pytest.mark.timeout(900)  # simulated time passes slowly on a loaded host
+def test_training_has_priority_on_a_gpu_that_stays_busy(tmp_path):
+    scenario = Scenario(*MACHINES["8GiB-12"], runs=1, nets=6, overrides={"training.distilled_size": None})
+    result = asyncio.run(measure(tmp_path, scenario))
+    assert not result.faults(scenario), result
