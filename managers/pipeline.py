@@ -25,6 +25,7 @@ from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, Wait
 from managers.deciders.gauntlet_parts import Ahead, ahead_of
+from managers.deciders.group_status import group_findings
 from managers.deciders.lost_nets import lost_findings, without_lost
 from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.rollback_manager import RollbackManager
@@ -44,7 +45,6 @@ from managers.promotion.first_nets import FirstNets
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.net_intake import NetIntake
-from managers.report.training_groups import group_findings
 from managers.runtime.every import every
 from managers.runtime.finding import FINE, Finding
 from managers.runtime.gpu_probe import own_probe

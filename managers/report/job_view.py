@@ -7,6 +7,7 @@ from config.schema import Settings
 from managers.deciders.decision import retry_text
 from managers.deciders.dispatcher import Dispatcher, waits_for_node
 from managers.deciders.gauntlet_parts import played_by
+from managers.deciders.group_status import ENGINE_NAMES, describe_group
 from managers.deciders.room import NodeCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import Entry, EventRow
@@ -14,7 +15,6 @@ from managers.events.outcomes import verdict_text
 from managers.report.milestones import Outlook
 from managers.report.status import JobActivity, job_row, net_of, outlook_of, running_first
 from managers.report.status_records import JobStatusRow
-from managers.report.training_groups import ENGINE_NAMES, describe_group
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.line import Line

@@ -1,11 +1,11 @@
 """Says in a few sentences how a configuration learns, and why; pure."""
 
 from config.schema import Settings
+from managers.deciders.group_status import ENGINE_NAMES
 from managers.deciders.learning_pace import GROUP_BATCH_MAX, SIMS_LEAST, LearningPace
 from managers.deciders.net_growth import rival_beside
 from managers.deciders.training_machines import machines_max
 from managers.deciders.trusted_network import TrustedNetwork
-from managers.report.training_groups import ENGINE_NAMES
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import ChildTask
 

@@ -4,10 +4,10 @@ import pytest
 
 from managers.deciders.child_jobs import EXCLUDED_S
 from managers.deciders.dispatcher import Dispatcher
+from managers.deciders.group_status import group_findings
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_groups import HELPERS_MAX, decide_helpers
 from managers.report.job_view import Surroundings, why_of
-from managers.report.training_groups import group_findings
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, Expire, Fail, HaltAll, Release, ReportPace
 from managers.state.jobs import TrainingPace
 from managers.state.schema import NotFinalizedError

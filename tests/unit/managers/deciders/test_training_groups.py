@@ -2,11 +2,11 @@
 
 import pytest
 
+from managers.deciders.group_status import REPORT_S, group_findings
 from managers.deciders.learning_pace import BEGIN_S, LearningPace
 from managers.deciders.training_groups import decide_helpers
 from managers.deciders.trusted_network import SLOW_PAUSE_S
 from managers.report.job_view import Surroundings, why_of
-from managers.report.training_groups import REPORT_S, group_findings
 from managers.state.commands import Cancel, Complete, CountData, Expire, Fail, ReportNetwork, ReportPace
 from managers.state.jobs import JobCause, TrainingPace
 from managers.state.members import CLOCK_SESSION_MIN

@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable
 import pytest
 from aiohttp import web
 
+from managers.deciders.group_status import group_findings
 from managers.report.advice import advice
 from managers.report.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, Status
-from managers.report.training_groups import group_findings
 from p2p.api import advice_api
 from p2p.api.advice_api import advice_handlers, merged
 from p2p.net.errors import Handler, RequestError
