@@ -128,10 +128,11 @@ def _search_costs(key: ConfigKey, nets: Sequence[NamedEvaluator], seed: int, bea
     for _ in range(TIMED_DECISIONS):
         batch.advance()
         active = np.flatnonzero(~batch.over)
+        decisions = []
         for player in players:
-            decisions = player.choose(batch, active)
+            decisions.append(player.choose(batch, active))
             beat()
-        batch.apply(decisions, active)
+        batch.apply(decisions[0], active)
     return [float(np.median(player.calls[1:])) for player in players]
 
 
