@@ -25,6 +25,11 @@ def add_untrusted_interface(net, name):
     Path(f"/etc/netns/{net}.{name}/hosts").write_text(f"127.0.0.1 localhost\n{UNTRUSTED} {name}\n")
 
 
+def restore_segmentation_offload(net, name):
+    """tests/hosts turns it off to drop single packets; the simulated wire then takes a seventh of the ranks' time."""
+    subprocess.run(["ip", "-n", f"{net}.{name}", "link", "set", "wan", "gso_max_segs", "65535"], check=True)
+
+
 def listening_addresses(net, name, except_pid=0):
     command = ["ip", "netns", "exec", f"{net}.{name}", "ss", "-Hlntup"]
     lines = subprocess.run(command, check=True, capture_output=True, text=True).stdout.splitlines()
@@ -60,7 +65,10 @@ def record_steps(run, copy):
 
 
 def compare_with_one_process(spec, copy, later):
-    """Repeat the recorded steps in this process."""
+    """Repeat the recorded steps in this process.
+
+    The run must save every step: training amplifies rounding errors, also within one process, to 2 % in 20 steps.
+    """
     start = read_state(copy / STATE).trainer
     steps = later.trainer["step"] - start["step"]
     train(spec.model_copy(update={"out": copy, "group": None, "rounds": None, "registry": None}), stop_at=steps)

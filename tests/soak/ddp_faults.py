@@ -37,7 +37,7 @@ class Group:
         home = self.folder / name
         home.mkdir(exist_ok=True)
         group = {"network": ddp_runs.TRUSTED, "folder": home, "machines": self.machines}
-        changes = {"steps": 50_000, "passes": 1000, "save_every": 5, **changes}
+        changes = {"steps": 50_000, "passes": 1000, "save_every": 1, **changes}
         own = {"group": group, "rounds": home / "rounds"} if name == "a" else {"group": {**group, "helper": name}}
         self.specs[name] = spec(self.folder / "data", home / "run", **changes, **own)
         (home / "spec.json").write_text(self.specs[name].model_dump_json())

@@ -1,7 +1,7 @@
 """`python -m tests.soak.ddp_nodes FOLDER [SCENARIO...]`: two real nodes train one net through torch.distributed.
 
 speed: with `micro` on one core each, then the helper's machine is lost; needs two idle cores.
-host: the machine of the run is lost.
+host: the weights are compared with those of one process, then the machine of the run is lost.
 slurm: both nodes are tasks of one Slurm allocation. In the other scenarios each has its own network namespace.
 """
 
@@ -30,8 +30,8 @@ RUN = (
     "training.passes=1000", "training.threads=1", "training.bootstrap_threads=1", "training.precision=fp32",
     "training.machines=2", "jobs.lease_seconds=20", "exchange.interval_seconds=1",
 )  # fmt: skip
-SMALL = ("training.batch_size=33", "training.bootstrap_steps=1200", "training.save_every=5")  # ranks get 17 and 16
-MICRO = ("training.size=micro", "training.batch_size=256", "training.bootstrap_steps=420", "training.save_every=20")
+SMALL = ("training.batch_size=33", "training.bootstrap_steps=800", "training.save_every=1")  # ranks get 17 and 16
+MICRO = ("training.size=micro", "training.batch_size=256")
 
 
 @contextmanager
@@ -41,6 +41,7 @@ def trusted_cluster(folder, settings, names="abc"):
         cluster.settings = (*cluster.settings, *RUN, f"training.trusted_network={ddp_runs.TRUSTED}", *settings)
         for name in names:
             ddp_runs.add_untrusted_interface(cluster.net, name)
+            ddp_runs.restore_segmentation_offload(cluster.net, name)
         addresses, cluster.addresses = cluster.addresses, []
         cluster.start("a", "", COMPUTES, f"node.advertise={addresses[0]}")
         cluster.until(lambda statuses: statuses[0]["role"] == "leader")
@@ -95,29 +96,30 @@ def samples_per_s(run, saves):
 
 
 def speed(folder):
-    with trusted_cluster(folder, MICRO, "ab") as cluster:
+    with trusted_cluster(folder, (*MICRO, "training.bootstrap_steps=360", "training.save_every=20"), "ab") as cluster:
         alone = samples_per_s(await_run(folder), 2)
         run = join_helper(cluster)
-        later = ddp_runs.record_steps(run, folder / "copy")
         together = samples_per_s(run, 4)
         lose(cluster, "b")
         await_success(cluster, run, "a")
     assert "is continuing without help from b" in (folder / "a/logs/coordination.log").read_text()
-    weights = ddp_runs.compare_with_one_process(read_spec(run.parent / "spec.json"), folder / "copy", later)
-    result = {"alone": round(alone), "together": round(together), "speedup": round(together / alone, 2), **weights}
+    result = {"alone": round(alone), "together": round(together), "speedup": round(together / alone, 2)}
     assert together >= SPEEDUP_MIN * alone, result
     return result
 
 
 def host(folder):
-    with trusted_cluster(folder, SMALL) as cluster:
+    with trusted_cluster(folder, (*MICRO, "training.bootstrap_steps=180", "training.save_every=1")) as cluster:
         run = join_helper(cluster)
         cluster.until(lambda statuses: all(len(status["voters"]) == 3 for status in statuses))
         ddp_runs.await_saves(run, 5)
+        later = ddp_runs.record_steps(run, folder / "copy")
         lose(cluster, "a")
         await_success(cluster, run, "b")
     before, after = journal(run), journal(folder / "b" / run.relative_to(folder / "a"))
-    return {"lost_at": max(before), "resumed_at": max(step for step in before if before[step] == after.get(step))}
+    resumed_at = max(step for step in before if before[step] == after.get(step))
+    weights = ddp_runs.compare_with_one_process(read_spec(run.parent / "spec.json"), folder / "copy", later)
+    return {"lost_at": max(before), "resumed_at": resumed_at, **weights}
 
 
 def slurm(folder):
