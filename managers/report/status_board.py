@@ -23,6 +23,7 @@ from managers.report.advice import troubles_of
 from managers.report.curves import Sample, Sampler
 from managers.report.status import Sight, status_of, work_of
 from managers.report.status_records import EVENTS_MAX, OUTCOMES_MAX, REQUESTS_MAX, Status, encode_status
+from managers.runtime.condition import Severity
 from managers.runtime.finding import Finding
 from managers.runtime.health import Health, health_of
 from managers.runtime.service import ServiceStatus
@@ -120,7 +121,9 @@ class StatusBoard:
 
     def _health(self, services: Iterable[ServiceStatus]) -> Health:
         trouble = self._pipeline.consensus.write_problem
-        warnings, halted = (it.sentence for it in self._dangers), self.state.halt is not None
+        problems = (condition for condition in self._node.conditions.active if condition.severity is not Severity.INFO)
+        warnings = (*(it.sentence for it in self._dangers), *(condition.summary for condition in problems))
+        halted = self.state.halt is not None
         return health_of(services, trouble, warnings, halted=halted, nodes=self._ailing)
 
     @property

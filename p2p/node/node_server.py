@@ -215,6 +215,7 @@ class NodeServer:
         node, local = self.node, self._local
         services = [
             Service(name="STATUS_BOARD", run=self._keep_status, progress_s=10 * REFRESH_S),
+            local.conditions.service,
             *await local_services(local, node.link, self.board),
             HttpWatch(metrics, gate.refusals, node.link.basics.kept).service,
             self.play.service,

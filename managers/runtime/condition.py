@@ -1,0 +1,129 @@
+"""Condition: the one record for anything that is wrong, and the registry that collects those of a process.
+
+As in Kubernetes, programs read `type` and `reason`, and people read `message` and `remedy`. A condition exists only
+while it holds, so it has no status field. See "What is wrong" in docs/design/runtime.md.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Annotated
+
+from pydantic import ConfigDict, Field
+
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.every import periodic
+from managers.runtime.service import Service
+from managers.state.line import Line
+from managers.state.record import StateRecord, Time
+
+POLL_S = 1.0  # between two polls of the sources
+POLL_TIMEOUT_S = 30.0
+
+ConditionKey = tuple[ConditionType, str, str, str]  # type, node, game, subject
+
+
+class Severity(StrEnum):
+    """How urgent a condition is."""
+
+    INFO = "info"  # nothing is broken; it degrades no health and alerts nobody
+    WARNING = "warning"  # slower or less safe than it should be
+    CRITICAL = "critical"  # something important has stopped
+
+
+class Condition(StateRecord):
+    """Something that is wrong now, and what to do about it."""
+
+    model_config = ConfigDict(extra="ignore")  # later releases may add fields
+
+    type: ConditionType
+    reason: Annotated[str, Field(pattern="^[A-Za-z0-9_]{0,64}$")] = ""  # the cause in CamelCase, such as Overdue
+    severity: Severity = Severity.WARNING
+    message: Line  # what is wrong, with the figure that proves it
+    remedy: Line = ""  # what to do
+    node: Line = ""  # the affected node; "": the whole cluster
+    game: Line = ""  # the affected game, if any
+    subject: Line = ""  # what else tells it from others of its type: a file, a service, a duty
+    since: Time | None = None  # when it began; the registry sets it unless the source knows
+
+    @property
+    def key(self) -> ConditionKey:
+        """The identity of the condition, which stays the same while its reason and wording change."""
+        return self.type, self.node, self.game, self.subject
+
+    @property
+    def summary(self) -> str:
+        """The message and the remedy in one line."""
+        separator = " " if self.message.endswith(".") else ": "
+        return f"{self.message}{separator}{self.remedy}" if self.remedy else self.message
+
+
+@dataclass(frozen=True, slots=True)
+class Transition:
+    """A condition began or changed its severity (`is_active`), or it ended."""
+
+    condition: Condition
+    is_active: bool
+    at: float  # unix seconds
+
+
+ConditionSource = Callable[[], Iterable[Condition]]
+TransitionListener = Callable[[Transition], None]
+
+
+class ConditionRegistry:
+    """The active conditions of one process. Use it from the event loop only."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        """`clock` returns unix seconds."""
+        self._clock = clock
+        self._sources: list[ConditionSource] = []
+        self._listeners: list[TransitionListener] = []
+        self._active: dict[ConditionKey, Condition] = {}
+
+    def add_source(self, source: ConditionSource) -> None:
+        """Add a function that returns the conditions that hold now. It must be quick, do no I/O and not raise."""
+        self._sources.append(source)
+
+    def add_listener(self, listener: TransitionListener) -> None:
+        """Add a function that is called with every transition. It must be quick and not raise."""
+        self._listeners.append(listener)
+
+    @property
+    def active(self) -> tuple[Condition, ...]:
+        """The conditions as of the latest `refresh`, the most severe first."""
+        return tuple(self._active.values())
+
+    @property
+    def service(self) -> Service:
+        """The service that calls `refresh` at regular intervals."""
+
+        async def poll() -> None:
+            self.refresh()
+
+        return periodic("CONDITIONS", POLL_S, poll, timeout_s=POLL_TIMEOUT_S)
+
+    def refresh(self) -> tuple[Condition, ...]:
+        """Poll the sources, call the listeners with what changed, and return the active conditions."""
+        now, previous = self._clock(), self._active
+        current: dict[ConditionKey, Condition] = {}
+        for condition in sort_by_severity(condition for source in self._sources for condition in source()):
+            if (key := condition.key) not in current:
+                since = previous.get(key, condition).since
+                current[key] = condition.model_copy(update={"since": now if since is None else since})
+        self._active = current
+        transitions = [Transition(old, is_active=False, at=now) for key, old in previous.items() if key not in current]
+        transitions += [
+            Transition(new, is_active=True, at=now)
+            for key, new in current.items()
+            if key not in previous or previous[key].severity is not new.severity
+        ]
+        for transition in transitions:
+            for listener in self._listeners:
+                listener(transition)
+        return self.active
+
+
+def sort_by_severity(conditions: Iterable[Condition]) -> list[Condition]:
+    """The most severe first; equally severe conditions keep their order."""
+    return sorted(conditions, key=lambda condition: -tuple(Severity).index(condition.severity))
