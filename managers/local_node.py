@@ -27,6 +27,7 @@ from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
 from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duty import DutyRegistry
 from managers.runtime.finding import Finding
 from managers.runtime.limited_wait import wait_while_possible
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
@@ -96,6 +97,7 @@ class LocalNode:
         self.report_listeners: list[OnReport] = []  # called with every report of every job; they must not raise
         self.status = LocalStatus()
         self.conditions = ConditionRegistry(run.clock)
+        self.duties = DutyRegistry(self.conditions, run.clock, self.name)
         self.supervisors: list[Supervisor] = []  # that of the pipeline, then that of the services around it
 
         identity = NodeIdentity(self.name, self.session, run.own.is_guest)

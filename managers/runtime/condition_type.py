@@ -11,6 +11,8 @@ class ConditionType(StrEnum):
     """What a condition is about. A name states the abnormal case, as `DiskPressure` does in Kubernetes."""
 
     # recurring duties
+    BACKUP_STALLED = "BackupStalled"
+    FOLLOWING_STALLED = "FollowingStalled"
 
     # membership and consensus
     NODE_DOWN = "NodeDown"

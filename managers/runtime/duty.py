@@ -1,0 +1,181 @@
+"""Duty: recurring work whose outcome is monitored, and the registry that reports overdue duties as conditions.
+
+The work records its successes and failures. The registry keeps the time, so it also detects work that hangs or never
+starts. A deadline counts only the time in which work was pending and this process was awake.
+"""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Literal
+
+from pydantic import ConfigDict
+
+from managers.runtime.condition import Condition, ConditionRegistry, Severity
+from managers.runtime.condition_type import ConditionType
+from managers.state.line import Line
+from managers.state.record import StateRecord
+
+POLL_GAP_MAX_S = 10.0  # polls are a second apart; the rest of a longer gap is sleep or a clock step
+
+
+@dataclass(frozen=True, slots=True)
+class DutySpec:
+    """The fixed properties of a duty."""
+
+    name: str  # public: a metric label, and the subject of the condition
+    condition_type: ConditionType
+    title: str  # starts a sentence, such as "Training of {game}"
+    remedy: str
+    severity: Severity = Severity.WARNING
+    failures_max: int | None = None  # this many failures in a row are reported before the deadline
+
+
+class DutyStatus(StateRecord):
+    """A duty as `/status` shows it."""
+
+    model_config = ConfigDict(extra="ignore")  # later releases may add fields
+
+    name: str
+    game: str = ""
+    state: Literal["idle", "ok", "failing", "overdue"]  # idle: no work is pending
+    last_success_at: float | None = None  # unix seconds; None: this process knows of no success
+    deadline_s: float  # how long pending work may go without success or progress
+    waiting_s: float = 0.0  # how much of the deadline has passed
+    last_error: Line = ""  # since the last success
+
+
+class Duty:
+    """The record of one duty; create it with `DutyRegistry.register`."""
+
+    def __init__(
+        self,
+        spec: DutySpec,
+        game: str,
+        deadline_s: Callable[[], float],
+        is_pending: Callable[[], bool],
+        clock: Callable[[], float],
+    ) -> None:
+        self.spec, self.game = spec, game
+        self._deadline_s, self._is_pending, self._clock = deadline_s, is_pending, clock
+        self._state: Literal["idle", "ok", "failing", "overdue"] = "idle"
+        self._last_success_at: float | None = None
+        self._waiting_s = 0.0
+        self._failures = 0
+        self._error = self._remedy = ""
+
+    def record_success(self, at: float | None = None) -> None:
+        """The work achieved its outcome, or verified that nothing is left to do.
+
+        `at` dates a success that was read from storage; it is ignored unless it is later than the last one.
+        """
+        if at is None or self._last_success_at is None or at > self._last_success_at:
+            self._last_success_at = self._clock() if at is None else at
+            self._reset()
+
+    def record_progress(self) -> None:
+        """Long work advanced measurably: restart the deadline. A reported failure remains until a success."""
+        self._waiting_s = 0.0
+
+    def record_failure(self, error: str, remedy: str = "") -> None:
+        """An attempt failed. `remedy` replaces the general one until the next success or failure."""
+        self._failures += 1
+        self._error, self._remedy = error, remedy
+
+    def advance(self, elapsed_s: float) -> None:
+        """Let time pass and update the state; for the registry."""
+        if not self._is_pending():
+            self._reset()
+            self._state = "idle"
+            return
+        self._waiting_s += elapsed_s
+        is_overdue = self._waiting_s >= self._deadline_s()
+        failed_too_often = self.spec.failures_max is not None and self._failures >= self.spec.failures_max
+        if self._failures and (is_overdue or failed_too_often or self._state == "failing"):
+            self._state = "failing"
+        else:
+            self._state = "overdue" if is_overdue else "ok"
+
+    @property
+    def status(self) -> DutyStatus:
+        """The duty as of the latest poll."""
+        return DutyStatus(
+            name=self.spec.name,
+            game=self.game,
+            state=self._state,
+            last_success_at=self._last_success_at,
+            deadline_s=self._deadline_s(),
+            waiting_s=round(self._waiting_s, 1),
+            last_error=self._error,
+        )
+
+    def build_condition(self, node: str) -> Condition | None:
+        """The condition of a failing or overdue duty, else None."""
+        if self._state in {"idle", "ok"}:
+            return None
+        title = self.spec.title.format(game=self.game)
+        if self._state == "failing":
+            message = f"{title} is failing: {self._error.rstrip('.')}."
+        else:
+            message = f"{title} has made no progress for {_format_duration(self._waiting_s)}."
+        return Condition(
+            type=self.spec.condition_type,
+            reason=self._state.capitalize(),
+            severity=self.spec.severity,
+            message=message,
+            remedy=self._remedy or self.spec.remedy,
+            node=node,
+            game=self.game,
+            subject=self.spec.name,
+        )
+
+    def _reset(self) -> None:
+        self._state, self._waiting_s, self._failures = "ok", 0.0, 0
+        self._error = self._remedy = ""
+
+
+class DutyRegistry:
+    """The duties of one process, as a source of its conditions. Use it from the event loop only."""
+
+    def __init__(self, conditions: ConditionRegistry, clock: Callable[[], float], node: str = "") -> None:
+        """`clock` returns unix seconds; `node` is the name of this process in its cluster, if it has one."""
+        self._clock, self._node = clock, node
+        self._duties: dict[tuple[str, str], Duty] = {}
+        self._polled_at: float | None = None
+        conditions.add_source(self._poll)
+
+    def register(
+        self,
+        spec: DutySpec,
+        deadline_s: float | Callable[[], float],
+        *,
+        is_pending: Callable[[], bool] = lambda: True,
+        game: str = "",
+    ) -> Duty:
+        """Start to monitor a duty, in place of any with the same name and game.
+
+        `is_pending` tells whether there is work; while it is false, nothing is reported and failures are forgotten.
+        Both callables run at every poll, so they must be quick and do no I/O.
+        """
+        get_deadline_s = deadline_s if callable(deadline_s) else lambda: deadline_s
+        duty = self._duties[spec.name, game] = Duty(spec, game, get_deadline_s, is_pending, self._clock)
+        return duty
+
+    @property
+    def statuses(self) -> tuple[DutyStatus, ...]:
+        """All duties, by name and game."""
+        return tuple(self._duties[key].status for key in sorted(self._duties))
+
+    def _poll(self) -> Iterator[Condition]:
+        now = self._clock()
+        elapsed_s = 0.0 if self._polled_at is None else min(max(0.0, now - self._polled_at), POLL_GAP_MAX_S)
+        self._polled_at = now
+        for duty in self._duties.values():
+            duty.advance(elapsed_s)
+            if (condition := duty.build_condition(self._node)) is not None:
+                yield condition
+
+
+def _format_duration(seconds: float) -> str:
+    if seconds < 120:
+        return f"{seconds:.0f} s"
+    return f"{seconds // 60:.0f} minutes" if seconds < 7200 else f"{seconds // 3600:.0f} hours"
