@@ -321,6 +321,9 @@ def spare_cache_dir() -> Path | None:
         path = Path(tempfile.gettempdir()) / SPARE_CACHE
         path.mkdir(mode=0o700, exist_ok=True)
         found = path.lstat()
+        if stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and found.st_mode & 0o077 == stat.S_IRWXG:
+            path.chmod(0o700)  # Kubernetes' fsGroup opens every folder of a volume to the pod's group
+            found = path.lstat()
     except OSError:
         return None
     is_private = stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o022

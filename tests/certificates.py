@@ -2,6 +2,7 @@
 
 import datetime
 import ipaddress
+import tempfile
 from pathlib import Path
 
 from cryptography import x509
@@ -40,3 +41,16 @@ def _alternative(name: str) -> x509.GeneralName:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
         return x509.DNSName(name)
+
+
+def mount_secret(folder: Path, files: dict[str, str], mode: int = 0o440) -> None:
+    """Create or update a secret volume as the kubelet does: the files are links through `..data`, which is swapped."""
+    folder.mkdir(exist_ok=True)
+    version = Path(tempfile.mkdtemp(prefix="..", dir=folder))
+    for name, content in files.items():
+        (version / name).write_text(content)
+        (version / name).chmod(mode)
+        if not (folder / name).is_symlink():
+            (folder / name).symlink_to(f"..data/{name}")
+    (folder / "..data_tmp").symlink_to(version.name)
+    (folder / "..data_tmp").replace(folder / "..data")

@@ -139,10 +139,11 @@ def make_token(path: Path) -> None:
     """Create the cluster token, which admits nodes, unless it exists; only this user can read it."""
     import secrets
 
-    from p2p.net.private_file import write_new_private
+    from p2p.net.private_file import repair_mode, write_new_private
 
     if not path.exists():
         write_new_private(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
+    repair_mode(path, path.parent)
 
 
 def prepare_tls(plan: "NodePlan") -> None:

@@ -15,6 +15,7 @@ from p2p.doctor.facts import (
 )
 from p2p.doctor.finding import CheckResult, Level, fail, ok, warn
 from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S
+from p2p.net.private_file import EXPOSED_ADVICE
 from p2p.node.settings_conflicts import IGNORED_ADVICE
 
 LOOPBACK = frozenset({"localhost", "127.0.0.1", "::1"})
@@ -77,11 +78,7 @@ def check_token(facts: TokenFacts, listening: ListeningFacts) -> CheckResult:
         text = f"{facts.source}: {facts.chars} characters"
         return fail(name, text, f"a token needs at least {TOKEN_CHARS_MIN} characters; create one with: {MAKE_TOKEN}")
     if facts.readable_by_others:
-        return fail(
-            name,
-            f"{facts.source}: readable by other users",
-            "create a new one, or run chmod 600 on it if nobody has read it",
-        )
+        return fail(name, f"{facts.source}: readable by other users", EXPOSED_ADVICE)
     if open_wide and not listening.tls:
         text = f"{facts.source}: set, but sent over plain HTTP to {listening.host}"
         return warn(name, text, "use --tls-cert and --tls-key, or listen on 127.0.0.1 behind a tunnel")

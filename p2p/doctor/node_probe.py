@@ -6,7 +6,6 @@ import json
 import os
 import socket
 import ssl
-import stat
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -23,6 +22,7 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningFacts, TokenFacts
 from p2p.net.node_client import NotRunning, fetch
 from p2p.net.node_socket import read_record
+from p2p.net.private_file import is_exposed, is_repairable
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import read_bounded
 
@@ -171,10 +171,10 @@ def _named(facts: PortFacts, pid: int | None) -> PortFacts:
 def tokens_found(settings: Settings, environment: Mapping[str, str]) -> tuple[TokenFacts, ...]:
     """The tokens of a node; a variable takes precedence over a file."""
     files = (("admin", settings.node.admin_token_file), ("cluster", settings.node.cluster_token_file))
-    return tuple(_token(name, path, environment) for name, path in files)
+    return tuple(_token(name, path, settings.node.data_dir, environment) for name, path in files)
 
 
-def _token(name: str, path: Path | None, environment: Mapping[str, str]) -> TokenFacts:
+def _token(name: str, path: Path | None, data_dir: Path, environment: Mapping[str, str]) -> TokenFacts:
     secret = environment.get(VARIABLES[name])
     if secret:
         return TokenFacts.model_validate({"name": name, "source": VARIABLES[name], "chars": len(secret.strip())})
@@ -182,13 +182,13 @@ def _token(name: str, path: Path | None, environment: Mapping[str, str]) -> Toke
         return TokenFacts.model_validate({"name": name})
     facts = TokenFacts.model_validate({"name": name, "source": str(path)})
     try:
-        mode = path.stat().st_mode
+        exposed = is_exposed(path) and not is_repairable(path, data_dir)
         chars = len(read_bounded(path, TOKEN_BYTES_MAX).strip())
     except OSError as error:
         return facts.model_copy(update={"trouble": f"cannot be read ({error.strerror})"})
     except StorageError as error:
         return facts.model_copy(update={"trouble": str(error).removeprefix(f"{path}: ")})
-    return facts.model_copy(update={"chars": chars, "readable_by_others": bool(stat.S_IMODE(mode) & 0o077)})
+    return facts.model_copy(update={"chars": chars, "readable_by_others": exposed})
 
 
 def listening_found(settings: Settings) -> ListeningFacts:

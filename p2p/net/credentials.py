@@ -14,7 +14,7 @@ from config.environment import ConfigError, secret_of, without_decoration
 from config.node_section import NodeSettings
 from config.text_file import read_text
 from p2p.net.principals import Principal, always
-from p2p.net.private_file import read_private
+from p2p.net.private_file import read_private, repair_mode
 from ringrift_core.errors import StorageError
 
 ADMIN_VARIABLE = "RINGRIFT_ADMIN_TOKEN"
@@ -116,6 +116,8 @@ def bearer_of(header: str) -> str | None:
 
 def load_credentials(node: NodeSettings, environment: Mapping[str, str]) -> Credentials:
     """Load the tokens of a node; environment variables take precedence over files. ConfigError says what to do."""
+    for path in filter(None, (node.admin_token_file, node.cluster_token_file)):
+        repair_mode(path, node.data_dir)
     secret = _load(ADMIN_VARIABLE, "node.admin_token_file", node.admin_token_file, environment)
     admin = None if secret is None else Token(*secret)
     secret = _load(CLUSTER_VARIABLE, "node.cluster_token_file", node.cluster_token_file, environment)

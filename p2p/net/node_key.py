@@ -15,7 +15,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from p2p.net.private_file import make_private_folder, read_private, write_new_private
+from p2p.net.private_file import make_private_folder, read_private, repair_mode, write_new_private
 from ringrift_core.errors import StorageError
 
 FOLDER = "identity"
@@ -78,6 +78,7 @@ def node_key(data_dir: Path) -> NodeKey:
     path = folder / NAME
     if not path.exists():
         write_new_private(path, encode_key(secrets.token_bytes(KEY_BYTES)))
+    repair_mode(path, folder)
     try:
         return decode_key(read_private(path, FILE_BYTES_MAX))
     except ValueError:

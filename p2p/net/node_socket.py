@@ -18,6 +18,7 @@ import psutil
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from config.environment import runtime_dir
+from p2p.net.private_file import repair_mode
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import read_bounded, write_whole
 
@@ -77,6 +78,8 @@ def make_private(folder: Path) -> None:
     try:
         with suppress(FileExistsError):
             folder.mkdir(mode=0o700)
+        if not folder.is_symlink():
+            repair_mode(folder, folder)
         found = folder.lstat()
     except OSError as error:
         raise StorageError(f"{folder}: cannot be created ({error.strerror})") from error

@@ -1,8 +1,12 @@
 """Reads and writes files that only their owner may read, such as keys and tokens. StorageError says what to do.
 
+Kubernetes' `fsGroup` makes secrets group-readable, and gives the group access to all files of a volume at every start.
+So a read-only secret may be group-readable, and a node takes the group's access to its own files away again.
+
 All functions access the disk: do not call them on the event loop's thread.
 """
 
+import logging
 import os
 import secrets
 import stat
@@ -13,12 +17,15 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, TEMPORARY, sync_file, sync_folder
 
 OTHERS = 0o077  # bits of a mode that are not the owner's
+EXPOSED_ADVICE = "create a new one, or run chmod 600 on it if nobody has read it; mount a secret with mode 0440"
+
+logger = logging.getLogger(__name__)
 
 
 def read_private(path: Path, size_max: int) -> bytes:
-    """Read a file that only this user or root can read, of at most `size_max` bytes.
+    """Read a file that belongs to this user or root, of at most `size_max` bytes.
 
-    StorageError if it does not exist, if others can read it, if it is not a regular file, or if it is larger.
+    StorageError if it does not exist, if it `is_exposed`, if it is not a regular file, or if it is larger.
     """
     try:
         handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -32,10 +39,8 @@ def read_private(path: Path, size_max: int) -> bytes:
             raise StorageError(f"{path} is not a file; move it aside")
         if found.st_uid not in {os.getuid(), 0}:
             raise StorageError(f"{path} belongs to another user; create your own")
-        if stat.S_IMODE(found.st_mode) & OTHERS:
-            raise StorageError(
-                f"{path}: readable by other users: create a new one, or run chmod 600 on it if nobody has read it"
-            )
+        if is_exposed(handle):
+            raise StorageError(f"{path}: readable by other users: {EXPOSED_ADVICE}")
         with os.fdopen(handle, "rb", closefd=False) as file:
             content = file.read(size_max + 1)
     except OSError as error:
@@ -45,6 +50,33 @@ def read_private(path: Path, size_max: int) -> bytes:
     if len(content) > size_max:
         raise StorageError(f"{path}: exceeds the {size_max}-byte limit for this type of file")
     return content
+
+
+def is_exposed(file: Path | int) -> bool:
+    """Whether other users can access a secret, apart from a group that reads a read-only one. Raises OSError."""
+    status = os.stat(file)
+    is_read_only = (
+        not status.st_mode & stat.S_IWUSR or status.st_uid != os.getuid() or os.statvfs(file).f_flag & os.ST_RDONLY
+    )
+    return bool(status.st_mode & OTHERS & ~(stat.S_IRGRP if is_read_only else 0))
+
+
+def is_repairable(path: Path, folder: Path) -> bool:
+    """Whether a path is inside a folder of the node, belongs to this user, and is shared only with its group."""
+    try:
+        status = path.stat()
+    except OSError:
+        return False
+    is_group_only = bool(status.st_mode & stat.S_IRWXG) and not status.st_mode & stat.S_IRWXO
+    return is_group_only and status.st_uid == os.getuid() and path.resolve().is_relative_to(folder.resolve())
+
+
+def repair_mode(path: Path, folder: Path) -> None:
+    """Remove the group's access from a path that `is_repairable`. The caller checks the resulting mode."""
+    if is_repairable(path, folder):
+        with suppress(OSError):
+            path.chmod(path.stat().st_mode & stat.S_IRWXU)
+            logger.info("%s was accessible to its group; made it private again", path)
 
 
 def write_new_private(path: Path, content: bytes) -> bool:
@@ -80,6 +112,7 @@ def make_private_folder(folder: Path) -> None:
         with suppress(FileExistsError):
             folder.mkdir(mode=0o700)
             sync_folder(folder.parent)
+        repair_mode(folder, folder)
         found = folder.stat()
     except OSError as error:
         advice = ADVICE.get(error.errno or 0, "check the disk")

@@ -84,7 +84,7 @@ def test_a_damaged_key_is_said_and_kept(tmp_path: Path):
         node_key(tmp_path)
 
 
-@pytest.mark.parametrize("mode", [0o640, 0o604, 0o620, 0o601])
+@pytest.mark.parametrize("mode", [0o644, 0o604, 0o622, 0o601])
 def test_a_key_that_others_can_read_is_refused(tmp_path: Path, mode: int):
     node_key(tmp_path)
     key_file(tmp_path).chmod(mode)

@@ -1,0 +1,63 @@
+"""Secrets and data folders with the permissions that Kubernetes gives them."""
+
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from config.environment import ConfigError, spare_cache_dir
+from config.node_section import NodeSettings
+from config.schema import Settings
+from p2p.doctor.node_probe import tokens_found
+from p2p.net.credentials import load_credentials
+from p2p.net.node_key import node_key
+from p2p.net.node_socket import make_private
+from p2p.net.private_file import is_exposed, write_new_private
+from p2p.serve.callers import Tokens
+from tests.certificates import mount_secret
+
+TOKEN = "example-token-0123456789"
+
+
+def apply_fs_group(volume: Path) -> None:
+    subprocess.run(["chmod", "-R", "g+rwX", volume], check=True)
+    subprocess.run(["find", volume, "-type", "d", "-exec", "chmod", "g+s", "{}", "+"], check=True)
+
+
+def test_a_node_repairs_its_private_files_on_an_fs_group_volume(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    key, cache, token = node_key(tmp_path), spare_cache_dir(), tmp_path / "identity" / "admin.token"
+    write_new_private(token, TOKEN.encode())
+    make_private(tmp_path / "sockets")
+    node = NodeSettings(data_dir=tmp_path, admin_token_file=token)
+    apply_fs_group(tmp_path)
+
+    assert not tokens_found(Settings(node=node), {})[0].readable_by_others
+    assert load_credentials(node, {}).admin.matches(TOKEN)
+    assert node_key(tmp_path).public == key.public
+    assert spare_cache_dir() == cache
+    make_private(tmp_path / "sockets")
+    assert [path for path in tmp_path.rglob("*") if path.stat().st_mode & 0o077] == []
+
+
+def test_read_only_secrets_may_be_group_readable(tmp_path):
+    mount_secret(tmp_path, {"admin": TOKEN, "cluster": TOKEN.upper(), "callers": f"game {TOKEN}"})
+    node = NodeSettings(admin_token_file=tmp_path / "admin", cluster_token_file=tmp_path / "cluster")
+    assert load_credentials(node, {}).secret_texts() == (TOKEN, TOKEN.upper())
+    assert Tokens(tmp_path / "callers").name_of(TOKEN) == "game"
+    assert not any(token.readable_by_others for token in tokens_found(Settings(node=node), {}))
+
+
+def test_a_world_readable_secret_is_refused_with_advice_for_mounts(tmp_path):
+    mount_secret(tmp_path, {"admin": TOKEN}, 0o644)
+    with pytest.raises(ConfigError, match="mount a secret with mode 0440"):
+        load_credentials(NodeSettings(data_dir=tmp_path, admin_token_file=tmp_path / "admin"), {})
+
+
+@pytest.mark.parametrize(("mode", "exposed"), [(0o640, False), (0o440, False), (0o660, True), (0o644, True)])
+def test_another_owner_may_share_a_secret_with_the_group(tmp_path, monkeypatch, mode, exposed):
+    mount_secret(tmp_path, {"admin": TOKEN}, mode)
+    monkeypatch.setattr(os, "getuid", lambda: tmp_path.stat().st_uid + 1)
+    assert is_exposed(tmp_path / "admin") is exposed
