@@ -21,7 +21,7 @@ from managers.jobs.play_process import END_S, IDLE_S, PlayAnswer
 from managers.runtime.service import Beat, Service
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
-from ringrift_core.serving.orders import Task
+from ringrift_core.serving.orders import CANCEL, Task
 from ringrift_core.serving.records import MS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by device, niceness and worker index
@@ -45,10 +45,16 @@ class ChampionFile:
     content: bytes = field(repr=False)
 
 
+@dataclass(frozen=True, slots=True)
+class _Request:
+    response: asyncio.Future[PlayAnswer]
+    watchdog: asyncio.TimerHandle  # outlives a caller that leaves, so that a hung worker is still replaced
+
+
 @dataclass(slots=True, eq=False)
 class _Worker:
     process: ConnectedProcess
-    open: dict[int, asyncio.Future[PlayAnswer]] = field(default_factory=dict)  # by number
+    open: dict[int, _Request] = field(default_factory=dict)  # by number
     champions: dict[str, str] = field(default_factory=dict)  # by game: the digest of the net that it was sent last
 
 
@@ -96,12 +102,19 @@ class MoveWorkers:
     async def ask(self, task: Task, content: bytes, champion: ChampionFile | None = None, game: int = 0) -> PlayAnswer:
         """The answer of a worker; `game` is any number that the requests of one game have in common.
 
-        BusyError when too many requests are open, StorageError when no worker answers.
+        BusyError when too many requests are open, StorageError when no worker answers. Cancelling the call stops the
+        search.
         """
         async with self._free_worker(game) as worker:
             if champion is not None and worker.champions.get(champion.game) != champion.sha256:
                 self._send_net(worker, champion)
-            return await self._answer(worker, self._send(worker, task, content))
+            number = self._send(worker, task, content)
+            try:
+                return await self._answer(worker, number)
+            except asyncio.CancelledError:
+                if number in worker.open:
+                    worker.process.writer.write(b"%d %s 0\n" % (number, CANCEL.encode()))
+                raise
 
     async def load(self, champion: ChampionFile) -> PlayAnswer:
         """Have a worker load a net: the answer is a `ServedPlayer`, or why it is unusable. Errors as `ask`."""
@@ -110,8 +123,9 @@ class MoveWorkers:
 
     @asynccontextmanager
     async def _free_worker(self, game: int) -> AsyncIterator[_Worker]:
-        if self.open_requests >= OPEN_MAX * self.count:
-            raise BusyError(f"the server is at its limit of {self.open_requests} concurrent requests; try again")
+        unanswered = sum(len(worker.open) for worker in self._ready)  # includes unconfirmed cancellations
+        if max(self.open_requests, unanswered) >= (limit := OPEN_MAX * self.count):
+            raise BusyError(f"the server is at its limit of {limit} concurrent requests; try again")
         self.open_requests += 1
         try:
             try:
@@ -134,14 +148,13 @@ class MoveWorkers:
         return number
 
     async def _answer(self, worker: _Worker, number: int) -> PlayAnswer:
-        answer = worker.open[number] = asyncio.Future[PlayAnswer]()
-        try:
-            async with asyncio.timeout(HANG_S):
-                return await answer
-        except TimeoutError:
-            self._retire(worker)
-            worker.process.writer.transport.abort()
-            raise StorageError("the worker for this request hung and is being restarted; try again") from None
+        loop = asyncio.get_running_loop()
+        request = worker.open[number] = _Request(loop.create_future(), loop.call_later(HANG_S, self._abort, worker))
+        return await request.response
+
+    def _abort(self, worker: _Worker) -> None:
+        self._retire(worker, "hung and is being restarted")
+        worker.process.writer.transport.abort()
 
     # ---- the service ----
 
@@ -174,9 +187,10 @@ class MoveWorkers:
             self._any_ready.set()
             while (head := await self._next_head(worker)) is not None:
                 number, answer = await _next_answer(worker.process.reader, head)
-                waiting = worker.open.pop(number, None)
-                if waiting is not None and not waiting.done():
-                    waiting.set_result(answer)
+                if (request := worker.open.pop(number, None)) is not None:
+                    request.watchdog.cancel()
+                    if not request.response.done():
+                        request.response.set_result(answer)
         except (ValueError, OSError, asyncio.IncompleteReadError):
             where = "" if self._log is None else f"; see {self._log}"
             raise StorageError(f"worker {worker.process.pid} has failed{where}") from None
@@ -194,13 +208,15 @@ class MoveWorkers:
             if not worker.open:
                 return None
 
-    def _retire(self, worker: _Worker) -> None:
+    def _retire(self, worker: _Worker, cause: str = "has stopped") -> None:
         self._ready = [it for it in self._ready if it is not worker]
         if not self._ready:
             self._any_ready.clear()
-        for waiting in worker.open.values():
-            if not waiting.done():
-                waiting.set_exception(StorageError("the worker for this request has stopped; try again"))
+        for request in worker.open.values():
+            request.watchdog.cancel()
+            if not request.response.done():
+                request.response.set_exception(StorageError(f"the worker for this request {cause}; try again"))
+        worker.open.clear()
 
 
 async def _next_answer(reader: asyncio.StreamReader, head: bytes) -> tuple[int, PlayAnswer]:

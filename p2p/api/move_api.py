@@ -5,8 +5,11 @@ POST /position          {"game": "hex8_2p", "plies": ["P 0,0 2"]}
 GET  /players
 """
 
+import asyncio
 import json
 import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -23,6 +26,7 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.serving.orders import Task, may_be_for_champion, order_of, players_of
 from ringrift_core.serving.records import MoveForm, PositionForm, ServedPlayer, ServedPlayersAnswer, UnplayableError
 
+DISCONNECT_POLL_S = 0.1
 OPENING_PLIES = 8  # by which games are told apart
 
 
@@ -53,12 +57,15 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
             order = order_of(form, task, champion and champion.player, now)
         except UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
-        answer = await workers.ask(task, json_of(order), champion and champion.file, game_number(form))
+        async with _cancel_on_disconnect(request):
+            answer = await workers.ask(task, json_of(order), champion and champion.file, game_number(form))
         return serialized_answer(content_of(answer))
 
     async def position(request: web.Request) -> web.Response:
         form = await body_of(request, PositionForm)
-        return serialized_answer(content_of(await workers.ask("position", json_of(form), game=game_number(form))))
+        async with _cancel_on_disconnect(request):
+            answer = await workers.ask("position", json_of(form), game=game_number(form))
+        return serialized_answer(content_of(answer))
 
     async def players(_request: web.Request) -> web.Response:
         games = {str(key): players_of(key, champions.player(str(key))) for key in CONFIG_KEYS}
@@ -70,6 +77,33 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
         "POST /position": position,
         "GET /players": players,
     }
+
+
+@asynccontextmanager
+async def _cancel_on_disconnect(request: web.Request) -> AsyncIterator[None]:
+    """Cancel the block when the client closes its connection, and raise ConnectionResetError.
+
+    aiohttp can only cancel all handlers or none, and those that change something must run to their end.
+    """
+    loop, scope = asyncio.get_running_loop(), asyncio.timeout(None)
+
+    def poll() -> None:
+        nonlocal timer
+        if request.transport is None:
+            scope.reschedule(loop.time())
+        else:
+            timer = loop.call_later(DISCONNECT_POLL_S, poll)
+
+    timer = loop.call_later(DISCONNECT_POLL_S, poll)
+    try:
+        async with scope:
+            yield
+    except TimeoutError:
+        if scope.expired():
+            raise ConnectionResetError from None
+        raise
+    finally:
+        timer.cancel()
 
 
 def game_number(form: PositionForm) -> int:

@@ -3,7 +3,7 @@
 A request on standard input is a line `NUMBER TASK BYTES`, followed by as many bytes: an order as JSON, or for the task
 `net` the name of a game, a line end and the file of its champion. An answer is a line `NUMBER STATUS BYTES`, followed
 by as many bytes of JSON. Answers come when they are ready; the first has the number 0 and says that the worker has
-started. The process exits when its standard input closes.
+started. `NUMBER cancel 0` ends that request with status 499. The process exits when its standard input closes.
 """
 
 import io
@@ -27,7 +27,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.serving.answers import Answering, move_answer, position_answer
 from ringrift_core.serving.judges import Judges
-from ringrift_core.serving.orders import MoveOrder, order_of
+from ringrift_core.serving.orders import CANCEL, MoveOrder, order_of
 from ringrift_core.serving.records import MoveForm, PositionForm, UnplayableError
 from ringrift_core.serving.replays import Replays
 from ringrift_core.serving.searches import IDLE_S, Searches, SearchResult
@@ -66,7 +66,10 @@ class Worker:
             last = end + 1 + int(size)
             if len(self._received) < last:
                 return
-            self._new.append((int(number), task, bytes(self._received[end + 1 : last])))
+            if task == CANCEL:
+                self._cancel(int(number))
+            else:
+                self._new.append((int(number), task, bytes(self._received[end + 1 : last])))
             del self._received[:last]
 
     def step(self) -> None:
@@ -83,6 +86,12 @@ class Worker:
     def send(self, number: int, status: int, content: bytes) -> None:
         """Write an answer; the next step flushes it."""
         self._answers.write(b"%d %d %d\n%s" % (number, status, len(content), content))
+
+    def _cancel(self, number: int) -> None:
+        self._new = deque(request for request in self._new if request[0] != number)
+        self._searching.pop(number, None)
+        self._searches.cancel(number)
+        self._refuse(number, 499, "the request was cancelled")
 
     def _begin(self, number: int, task: str, content: bytes) -> BaseModel | None:
         if task == "net":

@@ -11,6 +11,7 @@ from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveForm, ServedP
 
 ANALYSIS_SIMS = 256  # of an analysis that names no effort
 HEURISTIC = "heuristic"
+CANCEL = "cancel"  # in place of a task: stops the request with the same number
 
 Task = Literal["move", "analysis", "position", "net"]  # "net": the content is the file of a champion
 

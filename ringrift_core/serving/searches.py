@@ -86,6 +86,11 @@ class Lane:
             search.stop(np.array(late))
         return [*self._finished(search.finished(slots)), *self._given_up(now)]
 
+    def cancel(self, number: int) -> None:
+        """Drop the search of a request; no evaluation is pending between steps, so its slot can be reused at once."""
+        self.waiting = deque(search for search in self.waiting if search[0] != number)
+        self._running = {slot: search for slot, search in self._running.items() if search[0] != number}
+
     def _begin_waiting(self) -> None:
         if not self.waiting:
             return
@@ -144,6 +149,11 @@ class Searches:
         if not lane.is_busy:
             lane.used_s = min((it.used_s for it in self._lanes.values() if it.is_busy), default=0.0)
         lane.waiting.append((number, question))
+
+    def cancel(self, number: int) -> None:
+        """Drop the queued or running search of a request, if it has one."""
+        for lane in self._lanes.values():
+            lane.cancel(number)
 
     def step(self) -> Ended:
         """Advance the busy lane that has had the least time; returns the searches that have ended."""

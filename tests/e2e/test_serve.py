@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import hashlib
+import http.client
 import http.server
 import os
 import re
@@ -12,6 +13,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import get_args
 
@@ -174,6 +176,15 @@ def test_a_new_champion_takes_over_and_a_damaged_one_does_not(server: ServeProce
     assert server.ask("/move", MOVE)[1]["player"]["sha256"] == hashlib.sha256(net).hexdigest()
     path.write_bytes(net)
     server.wait_for(lambda: not server.ask("/health")[1]["problems"])
+
+
+@pytest.mark.parametrize("route", ["/move", "/analysis"])
+def test_a_search_ends_when_its_caller_leaves(server: ServeProcess, route: str):
+    with closing(http.client.HTTPConnection(server.url.removeprefix("http://"))) as connection:
+        connection.request("POST", route, '{"game": "hexagonal_4p", "ms": 30000}')
+        server.wait_for(lambda: "open_requests 1.0" in server.ask("/metrics")[1])
+    server.wait_for(lambda: "open_requests 0.0" in server.ask("/metrics")[1])
+    assert f'route="{route}",status="499"' in server.ask("/metrics")[1]
 
 
 def test_the_guide_has_every_metric_and_the_description_every_route(server: ServeProcess):

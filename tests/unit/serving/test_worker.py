@@ -244,3 +244,16 @@ def test_bad_input_is_refused_with_its_reason_while_others_are_searched(asked: A
 def test_the_rehearsal_at_the_start_replays_and_searches(asked: Asked):
     assert REHEARSAL.plies
     assert asked.move(**REHEARSAL.model_dump(exclude_unset=True))["sims"] > 0
+
+
+@pytest.mark.parametrize("steps", [0, 5])
+def test_cancelled_searches_stop_and_do_not_affect_the_next(asked: Asked, monkeypatch: pytest.MonkeyPatch, steps: int):
+    monkeypatch.setitem(searches.SLOTS, 256, 1)
+    expected = Asked().move(game=GAME, plies=OPENING, sims=16)
+    running, queued = (asked.order(game=GAME, sims=256) for _ in range(2))
+    remaining = asked.order(game=GAME, plies=OPENING, sims=16)
+    for _ in range(steps):
+        asked.worker.step()
+    asked.worker.receive(b"%d cancel 0\n%d cancel 0\n" % (running, queued))
+    assert asked.answer(remaining) == expected
+    assert (asked.answers[running][0], asked.answers[queued][0], asked.worker.is_busy) == (499, 499, False)

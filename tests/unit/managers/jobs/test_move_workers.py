@@ -20,6 +20,10 @@ for line in read:
     content = read.read(int(size))
     if content == b"crash":
         sys.exit(1)
+    if content == b"freeze":
+        read.read()
+    if task == b"cancel":
+        nets.append(b"cancelled " + number)
     if task == b"net":
         nets.append(content.split()[1])
     if content != b"hang":
@@ -107,3 +111,28 @@ def test_the_worker_of_a_node_runs_only_while_it_is_needed(monkeypatch: pytest.M
         assert workers.failures == 0
 
     with_worker(use, on_demand=True)
+
+
+def test_a_cancelled_request_is_cancelled_in_its_worker():
+    async def use(workers: MoveWorkers) -> None:
+        await workers.started()
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(workers.ask("move", b"hang"), 0.01)
+        assert (workers.open_requests, (await workers.ask("move", b"")).content) == (0, b"cancelled 1")
+
+    with_worker(use)
+
+
+def test_a_hung_worker_is_replaced_even_if_every_caller_leaves(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(move_workers, "HANG_S", 0.1)
+
+    async def use(workers: MoveWorkers) -> None:
+        await workers.started()
+        request = asyncio.create_task(workers.ask("move", b"freeze"))
+        await asyncio.sleep(0)
+        request.cancel()
+        async with asyncio.timeout(60):
+            while not workers.failures:  # noqa: ASYNC110 - the pool has no event for it
+                await asyncio.sleep(0.01)
+
+    with_worker(use)
