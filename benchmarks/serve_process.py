@@ -14,6 +14,8 @@ from typing import Any, Self
 
 import psutil
 
+from config.environment import cache_dir, process_environment
+
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 240.0
 POLL_S = 0.05
@@ -24,8 +26,13 @@ class ServeProcess:
 
     def __init__(self, *options: str, environment: Mapping[str, str] | None = None) -> None:
         self._options = options
-        self._environment = environment
         self._folder = tempfile.TemporaryDirectory()
+        # Saved champions must not reach later servers, but compiled kernels are shared.
+        kernels = cache_dir().absolute() / "kernels"
+        kernels.mkdir(parents=True, exist_ok=True)
+        Path(self._folder.name, kernels.name).symlink_to(kernels)
+        cache = {"RINGRIFT_CACHE_DIR": self._folder.name}
+        self._environment = {**process_environment(), **cache} if environment is None else {**cache, **environment}
         self._log = Path(self._folder.name) / "serve.log"
         self.url = ""
         self.process = self._started("0")

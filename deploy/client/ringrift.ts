@@ -136,6 +136,7 @@ export interface GamePlayers {
 export interface ServedPlayersAnswer {
   rules: string;
   games: Record<GameKey, GamePlayers>;
+  cluster_id?: string | null;
 }
 
 export interface ClientOptions {

@@ -25,6 +25,7 @@ class ConditionType(StrEnum):
     # certificates and tokens
 
     # serving moves
+    CHAMPION_CACHE_FAILING = "ChampionCacheFailing"
 
     # addresses and names
 

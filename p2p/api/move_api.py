@@ -40,6 +40,10 @@ class Champion(NamedTuple):
 class Champions(Protocol):
     """Knows the champion of each game."""
 
+    @property
+    def cluster_id(self) -> str | None:
+        """The cluster that the champions come from, if known."""
+
     def player(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
 
@@ -69,7 +73,7 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
 
     async def players(_request: web.Request) -> web.Response:
         games = {str(key): players_of(key, champions.player(str(key))) for key in CONFIG_KEYS}
-        return json_answer(ServedPlayersAnswer(rules=RULES_DIGEST, games=games))
+        return json_answer(ServedPlayersAnswer(rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id))
 
     return {
         "POST /move": partial(move, "move"),
@@ -86,6 +90,7 @@ async def _cancel_on_disconnect(request: web.Request) -> AsyncIterator[None]:
     aiohttp can only cancel all handlers or none, and those that change something must run to their end.
     """
     loop, scope = asyncio.get_running_loop(), asyncio.timeout(None)
+    timer: asyncio.TimerHandle
 
     def poll() -> None:
         nonlocal timer

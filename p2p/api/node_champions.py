@@ -28,6 +28,11 @@ class NodeChampions:
         """The handlers, by route."""
         return {**move_handlers(workers, self), "GET /champions/{sha256}": self._download}
 
+    @property
+    def cluster_id(self) -> str | None:
+        """The id of the cluster; None before it is founded."""
+        return self._node.state.cluster_id or None
+
     def player(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
         learner = self._node.state.learner(game)

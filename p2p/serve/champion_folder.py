@@ -1,42 +1,63 @@
-"""ChampionFolder: the champions in a folder, as files `canonical_GAME.pth`.
+"""ChampionFolder: the champions that are playing, and their copies in the cache folder.
 
-A changed file counts only after a worker has loaded it. Until then, and if it is damaged, half written or gone, the
-previous champion keeps playing.
+A net is accepted only after a worker has loaded it, and no champion is ever dropped. So a server always restarts with
+its last good champions, whatever has happened to their source.
 """
 
 import asyncio
 import hashlib
 import logging
-from contextlib import suppress
+import time
+from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import Literal
+
+from pydantic import BaseModel, ValidationError
 
 from managers.jobs.move_workers import ChampionFile, MoveWorkers
-from managers.runtime.node_folder import NodeFolder
-from managers.state.ports import BusyError
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from p2p.api.move_api import Champion, content_of
 from p2p.net.errors import RequestError
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
 from ringrift_core.serving.records import ServedPlayer
-from ringrift_core.storage import read_bounded
+from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+
+ORIGIN_BYTES_MAX = 1 << 12
+SAVE_RETRY_S = 30.0
 
 Stamp = tuple[int, int, int]  # of a file; it changes whenever the file does
 
 logger = logging.getLogger(__name__)
 
 
-class ChampionFolder:
-    """Call `refresh` regularly."""
+class Origin(BaseModel):
+    """The file `origin.json`: the cluster that the copies come from."""
 
-    def __init__(self, folder: Path | None, workers: MoveWorkers) -> None:
-        """`folder` has the files, or is the data folder of a node; None: no champions."""
-        self._places = [] if folder is None else [ModelFiles(NodeFolder(folder).models), ModelFiles(folder)]
+    version: Literal[1] = 1
+    cluster_id: str
+
+
+class ChampionFolder:
+    """Call `restore` once a worker has started, and `save` after changes."""
+
+    def __init__(self, path: Path, workers: MoveWorkers) -> None:
+        self.path = path
+        self._origin_path = path / "origin.json"
         self._workers = workers
         self._champions: dict[str, Champion] = {}
-        self._seen: dict[str, Stamp] = {}
-        self.ratings: dict[str, float | None] = {}  # by digest; they replace the Elo in the files
-        self.problems: dict[str, str] = {}  # by game: why its file is not used
+        self._saved: dict[Path, bytes] = {}
+        self._save_after = 0.0
+        self._errors: dict[str, str] = {}  # by game: why its copy was not restored; "": why copies are not saved
+        self.cluster_id: str | None = None  # of the champions, if known
+        self.ratings: Mapping[str, float | None] = {}  # by digest; they replace the Elo in the files
+
+    @property
+    def digests(self) -> dict[str, str]:
+        """The digest of each game's champion."""
+        return {game: champion.file.sha256 for game, champion in self._champions.items()}
 
     def player(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
@@ -50,47 +71,67 @@ class ChampionFolder:
         player = self.player(game)
         return None if player is None else Champion(player, self._champions[game].file)
 
-    def forget(self, game: str) -> None:
-        """Stop using the champion of a game."""
-        for known in (self._champions, self._seen, self.problems):
-            known.pop(game, None)
+    def conditions(self) -> Iterator[Condition]:
+        """Copies that cannot be saved or restored."""
+        for game, message in self._errors.items():
+            yield Condition(
+                type=ConditionType.CHAMPION_CACHE_FAILING,
+                reason="Unreadable" if game else "Unwritable",
+                message=message,
+                remedy="Check the disk, or set RINGRIFT_CACHE_DIR to another folder and restart the server.",
+                game=game,
+            )
 
-    async def refresh(self) -> None:
-        """Load the files that have changed."""
-        for key, (path, stamp) in (await asyncio.to_thread(self._files)).items():
-            if self._seen.get(str(key)) != stamp:
-                with suppress(BusyError, StorageError):  # no worker has time; the next call tries again
-                    await self._load(str(key), path)
-                    self._seen[str(key)] = stamp
+    async def install(self, file: ChampionFile) -> None:
+        """Make a net champion; RequestError if it is unusable, BusyError or StorageError if no worker responds."""
+        player = ServedPlayer.model_validate_json(content_of(await self._workers.load(file)))
+        self._champions[file.game] = Champion(player, file)
+        self._errors.pop(file.game, None)
+        logger.info("the champion of %s is v%s (%s)", file.game, player.version, file.sha256[:12])
 
-    def _files(self) -> dict[ConfigKey, tuple[Path, Stamp]]:
-        found = {}
-        for key in CONFIG_KEYS:
-            for path in (place.canonical(key) for place in self._places):
-                with suppress(OSError):
-                    found[key] = path, stamp_of(path)
-        return found
-
-    async def _load(self, game: str, path: Path) -> None:
-        try:
-            file = await asyncio.to_thread(_read, game, path)
-        except StorageError as error:
-            self._refuse(game, error)
-            return
-        known = self._champions.get(game)
-        if known is None or known.file.sha256 != file.sha256:
+    async def restore(self) -> None:
+        """Load the copies that an earlier run has saved."""
+        for game in map(str, CONFIG_KEYS):
+            path = self._copy_path(game)
             try:
-                player = ServedPlayer.model_validate_json(content_of(await self._workers.load(file)))
-            except RequestError as error:
-                self._refuse(game, error)
-                return
-            self._champions[game] = Champion(player, file)
-            logger.info("the champion of %s is v%s (%s)", game, player.version, file.sha256[:12])
-        self.problems.pop(game, None)
+                if await asyncio.to_thread(path.exists):
+                    await self.install(file := await asyncio.to_thread(read_champion, game, path))
+                    self._saved[path] = file.content
+            except (OSError, StorageError, RequestError) as error:
+                self._errors[game] = f"The saved champion of {game} cannot be loaded: {error}."
+        try:
+            if await asyncio.to_thread(self._origin_path.exists):
+                content = await asyncio.to_thread(read_bounded, self._origin_path, ORIGIN_BYTES_MAX)
+                self.cluster_id = Origin.model_validate_json(content).cluster_id
+        except (OSError, StorageError, ValidationError):
+            logger.warning("%s cannot be read, so a change of cluster is not detected at this start", self._origin_path)
 
-    def _refuse(self, game: str, error: Exception) -> None:
-        self.problems[game] = f"cannot use the new champion of {game}: {error}"
-        logger.warning("%s", self.problems[game])
+    async def save(self) -> None:
+        """Write the copies that are outdated or missing. A failure becomes a condition."""
+        if not self._champions or time.monotonic() < self._save_after:
+            return
+        files = {}
+        if self.cluster_id is not None:
+            files[self._origin_path] = Origin(cluster_id=self.cluster_id).model_dump_json().encode()
+        files |= {self._copy_path(game): champion.file.content for game, champion in self._champions.items()}
+        try:
+            await asyncio.to_thread(self._write, files)
+        except (OSError, StorageError) as error:
+            self._errors[""] = f"The champions cannot be saved for the next start: {error}."
+            self._save_after = time.monotonic() + SAVE_RETRY_S
+        else:
+            self._errors.pop("", None)
+
+    def _write(self, files: Mapping[Path, bytes]) -> None:
+        for path, content in files.items():
+            if self._saved.get(path) != content or not path.exists():
+                make_folder(self.path)
+                write_whole(path, content)
+                sync_folder(self.path)
+                self._saved[path] = content
+
+    def _copy_path(self, game: str) -> Path:
+        return ModelFiles(self.path).canonical(ConfigKey.parse(game))
 
 
 def stamp_of(path: Path) -> Stamp:
@@ -99,6 +140,7 @@ def stamp_of(path: Path) -> Stamp:
     return found.st_ino, found.st_size, found.st_ctime_ns
 
 
-def _read(game: str, path: Path) -> ChampionFile:
+def read_champion(game: str, path: Path) -> ChampionFile:
+    """Read the file of a net without parsing it; StorageError if it is unreadable or too large."""
     content = read_bounded(path, SIZE_MAX)
     return ChampionFile(game, hashlib.sha256(content).hexdigest(), content)

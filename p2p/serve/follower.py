@@ -1,125 +1,121 @@
-"""Follower: copies the champions of a cluster into a folder, from the first of several nodes to respond.
+"""Follower: keeps the champions up to date from the first of several sources that works; the duty "following".
 
-The folder outlives the process, so a server that starts while the cluster is down has the champions it saw last.
+Whatever goes wrong, the last good champions keep playing. Another cluster is followed only if it has the same
+champions, as after a restore: a node that has lost its data must not replace them with its first weak nets.
 """
 
-import asyncio
-import hashlib
 import logging
+import time
 from collections.abc import Sequence
-from pathlib import Path
 
-import aiohttp
-from pydantic import ValidationError
-from yarl import URL
-
-from p2p.net.credentials import CLUSTER_VARIABLE
-from p2p.net.http_client import HttpClient
-from p2p.net.tls import client_context
-from p2p.net.unreached import what_happened
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutyRegistry, DutySpec
+from managers.state.ports import BusyError
+from p2p.net.errors import RequestError
 from p2p.serve.champion_folder import ChampionFolder
+from p2p.serve.sources import FollowError, Listing, Source
 from ringrift_core.errors import StorageError
-from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, digest_of
-from ringrift_core.serving.records import ServedPlayersAnswer
-from ringrift_core.storage import make_folder, write_whole
 
-ASK_S = 5.0
-DOWNLOAD_S = 300.0  # for one net
-PLAYERS_BYTES_MAX = 1 << 20
-ADVICE = {
-    401: f"set {CLUSTER_VARIABLE} to the token of the cluster",
-    403: f"set {CLUSTER_VARIABLE} to the token of the cluster",
-    404: "it may be running an earlier version of RingRift, or its champion has just changed",
-    503: "it has not received its champion's net yet",
-}
+FOLLOWING = DutySpec(
+    "following",
+    ConditionType.FOLLOWING_STALLED,
+    "Following the champions",
+    "Check that the node or folder in --follow is available. The last good champions keep playing.",
+)
+DEADLINE_S = 60.0  # longer than the restart of a node
+RETRY_S = 300.0  # before a refused net is fetched again; the cause may have been a lack of memory
 
 logger = logging.getLogger(__name__)
+
+
+class LoadError(FollowError):
+    """A champion has arrived but cannot be loaded, so another source would not help."""
 
 
 class Follower:
     """Call `refresh` regularly."""
 
-    def __init__(self, nodes: Sequence[URL], token: str | None, folder: Path, champions: ChampionFolder) -> None:
-        """`champions` reads `folder`; it is told the ratings, and of games that no longer have a champion."""
-        self._nodes = list(nodes)
-        self._headers = {} if token is None else {"Authorization": f"Bearer {token}"}
-        self._tls = client_context() if any(it.scheme == "https" for it in nodes) else None
-        self._files = ModelFiles(folder)
+    def __init__(self, sources: Sequence[Source], champions: ChampionFolder, duties: DutyRegistry) -> None:
+        self._sources = list(sources)
         self._champions = champions
-        self._stored: dict[ConfigKey, str | None] = {}  # digests of the files
-        self.problem = ""  # why the latest attempt has failed
+        self._duty = duties.register(FOLLOWING, DEADLINE_S)
+        self._refused: dict[str, tuple[str, float, str]] = {}  # by game: digest, time of the next attempt, cause
+        self.problem = ""  # why the latest attempt has failed, and the remedy
 
     async def refresh(self) -> None:
-        """Fetch the champions that have changed. A node that fails is asked last from then on."""
-        problems = []
-        for node in tuple(self._nodes):
-            try:
-                async with HttpClient(self._tls if node.scheme == "https" else None) as http:
-                    await self._copy(http, node)
-            except StorageError as error:
-                problems.append(f"cannot follow {node}: {error}")
-                self._nodes.append(self._nodes.pop(0))
-            else:
-                problems = []
+        """Load the champions that have changed. A source that fails is tried last from then on."""
+        failures: list[tuple[str, FollowError]] = []
+        for source in tuple(self._sources):
+            errors = await self._update(source)
+            failures = [*failures, *((source.name, error) for error in errors)] if errors else []
+            if all(isinstance(error, LoadError) for error in errors):
                 break
-        problem = "; ".join(problems)
+            self._sources.append(self._sources.pop(0))
+        problem = ""
+        if failures:
+            failures.sort(
+                key=lambda failure: not failure[1].remedy
+            )  # a specific cause comes before a node that is down
+            cause, remedy = "; ".join(f"{name}: {error}" for name, error in failures), failures[0][1].remedy
+            self._duty.record_failure(cause, remedy)
+            problem = f"cannot follow {cause}. {remedy or FOLLOWING.remedy}"
+        else:
+            await self._champions.save()  # in case the cache folder was cleaned
+            self._duty.record_success()
         if problem != self.problem:
-            logger.warning("%s", problem or "following the cluster again")
+            logger.warning("%s", problem or "the champions are up to date again")
         self.problem = problem
 
-    async def _copy(self, http: HttpClient, node: URL) -> None:
+    async def _update(self, source: Source) -> list[FollowError]:
+        """Update each game from a source, and return what has failed."""
+        champions, errors = self._champions, []
         try:
-            told = ServedPlayersAnswer.model_validate_json(
-                await self._get(http, node, "/players", ASK_S, PLAYERS_BYTES_MAX)
+            listing = await source.list_champions()
+            self._require_same_cluster(listing)
+        except FollowError as error:
+            return [error]
+        if missing := sorted(champions.digests.keys() - listing.digests.keys()):
+            remedy = f"Restore the missing champion. To play without it, {self._reset_advice}"
+            errors.append(FollowError(f"it no longer has a champion of {', '.join(missing)}", remedy))
+        elif listing.cluster_id:
+            champions.cluster_id = listing.cluster_id
+        for game, sha256 in listing.digests.items():
+            if champions.digests.get(game) != sha256:
+                try:
+                    await self._replace(source, game, sha256)
+                except FollowError as error:
+                    errors.append(error)
+        ratings = {**champions.ratings, **listing.ratings}
+        champions.ratings = {sha256: ratings[sha256] for sha256 in champions.digests.values() if sha256 in ratings}
+        return errors
+
+    def _require_same_cluster(self, listing: Listing) -> None:
+        ours, theirs = self._champions.cluster_id, listing.cluster_id
+        if ours and theirs and ours != theirs and not self._champions.digests.items() <= listing.digests.items():
+            raise FollowError(
+                f"it now belongs to another cluster ({theirs!a}, not {ours!a}) that lacks this server's champions",
+                f"Restore the cluster from its backup. To follow the new cluster instead, {self._reset_advice}",
             )
-        except ValidationError:
-            raise StorageError("it did not respond like a RingRift node") from None
-        if told.rules != RULES_DIGEST:
-            raise StorageError("it runs another version of the game rules; use the same version of RingRift")
-        players = {key: told.games[str(key)].champion for key in CONFIG_KEYS if str(key) in told.games}
-        for key, player in players.items():
-            sha256 = None if player is None else player.sha256
-            if key not in self._stored:
-                self._stored[key] = await asyncio.to_thread(digest_of, self._files.canonical(key))
-            if sha256 != self._stored[key]:
-                await self._replace(http, node, key, sha256)
-        self._champions.ratings = {it.sha256: it.elo for it in players.values() if it and it.sha256}
 
-    async def _replace(self, http: HttpClient, node: URL, key: ConfigKey, sha256: str | None) -> None:
-        path = self._files.canonical(key)
-        if sha256 is None:
-            await asyncio.to_thread(_remove, path)
-            self._champions.forget(str(key))
-        else:
-            content = await self._get(http, node, f"/champions/{sha256}", DOWNLOAD_S, SIZE_MAX)
-            await asyncio.to_thread(_store, path, content, sha256)
-        self._stored[key] = sha256
+    @property
+    def _reset_advice(self) -> str:
+        return f"delete {self._champions.path} and restart the server."
 
-    async def _get(self, http: HttpClient, node: URL, path: str, timeout_s: float, bytes_max: int) -> bytes:
-        limits = aiohttp.ClientTimeout(total=timeout_s)
-        try:
-            answer = await http.ask(
-                "GET", node.raw_authority, path, limits=limits, bytes_max=bytes_max, headers=self._headers
-            )
-        except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise StorageError(f"it {what_happened(error, timeout_s)}") from error
-        if answer.status != 200:
-            advice = f"; {ADVICE[answer.status]}" if answer.status in ADVICE else ""
-            raise StorageError(f"it responded to GET {path[:24]} with status {answer.status}{advice}")
-        return answer.content
-
-
-def _store(path: Path, content: bytes, sha256: str) -> None:
-    if hashlib.sha256(content).hexdigest() != sha256:
-        raise StorageError(f"the file it sent does not match the digest {sha256[:12]}")
-    make_folder(path.parent)
-    write_whole(path, content)
-
-
-def _remove(path: Path) -> None:
-    try:
-        path.unlink(missing_ok=True)
-    except OSError as error:
-        raise StorageError(f"{path}: cannot be removed ({error.strerror})") from error
+    async def _replace(self, source: Source, game: str, sha256: str) -> None:
+        refused, retry_at, cause = self._refused.get(game, (None, 0.0, ""))
+        if refused != sha256 or time.monotonic() >= retry_at:
+            file = await source.fetch(game, sha256)
+            try:
+                await self._champions.install(file)
+            except (BusyError, StorageError) as error:
+                remedy = "Check the load and the memory of this server."
+                raise LoadError(f"no worker has loaded the new champion of {game}: {error}", remedy) from error
+            except RequestError as error:
+                cause = str(error)
+                self._refused[game] = file.sha256, time.monotonic() + RETRY_S, cause
+            else:
+                if not self.problem:  # one game's new champions must not hide that another is stale
+                    self._duty.record_progress()
+                await self._champions.save()
+                return
+        raise LoadError(f"cannot use the new champion of {game}: {cause}", "Replace that net, or roll it back.")

@@ -1,6 +1,7 @@
 """The options of `ringrift serve`, and their checks. ConfigError says what to change."""
 
 import hashlib
+import os
 import re
 from dataclasses import dataclass
 from pathlib import Path
@@ -44,7 +45,7 @@ class ServeOptions:
                     f"--allow-origin {for_message(origin)} is not a website origin; use a form such as "
                     "https://example.org"
                 )
-        if self.follow and not self.nodes and (len(self.follow) > 1 or not Path(self.follow[0]).is_dir()):
+        if self.follow and not self.nodes and (len(self.follow) > 1 or not self._has_folder_or_copies()):
             raise ConfigError(
                 f"--follow {for_message(self.follow[0])}: use one existing folder, or URLs such as http://gpu-1:8770"
             )
@@ -55,12 +56,14 @@ class ServeOptions:
         return [_node_url(it) for it in self.follow] if any("://" in it for it in self.follow) else []
 
     @property
-    def folder(self) -> Path | None:
-        """The folder with the champions; copies of a cluster's are in the cache folder."""
-        if not self.nodes:
-            return Path(self.follow[0]) if self.follow else None
-        name = hashlib.sha256(" ".join(sorted(map(str, self.nodes))).encode()).hexdigest()[:16]
+    def cache_folder(self) -> Path:
+        """The folder with the copies of the last good champions; each value of `--follow` has its own."""
+        sources = list(map(str, self.nodes)) or [str(Path(folder).absolute()) for folder in self.follow]
+        name = hashlib.sha256(os.fsencode(" ".join(sorted(sources)))).hexdigest()[:16]
         return cache_dir() / "champions" / name
+
+    def _has_folder_or_copies(self) -> bool:
+        return any(map(os.path.isdir, (Path(self.follow[0]), self.cache_folder)))
 
 
 def _node_url(text: str) -> URL:

@@ -21,6 +21,8 @@ from pydantic import BaseModel
 
 from config.environment import ConfigError, secret_of
 from managers.jobs.move_workers import OPEN_MAX, MoveWorkers
+from managers.runtime.condition import Condition, ConditionRegistry, Severity, Transition
+from managers.runtime.duty import DutyRegistry, DutyStatus
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor
@@ -41,15 +43,16 @@ from p2p.node.systemd import Systemd
 from p2p.serve.callers import CallerLimits, Tokens
 from p2p.serve.champion_folder import ChampionFolder, Stamp, stamp_of
 from p2p.serve.door import Door
-from p2p.serve.follower import Follower
+from p2p.serve.follower import FOLLOWING, Follower
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
+from p2p.serve.sources import DOWNLOAD_S, FolderSource, NodeSource, Source
 from ringrift_core.errors import StorageError
-from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.serving.records import MS_MAX
 
 FILES_S = 1.0  # between two checks of the champions' files and the file of tokens
 FOLLOW_S = 5.0  # between two questions to the cluster
+WARM_START_S = 15.0  # that a server with saved champions waits for newer ones before it listens
 REFRESH_TIMEOUT_S = 3600.0
 POLL_S = 0.1  # while the server starts or stops
 DRAIN_S = MS_MAX / 1000 + 5.0  # for open requests at the end
@@ -66,6 +69,8 @@ class ServeHealth(BaseModel):
     healthy: bool
     workers: int  # that take requests now
     problems: list[str]
+    conditions: tuple[Condition, ...] = ()
+    duties: tuple[DutyStatus, ...] = ()
 
 
 ROUTES = (
@@ -82,11 +87,14 @@ class MoveServer:
     def __init__(self, options: ServeOptions, environment: Mapping[str, str]) -> None:
         self._options = options
         self._workers = MoveWorkers(options.workers, device=options.device)
-        folder = options.folder
-        self._champions = ChampionFolder(folder, self._workers)
-        self._follower = None
-        if folder is not None and options.nodes:
-            self._follower = Follower(options.nodes, _cluster_token(environment), folder, self._champions)
+        self._clock = time.time  # noqa: TID251 - the composition root
+        self._conditions = ConditionRegistry(self._clock)
+        self._conditions.add_listener(_log_transition)
+        self._duties = DutyRegistry(self._conditions, self._clock)
+        self._champions = ChampionFolder(options.cache_folder, self._workers)
+        self._conditions.add_source(self._champions.conditions)
+        sources = _build_sources(options, environment)
+        self._follower = Follower(sources, self._champions, self._duties) if sources else None
         self._metrics = ServeMetrics(self._workers, self._champions, self._problems)
         self._door = Door(ROUTES, CallerLimits(options.open_max, options.per_s), options.origins, self._metrics)
         self._door.tokens = None if options.tokens is None else Tokens(options.tokens)
@@ -103,10 +111,8 @@ class MoveServer:
                 if self._workers.failures >= self._workers.count:
                     raise StorageError("the workers failed to start; see the errors above")
                 await asyncio.sleep(POLL_S)
-            await self._follow()
+            await self._load_champions()
             await self._read_files()
-            if self._options.follow and not any(self._champions.player(str(it)) for it in CONFIG_KEYS):
-                logger.warning("%s has no champion yet; using the expert until it has one", self._options.follow[0])
             async with Supervisor(self._refreshers(), np.random.default_rng()), self._listening() as url:
                 yield url
 
@@ -155,7 +161,13 @@ class MoveServer:
 
     async def _health(self, _request: web.Request) -> web.Response:
         workers = len(self._workers.pids)
-        health = ServeHealth(healthy=workers > 0, workers=workers, problems=self._problems())
+        health = ServeHealth(
+            healthy=workers > 0,
+            workers=workers,
+            problems=self._problems(),
+            conditions=self._conditions.active,
+            duties=self._duties.statuses,
+        )
         return json_answer(health, 200 if health.healthy else 503)
 
     async def _metrics_text(self, _request: web.Request) -> web.Response:
@@ -165,8 +177,14 @@ class MoveServer:
         return serialized_answer(self._openapi)
 
     def _problems(self) -> list[str]:
+        """The conditions as text. A failure to follow is listed at once, before its duty is overdue."""
         following = "" if self._follower is None else self._follower.problem
-        return [it for it in (following, self._tokens_problem, *self._champions.problems.values()) if it]
+        conditions = (
+            condition.summary
+            for condition in self._conditions.active
+            if condition.severity is not Severity.INFO and not (following and condition.subject == FOLLOWING.name)
+        )
+        return [problem for problem in (following, self._tokens_problem, *conditions) if problem]
 
     # ---- keeping up to date ----
 
@@ -175,9 +193,22 @@ class MoveServer:
             await every(FILES_S, self._read_files, timeout_s=REFRESH_TIMEOUT_S)
 
         async def follow(_beat: Beat) -> None:
-            await every(FOLLOW_S, self._follow, timeout_s=REFRESH_TIMEOUT_S)
+            await every(FOLLOW_S if self._options.nodes else FILES_S, self._follow, timeout_s=REFRESH_TIMEOUT_S)
 
-        return [Service(name="FILES", run=files), Service(name="FOLLOW", run=follow)]
+        return [Service(name="FILES", run=files), Service(name="FOLLOW", run=follow), self._conditions.service]
+
+    async def _load_champions(self) -> None:
+        """Load the saved champions, then the current ones; a source that hangs delays the start only for a while."""
+        if self._follower is None:
+            return
+        await self._champions.restore()
+        try:
+            async with asyncio.timeout(WARM_START_S if self._champions.digests else DOWNLOAD_S):
+                await self._follower.refresh()
+        except TimeoutError:
+            logger.warning("%s is slow to respond; starting without its latest champions", self._options.follow[0])
+        if not self._champions.digests:
+            logger.warning("no champion from %s yet; using the expert until there is one", self._options.follow[0])
 
     async def _follow(self) -> None:
         if self._follower is not None:
@@ -186,7 +217,6 @@ class MoveServer:
     async def _read_files(self) -> None:
         if self._options.tokens is not None:
             await asyncio.to_thread(self._read_tokens, self._options.tokens)
-        await self._champions.refresh()
 
     def _read_tokens(self, path: Path) -> None:
         """Read the tokens again if their file has changed; the old ones stay if it is faulty."""
@@ -223,6 +253,20 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
             alive.cancel()
             systemd.report("STOPPING=1")
             logger.info("finishing in-flight requests, then stopping")
+
+
+def _build_sources(options: ServeOptions, environment: Mapping[str, str]) -> list[Source]:
+    if options.nodes:
+        return [NodeSource(url, _cluster_token(environment)) for url in options.nodes]
+    return [FolderSource(Path(folder)) for folder in options.follow]
+
+
+def _log_transition(transition: Transition) -> None:
+    condition = transition.condition
+    if transition.is_active:
+        logger.warning("%s: %s", condition.type, condition.summary)
+    else:
+        logger.info("%s is resolved", condition.type)
 
 
 def _cluster_token(environment: Mapping[str, str]) -> str | None:

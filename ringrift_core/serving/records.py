@@ -165,3 +165,4 @@ class ServedPlayersAnswer(PlayRecord):
 
     rules: str
     games: dict[str, GamePlayers]
+    cluster_id: Annotated[str | None, Field(max_length=128)] = None  # of the cluster that the champions come from

@@ -167,13 +167,21 @@ def test_bad_input_gets_a_clear_answer(server: ServeProcess, body: object, statu
     assert (found, words in str(answer)) == (status, True), answer
 
 
-def test_a_new_champion_takes_over_and_a_damaged_one_does_not(server: ServeProcess, folder: Path):
+def test_a_new_champion_takes_over_and_outlives_a_damaged_file_its_folder_and_a_restart(
+    server: ServeProcess, folder: Path
+):
     net, path = expert_net(ConfigKey.parse("hex8_2p")).read_bytes(), folder / "canonical_hex8_2p.pth"
     path.write_bytes(net)
     server.wait_for(lambda: server.ask("/move", MOVE)[1]["player"]["name"] == "champion")
     path.write_bytes(net[:1000])
     server.wait_for(lambda: server.ask("/health")[1]["problems"])
     assert server.ask("/move", MOVE)[1]["player"]["sha256"] == hashlib.sha256(net).hexdigest()
+    shutil.rmtree(folder)
+    server.kill_and_restart()
+    assert server.ask("/move", MOVE)[1]["player"]["sha256"] == hashlib.sha256(net).hexdigest()
+    status, health = server.ask("/health")
+    assert (status, "the folder does not exist" in health["problems"][0]) == (200, True)
+    folder.mkdir()
     path.write_bytes(net)
     server.wait_for(lambda: not server.ask("/health")[1]["problems"])
 

@@ -2,6 +2,8 @@
 
 import asyncio
 import hashlib
+import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -9,11 +11,18 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from yarl import URL
 
+from managers.jobs.move_workers import ChampionFile
+from managers.jobs.play_process import PlayAnswer
 from managers.log.local_consensus import LocalConsensus
+from managers.runtime.condition import Condition, ConditionRegistry
+from managers.runtime.duty import DutyRegistry
 from managers.runtime.node_folder import NodeFolder
 from p2p.api import node_champions
+from p2p.node.settings_sync import StartedSettings
+from p2p.serve import champion_folder, sources
 from p2p.serve.champion_folder import ChampionFolder
-from p2p.serve.follower import Follower
+from p2p.serve.follower import DEADLINE_S, Follower
+from p2p.serve.sources import FolderSource, NodeSource, Source
 from ringrift_core.commands.net import new_net
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -27,6 +36,64 @@ EXPERT = expert_net(ConfigKey.parse(GAME))
 MOVE = {"game": GAME, "sims": 2}
 
 
+class Workers:
+    """Loads every net but b"bad"."""
+
+    async def load(self, file: ChampionFile) -> PlayAnswer:
+        if file.content == b"bad":
+            return PlayAnswer(503, b'{"message": "its outputs are not finite", "code": ""}')
+        return PlayAnswer(200, json.dumps({"name": "champion", "sha256": file.sha256}).encode())
+
+
+class Server:
+    """The parts of a server that follow a source, with a clock of their own."""
+
+    def __init__(self, source: Source, cache: Path) -> None:
+        self.now = 0.0
+        self.conditions = ConditionRegistry(lambda: self.now)
+        self.champions = ChampionFolder(cache, Workers())
+        self.conditions.add_source(self.champions.conditions)
+        self.follower = Follower([source], self.champions, DutyRegistry(self.conditions, lambda: self.now))
+
+    async def poll(self, game: str = GAME) -> bytes | None:
+        await self.follower.refresh()
+        champion = await self.champions.champion(game)
+        return champion and champion.file.content
+
+    def pass_deadline(self) -> tuple[Condition, ...]:
+        for _ in range(int(DEADLINE_S) + 1):
+            self.now += 1
+            self.conditions.refresh()
+        return self.conditions.active
+
+
+class Node:
+    """The two routes of a node that a follower calls."""
+
+    def __init__(self) -> None:
+        self.downloads = 0
+        self.become()
+        app = web.Application()
+        app.add_routes([web.get("/players", self._players), web.get("/champions/{sha256}", self._download)])
+        self.server = TestServer(app)
+
+    def become(self, cluster: str | None = "a", net: bytes = b"good", status: int = 200, hangs: str = "") -> None:
+        self.cluster, self.net, self.status, self.hangs = cluster, net, status, hangs
+
+    async def _players(self, _: web.Request) -> web.Response:
+        await asyncio.sleep(3600 if self.hangs == "players" else 0)
+        champion = {"name": "champion", "sha256": hashlib.sha256(self.net).hexdigest()} if self.net else None
+        games = {GAME: {"champion": champion, "levels": []}}
+        return web.json_response(
+            {"rules": RULES_DIGEST, "games": games, "cluster_id": self.cluster}, status=self.status
+        )
+
+    async def _download(self, _: web.Request) -> web.Response:
+        await asyncio.sleep(3600 if self.hangs == "download" else 0)
+        self.downloads += 1
+        return web.Response(body=self.net)
+
+
 def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     cluster, files = Commanded(), ModelFiles(NodeFolder(tmp_path / "node").models)
     new_net(tmp_path / "new.pth", GAME, None, 0, EXPERT)
@@ -35,15 +102,18 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
 
     async def run() -> None:
         async with games_node(tmp_path / "node") as node:
-            monkeypatch.setattr(LocalConsensus, "state", property(lambda _: cluster.state))
+            monkeypatch.setattr(
+                LocalConsensus, "state", property(lambda _: cluster.state.model_copy(update={"cluster_id": "c1"}))
+            )
             await node.server.moves.started()
             champions = ChampionFolder(tmp_path / "copies", node.server.moves)
             urls = [URL(f"http://127.0.0.1:{free_ports(1)[0]}"), URL(node.url)]
-            follower = Follower(urls, None, tmp_path / "copies", champions)
+            follower = Follower(
+                [NodeSource(url, None) for url in urls], champions, DutyRegistry(ConditionRegistry(float), float)
+            )
 
             async def playing() -> tuple[str | None, str | None]:
                 await follower.refresh()
-                await champions.refresh()
                 copied = champions.player(GAME)
                 return (await node.ask("POST", "/move", MOVE))["player"]["sha256"], copied and copied.sha256
 
@@ -63,6 +133,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             await follower.refresh()
             assert champions.player(GAME).elo == 1234
             await node.ask("GET", f"/champions/{first}", status=404)
+            assert champions.cluster_id == "c1"
 
     asyncio.run(run())
 
@@ -87,9 +158,106 @@ def test_what_a_node_sends_is_checked(tmp_path: Path, rules: str, sha256: str, p
         app = web.Application()
         app.add_routes([web.get("/players", players), web.get("/champions/{sha256}", net)])
         async with TestServer(app) as server:
-            follower = Follower([server.make_url("")], None, tmp_path, ChampionFolder(tmp_path, None))
+            follower = Server(NodeSource(server.make_url(""), None), tmp_path).follower
             await follower.refresh()
             return follower.problem
 
     assert problem in asyncio.run(run())
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause", "remedy"),
+    [
+        ({"cluster": "b", "net": b""}, "another cluster", "Restore the cluster"),
+        ({"cluster": "b", "net": b"weak"}, "another cluster", "and restart the server"),
+        ({"cluster": None, "net": b""}, f"no longer has a champion of {GAME}", "Restore the missing"),
+        ({"status": 401}, "refused the token", "RINGRIFT_CLUSTER_AUTH_TOKEN"),
+        ({"status": 500}, "status 500", "--follow"),
+        ({"hangs": "players"}, "has not responded", "--follow"),
+        ({"hangs": "download", "net": b"new"}, "has not responded", "--follow"),
+        ({"net": b"bad"}, "not finite", "roll it back"),
+    ],
+)
+def test_the_last_good_champion_survives_a_fault_and_a_restart(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: dict, cause: str, remedy: str
+):
+    async def run() -> None:
+        node = Node()
+        async with node.server:
+            running, restarted = (Server(NodeSource(node.server.make_url(""), "token"), tmp_path) for _ in range(2))
+            assert await running.poll() == b"good"
+            node.become(**fault)
+            if "hangs" in fault:
+                monkeypatch.setattr(sources, "STALL_S", 0.05)
+            assert (await running.poll(), running.conditions.refresh()) == (b"good", ())
+            await restarted.champions.restore()
+            for server in (running, restarted):
+                assert await server.poll() == b"good"
+                (condition,) = server.pass_deadline()
+                assert condition.type == "FollowingStalled"
+                assert (cause in condition.message, remedy in condition.remedy) == (True, True), condition
+            assert node.downloads <= 3, "each server downloads a bad net once"
+            monkeypatch.undo()
+            node.become(net=b"better")
+            assert (await running.poll(), running.conditions.refresh(), running.follower.problem) == (b"better", (), "")
+
+    asyncio.run(run())
+
+
+def test_a_restored_cluster_is_followed_and_another_one_after_the_copies_are_deleted(tmp_path: Path):
+    async def run() -> None:
+        node = Node()
+        async with node.server:
+            server, restarted = (Server(NodeSource(node.server.make_url(""), None), tmp_path) for _ in range(2))
+            for cluster, net in (("a", b"good"), ("restored", b"good"), ("restored", b"better")):
+                node.become(cluster, net)
+                assert (await server.poll(), server.follower.problem) == (net, "")
+            node.become("new", b"weak")
+            shutil.rmtree(tmp_path)
+            assert await server.poll() == b"better"
+            await restarted.champions.restore()
+            assert await restarted.poll() == b"weak"
+
+    asyncio.run(run())
+
+
+def write_data_folder(root: Path, cluster: str, **nets: bytes) -> None:
+    folder = NodeFolder(root)
+    for path in (folder.models, folder.started_settings.parent):
+        path.mkdir(parents=True, exist_ok=True)
+    folder.started_settings.write_text(StartedSettings(cluster_id=cluster, values={}).model_dump_json())
+    for game, net in nets.items():
+        (folder.models / f"canonical_{game}.pth").write_bytes(net)
+
+
+def test_a_folder_that_is_deleted_or_taken_over_by_another_cluster_is_reported(tmp_path: Path):
+    root = tmp_path / "data"
+    server = Server(FolderSource(root), tmp_path / "cache")
+    for change, cause in (
+        (lambda: write_data_folder(root, "a", hex8_2p=b"good"), ""),
+        (lambda: shutil.rmtree(root), "the folder does not exist"),
+        (root.mkdir, "no longer has a champion"),
+        (lambda: write_data_folder(root, "b", hex8_2p=b"weak"), "another cluster"),
+        (lambda: write_data_folder(root, "a", hex8_2p=b"bad", hex8_4p=b"new"), "not finite"),
+    ):
+        change()
+        assert asyncio.run(server.poll()) == b"good"
+        assert cause in server.follower.problem
+    assert asyncio.run(server.poll("hex8_4p")) == b"new"
+
+
+def test_a_failing_cache_is_reported_and_repaired(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(champion_folder, "SAVE_RETRY_S", 0.0)
+    cache, copy = tmp_path / "cache", tmp_path / f"cache/canonical_{GAME}.pth"
+    write_data_folder(tmp_path, "a", hex8_2p=b"good")
+    server, restarted = (Server(FolderSource(tmp_path), cache) for _ in range(2))
+    cache.touch()
+    assert (asyncio.run(server.poll()), server.conditions.refresh()[0].reason) == (b"good", "Unwritable")
+    for remove in (cache.unlink, copy.unlink):
+        remove()
+        assert (asyncio.run(server.poll()), server.conditions.refresh()) == (copy.read_bytes(), ())
+    copy.write_bytes(b"bad")
+    asyncio.run(restarted.champions.restore())
+    assert restarted.conditions.refresh()[0].reason == "Unreadable"
+    assert (asyncio.run(restarted.poll()), copy.read_bytes(), restarted.conditions.refresh()) == (b"good", b"good", ())

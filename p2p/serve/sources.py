@@ -1,0 +1,166 @@
+"""Where `ringrift serve` gets its champions: a node of a cluster, or a folder."""
+
+import asyncio
+import hashlib
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Protocol
+
+import aiohttp
+from pydantic import ValidationError
+from yarl import URL
+
+from managers.jobs.move_workers import ChampionFile
+from managers.runtime.node_folder import NodeFolder
+from p2p.net.credentials import CLUSTER_VARIABLE
+from p2p.net.http_client import HttpClient
+from p2p.net.tls import client_context
+from p2p.net.unreached import what_happened
+from p2p.node.settings_sync import load_started
+from p2p.serve.champion_folder import Stamp, read_champion, stamp_of
+from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
+from ringrift_core.serving.records import ServedPlayersAnswer
+
+LIST_S = 5.0
+DOWNLOAD_S = 300.0  # for one net
+STALL_S = 30.0  # of a download without a byte
+PLAYERS_BYTES_MAX = 1 << 20
+HINTS = {
+    404: "; it may be running an earlier version of RingRift, or its champion has just changed",
+    503: "; it has not received its champion's net yet",
+}
+CHECK_FOLDER = "Restore the folder, and check that this user can read it."
+
+
+class FollowError(StorageError):
+    """The champions cannot be brought up to date."""
+
+    def __init__(self, message: str, remedy: str = "") -> None:
+        super().__init__(message)
+        self.remedy = remedy
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """The current champions of a source."""
+
+    cluster_id: str | None  # None: a plain folder, or a node of 0.3.0
+    digests: Mapping[str, str]  # by game; "": the file cannot be read, and `fetch` says why
+    ratings: Mapping[str, float | None] = field(default_factory=dict)  # by digest
+
+
+class Source(Protocol):
+    """Provides champions. Both methods raise FollowError."""
+
+    name: str
+
+    async def list_champions(self) -> Listing:
+        """The current champions."""
+
+    async def fetch(self, game: str, sha256: str) -> ChampionFile:
+        """The file of a listed champion."""
+
+
+class NodeSource:
+    """A node, over HTTP."""
+
+    def __init__(self, url: URL, token: str | None) -> None:
+        self.name = str(url)
+        self._url = url
+        self._headers = {} if token is None else {"Authorization": f"Bearer {token}"}
+        self._tls = client_context() if url.scheme == "https" else None
+
+    async def list_champions(self) -> Listing:
+        """The champions in the node's state."""
+        try:
+            response = ServedPlayersAnswer.model_validate_json(await self._get("/players", LIST_S, PLAYERS_BYTES_MAX))
+        except ValidationError:
+            raise FollowError("it did not respond like a RingRift node", "Check the URL in --follow.") from None
+        if response.rules != RULES_DIGEST:
+            raise FollowError("it runs another version of the game rules", "Use the same version of RingRift.")
+        players = {game: response.games[game].champion for game in map(str, CONFIG_KEYS) if game in response.games}
+        return Listing(
+            response.cluster_id,
+            {game: player.sha256 for game, player in players.items() if player and player.sha256},
+            {player.sha256: player.elo for player in players.values() if player and player.sha256},
+        )
+
+    async def fetch(self, game: str, sha256: str) -> ChampionFile:
+        """Download a champion and verify its digest."""
+        content = await self._get(f"/champions/{sha256}", DOWNLOAD_S, SIZE_MAX)
+        if (await asyncio.to_thread(hashlib.sha256, content)).hexdigest() != sha256:
+            raise FollowError(f"the file it sent does not match the digest {sha256[:12]}")
+        return ChampionFile(game, sha256, content)
+
+    async def _get(self, path: str, timeout_s: float, bytes_max: int) -> bytes:
+        limits = aiohttp.ClientTimeout(total=timeout_s, sock_connect=STALL_S, sock_read=STALL_S)
+        try:
+            async with HttpClient(self._tls) as http:
+                response = await http.ask(
+                    "GET", self._url.raw_authority, path, limits=limits, bytes_max=bytes_max, headers=self._headers
+                )
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            waited_s = STALL_S if isinstance(error, aiohttp.ServerTimeoutError) else timeout_s
+            raise FollowError(f"it {what_happened(error, waited_s)}") from error
+        if (status := response.status) in {401, 403}:
+            raise FollowError(
+                f"it {'refused the token' if self._headers else 'requires a token'} (status {status})",
+                f"Set {CLUSTER_VARIABLE} to the token of the cluster, and restart the server.",
+            )
+        if status != 200:
+            raise FollowError(f"it responded to GET {path[:24]} with status {status}{HINTS.get(status, '')}")
+        return response.content
+
+
+class FolderSource:
+    """A folder with files such as `canonical_hex8_2p.pth`, or the data folder of a node."""
+
+    def __init__(self, folder: Path) -> None:
+        self.name = str(folder)
+        self._folder = NodeFolder(folder)
+        self._files: dict[str, tuple[Path, Stamp, str]] = {}  # by game, with the digest
+
+    async def list_champions(self) -> Listing:
+        """The files in the folder; only those that have changed are read."""
+        try:
+            return await asyncio.to_thread(self._scan)
+        except OSError as error:
+            raise FollowError(f"the folder cannot be read ({error.strerror})", CHECK_FOLDER) from error
+        except StorageError as error:
+            raise FollowError(str(error), CHECK_FOLDER) from error
+
+    async def fetch(self, game: str, sha256: str) -> ChampionFile:  # noqa: ARG002 - a newer file is just as good
+        """Read the file of a game."""
+        try:
+            return await asyncio.to_thread(read_champion, game, self._files[game][0])
+        except StorageError as error:
+            raise FollowError(str(error), "Replace the file with a net that this user can read.") from error
+
+    def _scan(self) -> Listing:
+        if not self._folder.root.is_dir():
+            raise StorageError("the folder does not exist")
+        paths = {str(key): path for key in CONFIG_KEYS if (path := self._find_file(key)) is not None}
+        self._files = {game: self._identify(game, path) for game, path in paths.items()}
+        path = self._folder.started_settings  # a server may have access to the nets alone
+        started = load_started(path) if os.access(path, os.R_OK) else None
+        digests = {game: sha256 for game, (_, _, sha256) in self._files.items()}
+        return Listing(None if started is None else started.cluster_id, digests)
+
+    def _find_file(self, key: ConfigKey) -> Path | None:
+        plain = ModelFiles(self._folder.root).canonical(key)
+        paths = (plain, plain.with_suffix(".safetensors"), ModelFiles(self._folder.models).canonical(key))
+        return next((path for path in paths if path.exists()), None)
+
+    def _identify(self, game: str, path: Path) -> tuple[Path, Stamp, str]:
+        stamp, previous = stamp_of(path), self._files.get(game)
+        if previous is not None and previous[1] == stamp and previous[2]:
+            return previous
+        try:
+            return path, stamp, read_champion(game, path).sha256
+        except StorageError:  # must not hold up the other games
+            return path, stamp, ""
