@@ -27,6 +27,7 @@ SIMILAR = 0.8  # similarity from which on an unknown name counts as misspelt; 1 
 SHOWN_CHARS_MAX = 60  # longest value that a message shows in full
 SPARE_CACHE = f"ringrift-cache-{os.getuid()}"  # folder in the system's folder for temporary files
 COMMENT = re.compile(r"(^|\s)#.*")
+SERVICE_LINK = re.compile(r"(\w+?)_(SERVICE_HOST|(SERVICE_)?PORT(_\w+)?)")
 AROUND = " \t\r\n\f\v\u00a0\ufeff"  # white space that files for shells and containers may leave around a value
 NOWHERE = Path("/nonexistent")  # the home folder of users without one
 GPU_LEASES = "RINGRIFT_JOB_GPU_LEASES"  # set by a node for its jobs, not by users
@@ -260,12 +261,18 @@ def value_of(name: str, environment: Mapping[str, str]) -> Value | None:
     assert name not in SECRETS, name
     text, kind = environment.get(name, ""), VARIABLES[name].kind
     value = text if kind is TEXT else normalize("NFKC", without_decoration(text))
-    if not value:
+    if not value or _is_service_link(name, environment):
         return None
     try:
         return kind.read(value)
     except ValueError:
         raise ConfigError(f"{name} is {for_message(text)}; use {kind.write}") from None
+
+
+def _is_service_link(name: str, environment: Mapping[str, str]) -> bool:
+    """Whether Kubernetes has injected a variable: a Service `ringrift-p2p` sets RINGRIFT_P2P_PORT=tcp://IP:PORT."""
+    match = SERVICE_LINK.fullmatch(name)
+    return match is not None and environment.get(f"{match[1]}_PORT", "").startswith("tcp://")
 
 
 def overridden(environment: Mapping[str, str]) -> Iterator[tuple[str, str, Value]]:
@@ -290,7 +297,7 @@ def environment_remarks(environment: Mapping[str, str]) -> list[str]:
     if environment.get("USE_P2P_ORCHESTRATOR"):
         remarks.append("USE_P2P_ORCHESTRATOR is ignored: a node coordinates with its peers whenever node.peers is set")
     for name in sorted(environment):
-        if name.startswith("RINGRIFT_") and name not in VARIABLES:
+        if name.startswith("RINGRIFT_") and name not in VARIABLES and not _is_service_link(name, environment):
             near = get_close_matches(name, VARIABLES, 1, SIMILAR)
             if near:
                 remarks.append(f"{for_message(name)} is ignored; did you mean {near[0]}?")

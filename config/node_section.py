@@ -8,7 +8,7 @@ from typing import Annotated, Self
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic.config import JsonDict
 
-from config.addresses import NODE_PORT, addresses_of, as_address, as_listening_host, as_public_url
+from config.addresses import NODE_PORT, addresses_of, as_address, as_listening_host, as_public_url, parts_of
 from config.environment import PORT_MAX, for_message
 from config.paths import File, Folder
 from config.section_base import Section, as_list
@@ -38,6 +38,11 @@ def as_peers(value: object, known: ValidationInfo) -> object:
                 f"{for_message(text)} needs TLS, which is off on this node; use http://, or set tls_cert and tls_key"
             )
     return addresses_of(texts)
+
+
+def split_hosts(value: object) -> object:
+    """Host names from a list, or from a string with commas or spaces."""
+    return parts_of(value) if isinstance(value, str) else as_list(value)
 
 
 FILE_OR_NULL: JsonDict = {"allowed": "a file or null"}
@@ -109,12 +114,18 @@ class NodeSettings(Section):
         description="URL of a web server in front of this node; if set, local users also need a token; null: none",
         json_schema_extra={"allowed": "a URL such as https://example.org/games/, or null"},
     )
+    allowed_hosts: Annotated[tuple[Host, ...], BeforeValidator(split_hosts)] = Field(
+        default=(),
+        max_length=PEERS_MAX,
+        description="other host names by which clients reach this node, such as that of a Kubernetes Service",
+        json_schema_extra={"allowed": "host names without ports, such as [ringrift, ringrift.example.org]"},
+    )
     bootstrap_expect: int | None = Field(
         default=None,
-        ge=1,
+        ge=0,
         le=PEERS_MAX + 1,
         description="number of nodes that must agree before a cluster is formed; null: a majority of the "
-        "peers and this node",
+        "peers and this node; 0: only join an existing cluster",
     )
     initial_schema: int | None = Field(
         default=None,
@@ -150,4 +161,6 @@ class NodeSettings(Section):
     def _peers_are_met(self) -> Self:
         if self.peers and not self.raft_enabled:
             raise ValueError("raft_enabled is false, but peers are set; set it to true, or remove the peers")
+        if self.bootstrap_expect == 0 and not self.peers:
+            raise ValueError("bootstrap_expect is 0, so this node only joins an existing cluster; set its peers")
         return self

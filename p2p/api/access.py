@@ -88,8 +88,13 @@ def access_of(node: NodeSettings, environment: Mapping[str, str]) -> Access:
 
 
 def names_of(node: NodeSettings) -> frozenset[str]:
-    """The names accepted in `Host`, besides loopback and IP addresses."""
-    names = {node.node_id, host_name(), node.host.strip("[]")}
+    """The names accepted in `Host`, besides loopback and IP addresses.
+
+    The list of peers may contain this node under its fully qualified name.
+    """
+    names = {node.node_id, host_name(), node.host.strip("[]"), *node.allowed_hosts}
+    prefixes = (f"{node.node_id.lower()}.", f"{host_name().lower()}.")
+    names.update(peer.rpartition(":")[0] for peer in node.peers if peer.lower().startswith(prefixes))
     if node.advertise is not None:
         names.add(node.advertise.rpartition(":")[0].strip("[]"))
     if (public := public_origin(node.public_url)) is not None:

@@ -41,6 +41,7 @@ GRANT = web.RequestKey("grant", Grant)  # what the credential of the request all
 QUESTIONS = frozenset({"GET", "HEAD"})
 NO_CREDENTIAL = "no_credential"  # code of a refusal: nobody can order this without a token
 UNFENCED_PATH = "/cluster/standing"  # an outdated voter learns there that it has been replaced
+HEALTH_PATHS = frozenset({"/health", "/livez", "/readyz"})
 BODY_S = 10.0  # to receive a whole request body
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
 CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # codes for refused bodies; others: bad_body
@@ -121,7 +122,7 @@ async def _peer(gate: Gate, proxies: LocalProxies, request: web.Request) -> Peer
     if peer.kind is ConnectionKind.OUTSIDE:
         return peer
     # neither a signed request nor a health check gets any right from its connection
-    is_by_connection = HEADER not in request.headers and _path(request) != "/health"
+    is_by_connection = HEADER not in request.headers and _path(request) not in HEALTH_PATHS
     is_proxied = (
         request.version < HttpVersion11  # nginx speaks HTTP/1.0 to servers unless it is told otherwise
         or (gate.public_url is not None and peer.kind is ConnectionKind.LOOPBACK)
@@ -179,7 +180,8 @@ def _host(gate: Gate, request: web.Request, peer: Peer) -> HostHeader:
     on_socket = not peer.own_address
     names = SOCKET_NAMES if on_socket else gate.names | LOOPBACK_NAMES
     if host is None or not (host.name in names or (not on_socket and is_address(host.name))):
-        raise _refused("other_host", 421, f"the Host header does not match this node; {SET_PUBLIC_URL}")
+        advice = f"add the name to node.allowed_hosts or, {SET_PUBLIC_URL}"
+        raise _refused("other_host", 421, f"the Host header does not match this node; {advice}")
     return host
 
 

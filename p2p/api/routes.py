@@ -26,6 +26,7 @@ from managers.report.status_records import Status
 from managers.state.commands import Command
 from p2p.api import answers, forms, settings_records
 from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
+from p2p.api.probes import ProbeResponse
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.consensus.following import Proposed
 from p2p.exchange.audits.guest_shards import ShardListing
@@ -118,6 +119,10 @@ def post(
     return Route("POST", pattern, ADMINS, summary, answer, body, status, others=others, forwarded=forwarded)
 
 
+PROBE_ROUTES = (
+    get("/livez", "liveness probe: 200 while the process responds", ProbeResponse, EVERYBODY, aliased=True),
+    get("/readyz", "readiness probe: 503 while requests cannot be served", ProbeResponse, EVERYBODY, aliased=True),
+)
 FULL = (Query("peers", "`full`: all other nodes; default: at most 50"),)
 EVENTS = (
     Query(
@@ -251,6 +256,7 @@ ROUTES = (
     get("/health", "whether the node is healthy; 503 if not", answers.HealthAnswer, EVERYBODY, aliased=True),
     get("/health/", "same as /health, for monitors that add a "
     "trailing slash", answers.HealthAnswer, EVERYBODY, aliased=True),
+    *PROBE_ROUTES,
     get("/status", "the status of the node, updated once a second", Status, queries=FULL, aliased=True),
     get("/metrics", "for Prometheus, as text", None, aliased=True),
     get("/events", "recent events; a live stream with `Accept: "

@@ -15,6 +15,7 @@ from p2p.cli.jobs import jobs
 from p2p.cli.node_questions import models, status
 from p2p.cli.nodes import nodes
 from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, VersionOption
+from p2p.cli.probe import probe
 from p2p.cli.rent import rent
 from p2p.cli.tokens import tokens
 from p2p.cli.up import up
@@ -29,7 +30,7 @@ app = typer.Typer(
     add_completion=False,
     pretty_exceptions_enable=False,
 )
-for command in (up, status, events, models, doctor, rent):
+for command in (up, status, probe, events, models, doctor, rent):
     app.command()(command)
 app.command(context_settings=PASS_ON)(guard)
 app.add_typer(config_commands, name="config")
@@ -44,7 +45,7 @@ BootstrapExpectOption = Annotated[
     int | None,
     typer.Option(
         help="Number of nodes that must agree to form a cluster (default: a majority, counting the peers "
-        "and this node)."
+        "and this node); 0: only join an existing cluster."
     ),
 ]
 SpotOption = Annotated[

@@ -43,6 +43,10 @@ def serve(
     ] = None,
     tls_cert: Annotated[Path | None, typer.Option(help="Certificate for HTTPS (PEM).")] = None,
     tls_key: Annotated[Path | None, typer.Option(help="Key of that certificate.")] = None,
+    probe_port: Annotated[
+        int | None,
+        typer.Option(min=1, max=65535, help="Also serve /livez and /readyz on this port, from startup, without TLS."),
+    ] = None,
 ) -> None:
     """Answer other programs' requests for moves and analyses over HTTP, with the newest champions."""
     import asyncio
@@ -67,6 +71,7 @@ def serve(
         per_s=max_rate,
         origins=tuple(it.rstrip("/").lower() for it in allow_origin or ()),
         tls=None if tls_cert is None or tls_key is None else (tls_cert, tls_key),
+        probe_port=None if probe_port == port else probe_port,
     )
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
     logging.getLogger("p2p.serve").setLevel(logging.INFO)

@@ -183,7 +183,7 @@ class BootstrapInput:
     node: str
     life: str
     peers: tuple[str, ...]  # addresses; its own may be among them
-    expect: int | None  # nodes that must adopt an id before it is founded, itself included; None: a majority
+    expect: int | None  # nodes that must adopt an id to found it, itself included; None: a majority; 0: only joins
     new_id: str  # random: what it would propose
     chance: float  # from 0 to 1, drawn once: keeps turns apart
     contacts: tuple[str, ...] = ()  # further addresses, of an earlier life, which count for no majority
@@ -285,7 +285,7 @@ class Bootstrap:
         if self._keeping is not None:
             self._tickets.append(ticket)
             return []
-        if self.adopted is not None or self.entered is not None:
+        if self.adopted is not None or self.entered is not None or self.expect == 0:
             return [SendCard(ticket, self.card)]
         self._tickets.append(ticket)
         return self._keep(adoption)
@@ -311,6 +311,8 @@ class Bootstrap:
                 f"for {self.adopted.proposer} to create the cluster {self.adopted.cluster_id}, which this node "
                 "has adopted; if that node is permanently gone, run: ringrift-p2p voters forget-id"
             )
+        elif self.expect == 0:
+            self.waits_for = f"for its peers to form a cluster{self._unreached()}"
         elif self._may_propose(cards, now):
             return self._propose(cards) or self._questions(now, None)
         return self._questions(now, self.adopted)
@@ -384,7 +386,7 @@ class Bootstrap:
         cards = (peer.card for peer in self._peers.values() if peer.card is not None)
         unreached = {it for it in self._adopters if (peer := self._peers.get(it)) is not None and peer.card is None}
         adopters = {self.inputs.node} | unreached | {card.node for card in cards if card.adopted == adopted}
-        if len(adopters) >= self.expect:
+        if 0 < self.expect <= len(adopters):
             return self._enter(Entry(EntryKind.FOUNDER, adopted.cluster_id))
         self.waits_for = (
             f"for {self.expect} nodes to adopt the cluster {adopted.cluster_id}; {len(adopters)} have: "

@@ -24,6 +24,7 @@ from managers.state.commands import Join
 from managers.state.members import Origin
 from p2p.api.access import Access
 from p2p.api.cluster_reach_api import cluster_reach_handlers
+from p2p.api.probes import probe_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerParts, listening
 from p2p.api.upgrade_api import schema_handlers
@@ -163,7 +164,12 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
         if not (inputs.peers or inputs.contacts):
             return await service.run()
         trials = ReachTrials(ProofCalls(arrival.tls), lambda _key: node.peers, time.monotonic)
-        handlers = {**service.handlers(), **cluster_reach_handlers(arrival.key, trials), **schema_handlers()}
+        handlers = {
+            **service.handlers(),
+            **cluster_reach_handlers(arrival.key, trials),
+            **schema_handlers(),
+            **probe_handlers(lambda: f"waiting {service.waits_for}"),
+        }
         async with listening(ServerParts(handlers, access, gate, metrics), node, note, must_listen=arrival.must_listen):
             entry = await service.run()
     note(f"{'founded' if entry.kind is EntryKind.FOUNDER else 'joined'} the cluster {entry.cluster_id}")

@@ -45,6 +45,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import NodeTable, nodes_handlers
 from p2p.api.order_translation import OrderTranslation
 from p2p.api.play_api import PlayApi
+from p2p.api.probes import probe_handlers
 from p2p.api.promotion_api import promotion_handlers
 from p2p.api.relay_api import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
@@ -161,6 +162,7 @@ class NodeServer:
         games = Games(self.play, node.exchange, facade)
         return {
             **status_handlers(facade, metrics),
+            **probe_handlers(self._get_unready_reason),
             **event_handlers(facade.journal, node.local.router, self._streams),
             **cluster_handlers(facade, time.monotonic),
             **nodes_handlers(facade, elsewhere, machines),
@@ -228,6 +230,13 @@ class NodeServer:
         if (hook := local.settings.notify.url) is not None:
             services.append(Webhook(hook.get_secret_value(), self.board, self._url).service)
         return services
+
+    def _get_unready_reason(self) -> str:
+        """A node that has applied its own join has caught up, so a rolling update may stop the next voter."""
+        if reasons := self.board.health().reasons:
+            return "; ".join(reasons)
+        member = self._local.state.members.get(self._local.name)
+        return "catching up with the cluster" if member is None or member.session < self._local.session else ""
 
     async def _keep_status(self, beat: Beat) -> None:
         async def refresh_status() -> None:

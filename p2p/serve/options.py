@@ -30,6 +30,7 @@ class ServeOptions:
     per_s: float | None  # requests of a caller
     origins: tuple[str, ...]
     tls: tuple[Path, Path] | None  # certificate and key
+    probe_port: int | None = None
 
     def __post_init__(self) -> None:
         if self.tokens is None and not self.public and not is_loopback(self.host):

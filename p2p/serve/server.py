@@ -29,8 +29,9 @@ from managers.runtime.supervisor import Supervisor
 from p2p.api.answers import OpenApiAnswer
 from p2p.api.move_api import move_handlers
 from p2p.api.openapi import openapi_json
+from p2p.api.probes import probe_handlers
 from p2p.api.request_metrics import METRICS_TYPE
-from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, get
+from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
 from p2p.api.server import bound, why_not_bound
 from p2p.net.connection_limits import Acceptor, limited_runner
 from p2p.net.connection_places import ConnectionLimits
@@ -46,6 +47,7 @@ from p2p.serve.door import Door
 from p2p.serve.follower import FOLLOWING, Follower
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
+from p2p.serve.probe_port import serve_probes
 from p2p.serve.sources import DOWNLOAD_S, FolderSource, NodeSource, Source
 from ringrift_core.errors import StorageError
 from ringrift_core.serving.records import MS_MAX
@@ -75,6 +77,7 @@ class ServeHealth(BaseModel):
 
 ROUTES = (
     *MOVE_ROUTES,
+    *PROBE_ROUTES,
     get("/health", "whether the server is accepting requests; 503 if not", ServeHealth, EVERYBODY),
     get("/metrics", "for Prometheus, as text", None),
     get("/openapi.json", "a description of this server's routes, in OpenAPI 3.1 format", OpenApiAnswer, EVERYBODY),
@@ -102,6 +105,8 @@ class MoveServer:
         self._tokens_problem = ""
         self._tls = None if options.tls is None else _tls_context(*options.tls)
         self._openapi = openapi_json(ROUTES, "RingRift moves")
+        self._has_started = False
+        self.probes = probe_handlers(self._get_unready_reason)
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[str]:
@@ -114,6 +119,7 @@ class MoveServer:
             await self._load_champions()
             await self._read_files()
             async with Supervisor(self._refreshers(), np.random.default_rng()), self._listening() as url:
+                self._has_started = True
                 yield url
 
     @asynccontextmanager
@@ -149,6 +155,7 @@ class MoveServer:
     def _app(self) -> web.Application:
         handlers = {
             **move_handlers(self._workers, self._champions),
+            **self.probes,
             "GET /health": self._health,
             "GET /metrics": self._metrics_text,
             "GET /openapi.json": self._description,
@@ -169,6 +176,13 @@ class MoveServer:
             duties=self._duties.statuses,
         )
         return json_answer(health, 200 if health.healthy else 503)
+
+    def _get_unready_reason(self) -> str:
+        if not self._has_started:
+            return "starting workers and loading champions"
+        if self._door.is_closing:
+            return "shutting down"
+        return "" if self._workers.pids else "no worker is running"
 
     async def _metrics_text(self, _request: web.Request) -> web.Response:
         return web.Response(body=self._metrics.text(), headers={"Content-Type": METRICS_TYPE})
@@ -243,7 +257,7 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
     for number in SIGNALS:
         loop.add_signal_handler(number, task.cancel)
     with suppress(asyncio.CancelledError):  # a signal before the server is ready
-        async with server.serving() as url:
+        async with serve_probes(server.probes, options.host, options.probe_port), server.serving() as url:
             for number in SIGNALS:
                 loop.add_signal_handler(number, stop.set)
             logger.info("serving moves at %s", url)

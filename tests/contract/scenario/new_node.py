@@ -37,6 +37,11 @@ def routes(user):
         user.get("/session", values="principal")
     if user.has("0.3.0"):
         user.get("/health/")
+    if user.has("0.4.0"):
+        user.get("/livez", values="status")
+        user.get("/readyz", values="status")
+        user.run("ringrift-p2p probe --url $url")
+        user.run("ringrift-p2p probe --live --url $url")
 
 
 def bad_requests(user):

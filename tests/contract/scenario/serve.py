@@ -39,5 +39,8 @@ def operation(user):
     user.post("/move", GAME, token="wrong-token-0123456789", note="wrong token")
     user.post("/move", GAME, headers={"Origin": "http://other.example"}, note="another website")
     user.get("/health", values="healthy workers")
+    if user.has("0.4.0"):
+        user.get("/livez", values="status")
+        user.get("/readyz", values="status")
     user.get("/openapi.json", values="openapi", types=False)
     user.metrics(token=ADMIN_TOKEN, values="ringrift_serve_workers ringrift_serve_champion_version")

@@ -240,3 +240,19 @@ def test_waiting_threads_sleep_unless_the_user_says_otherwise(monkeypatch):
     monkeypatch.delenv("OMP_WAIT_POLICY")
     let_waiting_threads_sleep()
     assert os.environ["OMP_WAIT_POLICY"] == "PASSIVE"
+
+
+@pytest.mark.parametrize("service", ["RINGRIFT", "RINGRIFT_P2P", "RINGRIFT_SERVE"])
+def test_variables_that_kubernetes_injects_for_a_service_are_ignored(service: str):
+    links = {
+        "SERVICE_HOST": "10.96.0.7",
+        "SERVICE_PORT": "8770",
+        "SERVICE_PORT_HTTP": "8770",
+        "PORT": "tcp://10.96.0.7:8770",
+        "PORT_8770_TCP": "tcp://10.96.0.7:8770",
+        "PORT_8770_TCP_PORT": "8770",
+    }
+    environment = {f"{service}_{name}": value for name, value in links.items()} | {"RINGRIFT_P2P_HOST": "::"}
+    assert list(overridden(environment)) == [("RINGRIFT_P2P_HOST", "node.host", "::")]
+    assert environment_remarks(environment) == []
+    assert value_of("RINGRIFT_P2P_PORT", environment | {"RINGRIFT_P2P_PORT": "9000"}) == 9000

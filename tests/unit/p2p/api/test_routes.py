@@ -12,6 +12,8 @@ L = Principal.VIEWER  # who looks
 ANYBODY = (
     ("GET", "/health"),
     ("GET", "/health/"),
+    ("GET", "/livez"),
+    ("GET", "/readyz"),
     ("GET", f"/package/{'a' * 64}"),
     ("GET", "/"),
     ("GET", "/dashboard"),

@@ -301,3 +301,13 @@ def test_a_node_that_finds_itself_in_the_list_does_not_count_itself_twice():
 )
 def test_a_majority_of_the_list_and_this_node_is_expected(peers: int, said: int | None, nodes: int):
     assert expected(peers, said) == nodes
+
+
+def test_a_node_that_expects_zero_joins_a_cluster_but_never_helps_to_found_one():
+    worker = blank("p:1", "q:1", node="a", expect=0)
+    events = (heard("p"), heard("q"), Asked(X, 1), TimePassed())
+    effects = [effect for second in range(60) for event in events for effect in worker.step(second, event)]
+    assert {type(effect) for effect in effects} == {Ask, SendCard}
+    assert worker.step(60, heard("p", cluster=X.cluster_id)) == [Keep(X)]
+    worker.step(60, Kept(X))
+    assert worker.entered.kind is EntryKind.FOLLOWER

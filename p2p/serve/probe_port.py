@@ -1,0 +1,39 @@
+"""Serves the probes on `--probe-port`, which is open even while the server compiles, loads champions or drains."""
+
+import logging
+import time
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+
+from aiohttp import web
+
+from p2p.api.node_api import mounted
+from p2p.api.server import ALIAS_LIMITS, bound, why_not_bound
+from p2p.net.connection_limits import Acceptor, limited_runner
+from p2p.net.errors import errors_as_answers
+from p2p.net.json_answer import Handlers
+from p2p.net.refusal_log import RefusalLog
+
+logger = logging.getLogger(__name__)
+
+
+@asynccontextmanager
+async def serve_probes(handlers: Handlers, host: str, port: int | None) -> AsyncIterator[None]:
+    """Serve plain HTTP until the block ends, unless `port` is None.
+
+    A port in use is only a warning: the image sets the option, and several containers may share the host's network.
+    """
+    async with AsyncExitStack() as stack:
+        if port is not None:
+            try:
+                listener = stack.enter_context(await bound(host, port))
+            except OSError as error:
+                logger.warning("port %d cannot be used (%s); choose another --probe-port", port, why_not_bound(error))
+            else:
+                app, refusals = web.Application(middlewares=[errors_as_answers]), RefusalLog(time.monotonic)
+                app.add_routes(mounted(handlers))
+                runner = limited_runner(app, ALIAS_LIMITS, refusals)
+                await runner.setup()
+                stack.push_async_callback(runner.cleanup)
+                await stack.enter_async_context(Acceptor(runner, listener, ALIAS_LIMITS, refusals, None))
+        yield
