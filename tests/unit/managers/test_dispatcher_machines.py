@@ -7,6 +7,7 @@ import pytest
 
 from managers.deciders.decision import Decision
 from managers.deciders.dispatcher import AGEING_S, Dispatcher
+from managers.deciders.gpu_slots import GPU_WAIT_S
 from managers.deciders.job_memory import GAMES_BYTES, GB, NET_BYTES
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.room import NodeCapacity, Room
@@ -87,6 +88,8 @@ def test_a_training_goes_to_a_gpu_that_selfplay_has_and_not_to_one_that_another_
     cluster.join("g", 4, gpus=1)
     cluster.running(cluster.queued(NET), "g")
     first, second = cluster.queued(training(), 80), cluster.queued(training(OTHER_GAME), 70)
+    assert told(decision(cluster)) == [f"+{first} g"]
+    cluster.later(GPU_WAIT_S)
     assert told(decision(cluster)) == [f"+{first} g", f"+{second} c"]
 
 
@@ -124,11 +127,13 @@ def test_a_gpu_that_has_broken_since_the_node_joined_attracts_nobody():
     assert told(decision(cluster, {"g": heard(gpus=0)})) == [f"+{wanted} c"]
 
 
-def test_trainings_go_to_one_gpu_each_and_to_cores_when_none_is_left():
+def test_trainings_go_to_one_gpu_each_and_to_cores_only_after_waiting_for_one():
     cluster = Commanded("a")
     for name, gpus in (("a", 0), ("g", 1), ("h", 1)):
         cluster.join(name, 8, gpus=gpus)
     names = [cluster.queued(training(game)) for game in (GAME, OTHER_GAME, "hex8_3p")]
+    assert sorted(line.split()[1] for line in told(decision(cluster))) == ["g", "h"], names
+    cluster.later(GPU_WAIT_S)
     assert sorted(line.split()[1] for line in told(decision(cluster))) == ["a", "g", "h"], names
 
 

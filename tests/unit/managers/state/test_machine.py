@@ -124,6 +124,7 @@ def _train_everything(cluster: Commanded, net: str) -> None:
         asked=True,
     )
     task = TrainingTask(
+        sized_for="gpu",
         game=GAME, parent=digest(77), size="nano", seed=9, steps=10, rows_made=11, games_made=12, batch=64,
         learning_rate=1e-3, weight_decay=1e-5, ema=0.99, root_share=0.1, ownership_weight=0.2, score_weight=0.25,
         passes=3.5, max_age_hours=1.5, save_every=10, precision="fp32", gate=form, rival_size="micro",
