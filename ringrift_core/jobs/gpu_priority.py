@@ -112,7 +112,11 @@ class SelfplayPause:
     def __init__(self) -> None:
         self._leases = GpuLease(), GpuLease(QUIET)
         self.is_active = False
-        self.total_s = 0.0
+        self._paused_s = 0.0
+
+    def running_time(self) -> float:
+        """A monotonic clock, in seconds, that stands still during pauses."""
+        return monotonic() - self._paused_s
 
     def between(self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
         """Yield the games of each tick, and empty ticks in a pause, so that the job still reports and can stop."""
@@ -124,7 +128,7 @@ class SelfplayPause:
                     self.is_active, started = True, monotonic()
                     sleep(POLL_S)
                     yield []
-                    self.total_s += monotonic() - started
+                    self._paused_s += monotonic() - started
 
 
 @contextmanager
@@ -155,7 +159,7 @@ class MatchThrottle:
     """Wraps the `stopped` callback of a job that plays matches.
 
     Beside a run, all such jobs together compute for a fifth of the time: they take turns under a lock, which each
-    holds for one unit of work and the rest after it.
+    holds for one unit of work and the rest after it. The unit during which a run begins is followed by a rest too.
     """
 
     def __init__(self, stopped: Callable[[], bool]) -> None:
@@ -163,11 +167,11 @@ class MatchThrottle:
         self._training, self._quiet = GpuLease(), GpuLease(QUIET)
         self._lock_path = gpu_lease_path(TURN)
         self._lock: IO[bytes] | None = None
-        self._resumed_at = monotonic()
+        self._resumed_at: float | None = None
 
     def __call__(self) -> bool:
         """Wait for this job's next turn; True when the job should end."""
-        if self._lock is not None:
+        if self._resumed_at is not None and (self._lock is not None or self._training.is_held()):
             now = monotonic()
             rest_until = now + min(REST_MAX_S, REST_RATIO * (now - self._resumed_at))
             while (left_s := rest_until - monotonic()) > 0 and self._training.is_held() and not self._stopped():

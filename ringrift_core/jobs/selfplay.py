@@ -88,7 +88,7 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
                     selfplay.change([it.evaluator for it in judges])
                     emit({"event": "net", "model": judge.sha256})
                 if in_play is not None:
-                    selfplay.playing_max = in_play.update(reported - pause.total_s, selfplay.search.counters.evaluated)
+                    selfplay.playing_max = in_play.update(pause.running_time(), selfplay.search.counters.evaluated)
             if stopped() if pause.is_active else ends():  # `ends` may compile and time the net
                 break
     writer.flush()

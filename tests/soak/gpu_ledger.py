@@ -34,8 +34,9 @@ class Ledgers:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._offsets: dict[Path, int] = defaultdict(int)
-        # by process and games in play, because memory is comparable only between equal batches
+        # by process and its largest batch so far, whose memory the allocator keeps
         self._series: dict[tuple[Path, int], list[Entry]] = defaultdict(list)
+        self._largest: dict[Path, int] = defaultdict(int)
         self.seeds: set[int] = set()
 
     def update(self) -> None:
@@ -44,12 +45,13 @@ class Ledgers:
             for line in path.read_bytes()[self._offsets[path] :].split(b"\n")[:-1]:
                 entry = Entry(*json.loads(line))
                 self._offsets[path] += len(line) + 1
-                self._series[path, entry.games_in_play].append(entry)
+                self._largest[path] = max(self._largest[path], entry.games_in_play)
+                self._series[path, self._largest[path]].append(entry)
                 self.seeds.update(entry.seeds)
 
     @property
     def nets(self) -> int:
-        """The most changes of net that a process has made at one batch size."""
+        """The most changes of net that a process has made without a larger batch."""
         return max(series[-1].net_changes - series[0].net_changes for series in self._series.values())
 
     @property

@@ -32,13 +32,13 @@ def clock(monkeypatch, tmp_path):
     return clock
 
 
-def test_selfplay_pauses_while_a_run_makes_steps_and_resumes_when_it_ends():
+def test_selfplay_pauses_while_a_run_makes_steps_and_resumes_when_it_ends(clock):
     lease, pause = GpuLease(), SelfplayPause()
     ticks = pause.between(repeat(["game"]))
     assert next(ticks) == next(ticks) == ["game"]
     assert not any(next(ticks) for _ in lease.renewing(range(500)))
     lease.release()
-    assert (next(ticks), pause.is_active, round(pause.total_s)) == (["game"], False, 10)
+    assert (next(ticks), pause.is_active, round(clock.now - pause.running_time())) == (["game"], False, 10)
 
 
 def test_the_lease_covers_slow_steps_and_lapses_when_the_run_hangs_or_the_clock_is_set_back(clock):
@@ -70,6 +70,16 @@ def test_matches_compute_for_a_fifth_of_the_time_beside_a_run(clock, training, s
             assert not throttle()
             clock.sleep(0.5)
     assert 25 / (clock.now - started) == pytest.approx(share, abs=0.01)
+
+
+def test_a_match_rests_after_the_work_during_which_a_run_began(clock):
+    with closing(MatchThrottle(lambda: False)) as throttle:
+        throttle()
+        clock.sleep(0.5)
+        GpuLease().hold(LEASE_MAX_S)
+        began = clock.now
+        throttle()
+    assert clock.now - began == pytest.approx(2, abs=0.1)
 
 
 def stop_after(polls):
