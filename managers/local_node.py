@@ -12,12 +12,12 @@ import numpy as np
 
 from config.schema import Settings
 from managers.cluster.gpu_efficiency import GpuEfficiency
+from managers.cluster.member_conditions import collect_member_conditions
 from managers.cluster.membership import Membership
 from managers.cluster.own_record import OwnRecord
 from managers.cluster.own_report import report_of
 from managers.cluster.sightings import NodeReport, capacities
 from managers.cluster.silence import GossipReports
-from managers.deciders.decision import Wait
 from managers.deciders.room import NodeCapacity
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEvents
@@ -26,9 +26,8 @@ from managers.jobs.gpu_grants import GpuGrants
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
 from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.runtime.condition import ConditionRegistry
+from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.duty import DutyRegistry
-from managers.runtime.finding import Finding
 from managers.runtime.limited_wait import wait_while_possible
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.runtime.local_machine import LocalMachine
@@ -55,12 +54,12 @@ logger = logging.getLogger(__name__)
 class LocalStatus:
     """What the services of this node have found out and the replicated state does not hold."""
 
-    waits: dict[str, tuple[Wait, ...]] = field(default_factory=dict)  # by controller
-    findings: tuple[Finding, ...] = ()
+    waits: dict[str, tuple[Condition, ...]] = field(default_factory=dict)  # by controller
+    champion_files: tuple[Condition, ...] = ()  # canonical files that are not the champions
     silent_s: Mapping[str, float] = field(default_factory=dict)  # by silent member; set while leading
     voters_wait: str = ""  # set while leading: what a change of voters waits for
-    dangers: tuple[Finding, ...] = ()  # what endangers the state of the cluster
-    settings_conflicts: tuple[Finding, ...] = ()  # local settings that differ from those in force
+    dangers: tuple[Condition, ...] = ()  # what endangers the state of the cluster
+    settings_conflicts: tuple[Condition, ...] = ()  # local settings that differ from those in force
     better_leader: str | None = None  # set while leading: the voter that should lead in this node's place
     probed: Mapping[str, str] = field(default_factory=dict)  # set while leading: what silent nodes do when asked
     gpu_efficiency: GpuEfficiency | None = None  # set while leading
@@ -206,12 +205,17 @@ class LocalNode:
         return {**self.membership.reports, self.name: self.report}
 
     @property
+    def member_conditions(self) -> tuple[Condition, ...]:
+        """The conditions that the other live members have reported; only the leader has them."""
+        return tuple(collect_member_conditions(self.state, self.membership.reports, self.silent))
+
+    @property
     def machines(self) -> Mapping[str, NodeCapacity]:
         """The free memory, GPUs and running jobs in those reports."""
         return capacities(self.reports)
 
     @property
-    def waits(self) -> tuple[Wait, ...]:
+    def waits(self) -> tuple[Condition, ...]:
         """What every controller waits for, and why."""
         return tuple(wait for waits in self.status.waits.values() for wait in waits)
 

@@ -23,10 +23,10 @@ from managers.cluster.size import SMALL_MAX
 from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decider_set import DeciderSet
-from managers.deciders.decision import Decision, Wait
+from managers.deciders.decision import Decision, waiting
 from managers.deciders.gauntlet_parts import Ahead, ahead_of
-from managers.deciders.group_status import group_findings
-from managers.deciders.lost_nets import lost_findings, without_lost
+from managers.deciders.group_status import group_conditions
+from managers.deciders.lost_nets import lost_net_conditions, without_lost
 from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
@@ -45,8 +45,8 @@ from managers.promotion.first_nets import FirstNets
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.net_intake import NetIntake
+from managers.runtime.condition import Condition
 from managers.runtime.every import every
-from managers.runtime.finding import FINE, Finding
 from managers.runtime.gpu_probe import own_probe
 from managers.runtime.resource_watch import Resources, ResourceWatch
 from managers.runtime.service import Beat, Service
@@ -114,7 +114,7 @@ class SharedFiles(Protocol):
         """Nets that no node can send."""
 
     @property
-    def findings(self) -> Iterator[Finding]:
+    def conditions(self) -> Iterator[Condition]:
         """What is wrong with the verification of games."""
 
     def withdrawn_since(self) -> Mapping[str, float]:
@@ -136,7 +136,7 @@ class Pipeline:
         self._settled: object = None  # what the state said of champions when they were all installed
         self._done_at = {"job folders": time.monotonic()}  # by task; not at the start: the state may lack jobs then
         self._weights: Mapping[str, float] = {}  # of the curriculum, as last published
-        self._damaged: tuple[Finding, ...] = ()  # canonical files, at the last check
+        self._damaged: tuple[Condition, ...] = ()  # canonical files, at the last check
 
         # this node's machine
         self._resources = ResourceWatch(settings.local, node.folder.root, own_probe())
@@ -163,8 +163,8 @@ class Pipeline:
             logger.warning(
                 "stopped leftover processes of an earlier run: job %s, processes %s", leftover.name, leftover.pids
             )
-        for finding in await asyncio.to_thread(self.node.installer.repair, self.node.clock()):
-            logger.warning("%s: %s: %s", finding.game, finding.what, finding.text)
+        for condition in await asyncio.to_thread(self.node.installer.repair, self.node.clock()):
+            logger.warning("%s: %s: %s", condition.game, condition.reason.lower(), condition.message)
         await self.promotion.log.open(self.node.folder.promotion_requests)
         self.consensus.on_applied(self._on_applied)
         self.consensus.on_snapshot(self._on_snapshot)
@@ -215,15 +215,16 @@ class Pipeline:
         return {it.game: it.current for it in learners if it.current is not None and it.current in found}
 
     @property
-    def findings(self) -> Iterator[Finding]:
+    def conditions(self) -> Iterator[Condition]:
         """What is wrong with canonical files, members, settings and nets."""
-        found = self.node.status.findings
-        yield from (it for it in found if it.what not in FINE)
-        yield from self.node.membership.reliance.findings
-        yield from self.files.findings
-        yield from self.node.live_settings.findings
-        yield from lost_findings(self.node.state, self.lost)
-        yield from group_findings(self.node.state, self.node.settings, self.node.clock())
+        for condition in self.node.status.champion_files:
+            if condition.needs_attention:
+                yield condition.model_copy(update={"node": self.node.name})
+        yield from self.node.membership.reliance.conditions
+        yield from self.files.conditions
+        yield from self.node.live_settings.conditions
+        yield from lost_net_conditions(self.node.state, self.lost)
+        yield from group_conditions(self.node.state, self.node.settings, self.node.clock())
 
     def _note_write_problem(self, why: str) -> None:
         if why and not self._write_problem:
@@ -362,7 +363,7 @@ class Pipeline:
     def _dispatch(self, state: ClusterState, now: float) -> Decision:
         dispatcher, unfit = self.deciders.dispatcher, self.node.unfit
         why = unfit.get(self.node.name)
-        waits = tuple(Wait(game, "jobs", why) for game in self.node.settings.active_games if why)
+        waits = tuple(waiting(game, "jobs", why) for game in self.node.settings.active_games if why)
         return dispatcher.decide(self._dispatched_here(state), now, unfit, self.node.machines) + Decision(waits=waits)
 
     def _dispatched_here(self, state: ClusterState) -> ClusterState:
@@ -393,6 +394,7 @@ class Pipeline:
         if self.node.jobs.running or self.own_selfplay.playing:
             self._worked_at = time.monotonic()
         self.node.jobs.pause = self.node.machine.pause.reason
+        self.node.jobs.is_owner_waiting = self.node.machine.pause.is_for_owner
         self.node.jobs.reconcile(self.node.state, self._work, self.files.inputs)
 
     async def _reap_jobs(self) -> None:
@@ -445,21 +447,21 @@ class Pipeline:
         found = await asyncio.to_thread(self.node.installer.install, state, now)
         if self._is_due("canonical files", CHECK_S):
             self._damaged = await asyncio.to_thread(self.node.installer.check, state, now)
-        for finding in (*found, *self._damaged):
-            self._report_finding(finding)
-        self.node.status.findings = (*(it for it in found if it.what != "installed"), *self._damaged)
-        self._settled = None if self.node.status.findings else champions
+        for condition in (*found, *self._damaged):
+            self._report_file_condition(condition)
+        self.node.status.champion_files = (*(it for it in found if it.reason != "Installed"), *self._damaged)
+        self._settled = None if self.node.status.champion_files else champions
 
-    def _report_finding(self, finding: Finding) -> None:
-        """Log a new finding, and emit an event for a damaged file; one that differs only in its text is not new."""
-        known = {(it.game, it.what, it.sha256) for it in self.node.status.findings}
-        if (finding.game, finding.what, finding.sha256) in known:
+    def _report_file_condition(self, condition: Condition) -> None:
+        """Log a new condition, and emit an event for a damaged file; one that differs only in its text is not new."""
+        known = {(it.key, it.reason) for it in self.node.status.champion_files}
+        if (condition.key, condition.reason) in known:
             return
-        log = logger.info if finding.what in FINE else logger.error
-        log("distribution: canonical net of %s: %s: %s", finding.game, finding.what, finding.text)
-        champion = self.node.state.learner(finding.game).champion
-        if finding.what == "damaged" and champion is not None:
-            self.node.events.publish_damaged(finding, champion)
+        log = logger.error if condition.needs_attention else logger.info
+        log("distribution: canonical net of %s: %s: %s", condition.game, condition.reason.lower(), condition.message)
+        champion = self.node.state.learner(condition.game).champion
+        if condition.reason == "Damaged" and champion is not None:
+            self.node.events.publish_damaged(condition, champion)
 
     # ---- the state ----
 

@@ -13,13 +13,13 @@ from aiohttp.test_utils import TestClient, TestServer
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.cluster.sightings import NOTHING, Seen
-from managers.deciders.decision import Wait
 from managers.deciders.room import NodeCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from managers.files.ref import Kind, Ref
 from managers.report.status import JobActivity, Sight, status_of
 from managers.report.status_records import Status, encode_status
+from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import ServiceStatus, State
@@ -72,7 +72,7 @@ class FakeDoor:
         self.machines: Mapping[str, NodeCapacity] = {}
         self.seen = NOTHING
         self.uptime_s = 12.5
-        self.waits: tuple[Wait, ...] = ()
+        self.waits: tuple[Condition, ...] = ()
         self.folder = NodeFolder(folder)
         self.running: set[str] = set()
         self.jobs = SimpleNamespace(running=self.running)
@@ -124,6 +124,9 @@ class FakeDoor:
 
     def clock(self) -> float:
         return self.loop.now
+
+    def health_conditions(self) -> tuple[Condition, ...]:
+        return self.status.conditions
 
     def health(self) -> Health:
         return self.is_well

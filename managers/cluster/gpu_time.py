@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from managers.cluster.machine_records import GpuRow
 from managers.cluster.sightings import NodeReport
-from managers.runtime.gpu_lacks import IDLE_SHARE
+from managers.runtime.gpu_monitor import IDLE_SHARE
 from managers.state.jobs import Job, JobStatus
 from managers.state.members import Member
 

@@ -8,6 +8,7 @@ from pydantic import Field
 
 from managers.cluster.size import SMALL_MAX
 from managers.jobs.job_progress import JobProgress
+from managers.runtime.condition import Reason
 from managers.state.line import LINE_MAX, one_line
 from managers.state.record import Name, StateRecord
 
@@ -28,16 +29,24 @@ class LeaderSummary(StateRecord):
         dict[Name, Annotated[str, Field(max_length=LINE_MAX)]], Field(max_length=NODES_MAX)
     ] = Field(default_factory=dict)  # fmt: skip
     jobs: Annotated[dict[Name, JobProgress], Field(max_length=JOBS_MAX)] = Field(default_factory=dict)
+    # `unfit` for programs; releases up to 0.3 refuse the field
+    unfit_reasons: Annotated[dict[Name, Reason], Field(max_length=NODES_MAX)] = Field(
+        default_factory=dict, exclude_if=lambda reasons: not reasons
+    )
 
 
 def summary_of(
-    silent_s: Mapping[str, float], unfit: Mapping[str, str], jobs: Mapping[str, JobProgress]
+    silent_s: Mapping[str, float],
+    unfit: Mapping[str, str],
+    jobs: Mapping[str, JobProgress],
+    unfit_reasons: Mapping[str, str] | None = None,
 ) -> LeaderSummary:
     """As much as a summary has room for."""
     return LeaderSummary(
         silent_s={node: min(for_s, SILENT_S_MAX) for node, for_s in islice(silent_s.items(), NODES_MAX)},
         unfit={node: one_line(why) for node, why in islice(unfit.items(), NODES_MAX)},
         jobs=dict(islice(jobs.items(), JOBS_MAX)),
+        unfit_reasons=dict(islice((unfit_reasons or {}).items(), NODES_MAX)),
     )
 
 

@@ -4,7 +4,9 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.runtime.machine_lacks import Lack
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.unschedulable import MEMORY_PRESSURE
 from managers.state.line import Line
 from managers.state.record import Count, Name, StateRecord
 
@@ -12,6 +14,16 @@ GPUS_MAX = 16  # of a node
 GPU_JOBS_MAX = 64  # that share one
 LACKS_MAX = 16
 UNREACHED_MAX = 64  # nodes that a node names because it cannot call them
+FOR_S_MAX = 1e9
+LACK_TYPES = {  # type and reason of a condition, by its kind in a heartbeat
+    "heat": (ConditionType.OVERHEATING, ""),
+    "quota": (ConditionType.CPU_THROTTLED, ""),
+    "disk": (ConditionType.DISK_FILLING, ""),
+    "memory": (ConditionType.NODE_UNSCHEDULABLE, MEMORY_PRESSURE),
+    "network": (ConditionType.NETWORK_DEGRADED, ""),
+    "gpu": (ConditionType.GPU_DEGRADED, ""),
+}
+LACK_KINDS = {identity: kind for kind, identity in LACK_TYPES.items()}
 
 
 class Versions(StateRecord):
@@ -57,13 +69,34 @@ class NodeGpus(StateRecord):
     astray: Line = ""  # a job that computes elsewhere than on the device that it was granted, and what to do
 
 
+class LackRow(StateRecord):
+    """A condition of a machine as heartbeats of all releases encode it."""
+
+    kind: Annotated[str, Field(max_length=40)]  # a key of LACK_TYPES, or one that only newer nodes know
+    text: Line
+    value: float | None = None  # degrees Celsius, a share of the time, or free bytes
+    for_s: Annotated[float, Field(ge=0, le=FOR_S_MAX)] = 0.0  # how long it has lasted
+
+    @classmethod
+    def encode(cls, condition: Condition, now: float) -> "LackRow":
+        """The row for one of `LocalMachine.conditions`."""
+        kind = LACK_KINDS.get((condition.type, condition.reason), "disk")  # a full disk shares its kind with a forecast
+        for_s = min(max(0.0, now - (condition.since or now)), FOR_S_MAX)
+        return cls(kind=kind, text=condition.summary.removeprefix(f"{kind}: "), value=condition.value, for_s=for_s)
+
+    def decode(self, now: float) -> Condition:
+        """The condition, with its remedy as part of the message."""
+        kind, reason = LACK_TYPES.get(self.kind, (ConditionType.UNKNOWN, ""))
+        return Condition(type=kind, reason=reason, message=self.text, value=self.value, since=max(0, now - self.for_s))
+
+
 class MachineReport(StateRecord):
     """What the machine of a node is, and what keeps it from playing as much as it could."""
 
     processor: Line = ""  # its model
     cores: Count = 0  # all of the machine, whatever the node may use
     boot_id: Annotated[str, Field(max_length=64)] = ""  # the same for all nodes on one machine; "": not known
-    lacks: Annotated[tuple[Lack, ...], Field(max_length=LACKS_MAX)] = ()
+    lacks: Annotated[tuple[LackRow, ...], Field(max_length=LACKS_MAX)] = ()
     unreached: Annotated[dict[Name, Line], Field(max_length=UNREACHED_MAX)] = Field(
         default_factory=dict
     )  # nodes that it could not call several times in a row, and why

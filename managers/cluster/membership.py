@@ -167,6 +167,7 @@ class Membership:
         return Seen(
             reports=self.reports,
             unfit=self._with_own(self._unfit_here(state, at) if leads else self._summary.unfit),
+            unfit_reasons=self._unfit_reasons(state) if leads else self._summary.unfit_reasons,
             heard_ago_s={it.node: self._silence.ago_s(it.node, it.session, at) for it in others},
             health={node: it.judgement for node, it in self.gossip.observations().items() if it.is_heard},
         )
@@ -178,7 +179,7 @@ class Membership:
             progress = self.job_progress(state)
             # A summary has room for few jobs, and the forecasts need those that are not selfplay
             first = {it.id: progress[it.id] for it in state.jobs.active.values() if it.id in progress and _is_rare(it)}
-            self._made = summary_of(self.silent_s(state, at), unfit, first | dict(progress))
+            self._made = summary_of(self.silent_s(state, at), unfit, first | dict(progress), self._unfit_reasons(state))
             self._made_at = at
         return self._made
 
@@ -193,6 +194,10 @@ class Membership:
         outdated = {node: TOO_OLD for node in self.schemas.outdated(state, at) if node in state.members}
         unreliable = {**self.reliance.unfit(listened), **self._stalled.unfit(listened)}
         return {**unreliable, **self.sightings.unfit(state), **outdated}
+
+    def _unfit_reasons(self, state: ClusterState) -> dict[str, str]:
+        conditions = self.sightings.unschedulable(state)
+        return {node: condition.reason for node, condition in conditions.items() if node not in self.troubles}
 
     def _with_own(self, others: Mapping[str, str]) -> dict[str, str]:
         """The nodes that get no jobs, and why; this node is among them while it is paused."""

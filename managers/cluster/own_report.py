@@ -13,6 +13,7 @@ from managers.cluster.machine_records import (
     LACKS_MAX,
     UNREACHED_MAX,
     GpuRow,
+    LackRow,
     MachineReport,
     NodeGpus,
     NodeResources,
@@ -24,6 +25,7 @@ from managers.jobs.job_manager import JobManager
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.circuit_breaker import Circuit, CircuitBreaker
 from managers.runtime.local_machine import LocalMachine
+from managers.runtime.machine_conditions import wall_time
 from managers.runtime.resource_watch import Resources
 from managers.state.line import one_line
 
@@ -53,6 +55,7 @@ def report_of(
         champions=dict(champions),
         gpus=NodeGpus(devices=gpus, astray=one_line(jobs.device_trouble)),
         machine=_machine(machine, breaker),
+        unfit_reason=machine.unfit_reason,
     )
 
 
@@ -91,6 +94,5 @@ def _machine(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
     unreached, found = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
     if found is None:
         return MachineReport(unreached=unreached)
-    present = {it.kind for it in found.lacks}
-    lacks = (*found.lacks, *(it for it in machine.stored_lacks if it.kind not in present))
+    lacks = tuple(LackRow.encode(condition, wall_time()) for condition in machine.conditions)
     return MachineReport(**asdict(found.hardware), lacks=lacks[:LACKS_MAX], unreached=unreached)

@@ -11,7 +11,8 @@ from managers.cluster.unstarted import UnstartedJobs
 from managers.deciders.decision import Decision
 from managers.deciders.doubts import Doubts
 from managers.deciders.trust import maker_of
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Drain
@@ -35,12 +36,18 @@ class Reliance:
         return barred | {node: it.why for node, it in self.doubts.present(self._clock()).items()}
 
     @property
-    def findings(self) -> Iterator[Finding]:
+    def conditions(self) -> Iterator[Condition]:
         """The members whose results failed verification."""
         for node, doubt in self.doubts.present(self._clock()).items():
             removing = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
-            advice = f"{doubt.why}. The node will not get training or gauntlet jobs for now; {removing}"
-            yield Finding("member", f"results from {node} failed verification", advice=advice, node=node)
+            remedy = f"{doubt.why}. The node will not get training or gauntlet jobs for now; {removing}"
+            yield Condition(
+                type=ConditionType.RESULTS_REJECTED,
+                severity=Severity.CRITICAL,
+                message=f"results from {node} failed verification",
+                remedy=remedy,
+                node=node,
+            )
 
     def unfit(self, at: float) -> Mapping[str, str]:
         """Members that get no jobs at all for now, and why."""

@@ -6,7 +6,8 @@ Nodes name it in every request. A report holds for one session, since a restart 
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.members import MEMBERS_MAX
 from managers.state.schema import SCHEMA_NEWEST
@@ -57,12 +58,12 @@ class SchemaSupport:
         too_old = (node for node, report in self._reports.items() if report.schema < needed)
         return sorted(node for node in too_old if self.supported(state, node, at - OUTDATED_S) is not None)
 
-    def findings(self, state: ClusterState, at: float) -> Iterator[Finding]:
+    def conditions(self, state: ClusterState, at: float) -> Iterator[Condition]:
         """The first outdated nodes, for `/advice`."""
         for node in self.outdated(state, at)[:NAMED_MAX]:
             text = f"the node {node} is too old for this cluster, which uses state schema {state.schema_version}"
-            advice = f"upgrade RingRift on {node} and restart it with the same data folder"
-            yield Finding("outdated", text, advice=advice, node=node)
+            remedy = f"upgrade RingRift on {node} and restart it with the same data folder"
+            yield Condition(type=ConditionType.NODE_OUTDATED, message=text, remedy=remedy, node=node)
 
 
 def _current_session(state: ClusterState, node: str) -> int | None:

@@ -19,7 +19,9 @@ from managers.cluster.versions import PRESENT, PROTOCOL_OLDEST
 from managers.deciders.gauntlet_parts import Ahead
 from managers.deciders.room import NodeCapacity
 from managers.jobs.job_progress import JobProgress
-from managers.runtime.hindrance import Hindrance
+from managers.runtime.condition import Condition, Reason
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.unschedulable import DUPLICATE_KEY, PROTOCOL_TOO_OLD, RULES_DIFFER, unschedulable
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.line import Line
@@ -29,6 +31,9 @@ from managers.state.record import Count, Digest, Game, Name, StateRecord
 JOBS_MAX = 256  # that a node tells of
 # Fields of a report that leaders may refuse: a node then leaves them out
 OPTIONAL = frozenset({"gpus", "machine", "accused"})
+# Fields that releases up to 0.3 refuse: a node sends them once its leader has said that it reads them
+EXTENDED = ("conditions", "unfit_reason")
+FORWARDED_MAX = 5  # conditions in a heartbeat
 ACCUSED_MAX = 64
 CHAMPIONS_MAX = 64
 SECONDS_MAX = 1e6
@@ -59,6 +64,8 @@ class NodeReport(StateRecord):
     machine: MachineReport | None = None  # as for `gpus`
     # guests whose games are not by the player that they name, and what is wrong (p2p/exchange/shard_source.py)
     accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
+    conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see member_conditions.py
+    unfit_reason: Reason = ""  # `resources.unfit` for programs
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +86,7 @@ class Seen:
     health: Mapping[str, str] = field(default_factory=dict)  # as each judges itself
     outputs: Mapping[str, NodeOutput] = field(default_factory=dict)  # by node, as counted here
     probed: Mapping[str, str] = field(default_factory=dict)  # what silent nodes do when they are asked directly
+    unfit_reasons: Mapping[str, str] = field(default_factory=dict)  # `unfit` for programs, where known
 
     @cached_property
     def gpus(self) -> Mapping[str, NodeGpus]:
@@ -94,7 +102,7 @@ class Seen:
 NOTHING = Seen()
 
 
-TWIN = f"{Hindrance.TWIN}, because its data folder was copied: stop one of them"
+TWIN = unschedulable(DUPLICATE_KEY, ", because its data folder was copied", "stop one of them")
 
 
 class Sightings:
@@ -151,26 +159,33 @@ class Sightings:
 
     def unfit(self, state: ClusterState) -> Mapping[str, str]:
         """Members that should get no jobs for what they are or say, and why."""
-        found = {member.node: self._why(member) for member in state.members.values()}
-        return {node: why for node, why in found.items() if why}
+        return {node: condition.summary for node, condition in self.unschedulable(state).items()}
 
-    def _why(self, member: Member) -> str:
+    def unschedulable(self, state: ClusterState) -> dict[str, Condition]:
+        """The same as conditions."""
+        return {node: condition for node, member in state.members.items() if (condition := self._why(member))}
+
+    def _why(self, member: Member) -> Condition | None:
         if self.twins.runs_twice(member):
             return TWIN
         if not member.is_real:
-            return unreal_text(member)
+            return unschedulable("ImplausibleRecord", unreal_text(member))
         sighting = self._latest.get(member.node)
         if sighting is not None and sighting.report.session == member.session:
             versions, resources = sighting.report.versions, sighting.report.resources
             protocol, rules = versions.protocol, versions.rules
-            hindered = "" if resources is None else resources.unfit
+            reason, message = sighting.report.unfit_reason, "" if resources is None else resources.unfit
         else:
-            protocol, rules, hindered = member.protocol or PROTOCOL_OLDEST, member.rules, ""
+            protocol, rules, reason, message = member.protocol or PROTOCOL_OLDEST, member.rules, "", ""
         if protocol < PROTOCOL_OLDEST:
-            return f"{Hindrance.PROTOCOL}{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}: update it"
+            return unschedulable(
+                PROTOCOL_TOO_OLD, f"{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}", "update it"
+            )
         if rules and rules != PRESENT.rules:
-            return f"{Hindrance.RULES}({rules[:12]}, but this node's rules are {PRESENT.rules[:12]}): update it"
-        return hindered
+            return unschedulable(
+                RULES_DIFFER, f"({rules[:12]}, but this node's rules are {PRESENT.rules[:12]})", "update it"
+            )
+        return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message) if message else None
 
 
 def capacities(reports: Mapping[str, NodeReport]) -> dict[str, NodeCapacity]:

@@ -7,7 +7,7 @@ can do without either, so each is tried once. The state ends them with their run
 from collections.abc import Mapping
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait
+from managers.deciders.decision import Decision, waiting
 from managers.deciders.net_growth import RETRY_S, Rival, rival_beside
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_machines import helpers_for
@@ -42,7 +42,7 @@ def _queue_rival(coordinator: TrainingCoordinator, state: ClusterState, run: Job
             if job.ended_at is None or job.task.run == run.id:
                 return Decision()
             if job.status is JobStatus.FAILED and (left_s := job.ended_at + RETRY_S - now) > 0:
-                return Decision(waits=(Wait(run.game, "rival", f"{job.id} failed; next attempt in {left_s:.0f} s"),))
+                return Decision(waits=(waiting(run.game, "rival", f"{job.id} failed; next attempt in {left_s:.0f} s"),))
             break
     task = coordinator.rival_task(state, run)
     return Decision(() if task is None else (Enqueue(task=task, priority=CHILD_PRIORITY, attempts_max=1),))

@@ -7,27 +7,32 @@ steps. It may be called at any time and repeatedly, because the state refuses a 
 import math
 from dataclasses import dataclass
 
-from pydantic.dataclasses import dataclass as checked_dataclass
-
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body
 from managers.state.jobs import Job, JobCause, JobStatus
-from managers.state.line import Line
 from managers.state.wording import job_reason
 
 PAUSE_S = 60.0  # after a failed job, before another one of its kind is queued; doubles with each further failure
 PAUSE_MAX_S = 3600.0
+INSUFFICIENT_MEMORY = "InsufficientMemory"
 
 
-@checked_dataclass(frozen=True, slots=True)
-class Wait:
-    """Something that a controller does not do yet, and why; shown to people, also in `/status`."""
+def waiting(game: str, work: str, message: str, *, is_stuck: bool = False, lacks_memory: bool = False) -> Condition:
+    """Why a controller does not do some work yet. `work`, the subject, is a kind of job, promotion, rollback or data.
 
-    game: str
-    what: str  # selfplay, training, gauntlet, promotion, canary, rollback, data, jobs
-    why: Line
-    is_trouble: bool = False  # it keeps failing, or continues only after someone acts
-    lacks_memory: bool = False  # a machine with more memory could do it
+    `is_stuck`: the work keeps failing, or continues only after someone acts.
+    `lacks_memory`: a larger machine could do it.
+    """
+    return Condition(
+        type=ConditionType.WORK_STUCK if is_stuck else ConditionType.WORK_WAITING,
+        reason=INSUFFICIENT_MEMORY if lacks_memory else "",
+        severity=Severity.INFO,
+        message=message,
+        game=game,
+        subject=work,
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +40,7 @@ class Decision:
     """Commands in the order in which to propose them, and what is waited for."""
 
     bodies: tuple[Body, ...] = ()
-    waits: tuple[Wait, ...] = ()
+    waits: tuple[Condition, ...] = ()
 
     def __add__(self, other: "Decision") -> "Decision":
         return Decision((*self.bodies, *other.bodies), (*self.waits, *other.waits))
@@ -94,7 +99,7 @@ def _has_played(job: Job) -> bool:
     return job.kind == "selfplay" and played_s >= PAUSE_S
 
 
-def pause_after_failures(state: ClusterState, game: str, kind: str, now: float, failures_max: int) -> Wait | None:
+def pause_after_failures(state: ClusterState, game: str, kind: str, now: float, failures_max: int) -> Condition | None:
     """Why no job of a kind is queued now, if the last ones failed; else None.
 
     `failures_max` is the setting `safety.max_consecutive_failures`.
@@ -105,4 +110,4 @@ def pause_after_failures(state: ClusterState, game: str, kind: str, now: float, 
         return None
     times = "" if setback.count == 1 else f" {setback.count} times in a row"
     why = f"failed{times} ({setback.reason}); next attempt in {left_s:.0f} s"
-    return Wait(game, kind, why, is_trouble=True, lacks_memory=setback.cause is JobCause.OUT_OF_MEMORY)
+    return waiting(game, kind, why, is_stuck=True, lacks_memory=setback.cause is JobCause.OUT_OF_MEMORY)

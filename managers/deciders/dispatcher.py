@@ -21,19 +21,20 @@ from types import MappingProxyType
 
 from config.schema import Settings
 from managers.deciders.child_jobs import rank_child_nodes
-from managers.deciders.decision import Decision, Wait, retry_text
+from managers.deciders.decision import Decision, retry_text, waiting
 from managers.deciders.game_assignment import Assignment
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.job_memory import GB, job_bytes, needed_bytes
 from managers.deciders.net_growth import rival_beside
 from managers.deciders.node_selector import NodeSelector, Ranked
-from managers.deciders.room import NodeCapacity, Obstacle, Room, gpus_of
+from managers.deciders.room import NO_GPU, TOO_LITTLE_MEMORY, NodeCapacity, Room, gpus_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.selfplay_teams import is_open_ended, processes_of
 from managers.deciders.training_device import nodes_without_gpu
 from managers.deciders.training_machines import RUN_S, helpers_for
 from managers.deciders.trust import Trust
 from managers.deciders.trusted_network import TrustedNetwork, local_devices
+from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Cancel, Release
 from managers.state.jobs import Job, JobStatus
@@ -200,16 +201,18 @@ class RoomTable:
                 it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.needs(job))
         return []
 
-    def waits(self) -> Iterator[Wait]:
+    def waits(self) -> Iterator[Condition]:
         """Why jobs found no room: the reason of the first one of each game and kind."""
         for (game, kind), (job, obstacles) in self._waiting.items():
             if kind in CHILD_KINDS:  # optional, so a lack of memory needs nobody to act
-                yield Wait(game, kind, f"{job.id} {waits_for_node(obstacles)}")
+                yield waiting(game, kind, f"{job.id} {waits_for_node(obstacles)}")
                 continue
             most, node = self._largest[-1] if self._largest else (math.inf, "")
             needed = self._rooms[node].needs(job) if node else 0
             short = (
-                room for room in self._rooms.values() if room.free_cores > 0 and room.obstacle(job) is Obstacle.MEMORY
+                room
+                for room in self._rooms.values()
+                if room.free_cores > 0 and room.unschedulable_reason(job) is TOO_LITTLE_MEMORY
             )
             if most < needed:
                 why = (
@@ -222,16 +225,16 @@ class RoomTable:
                 why = f"{room.member.node} has {left}: close other programs there, or lower its node.cores"
             else:
                 if obstacles:
-                    yield Wait(game, kind, f"{job.id} {waits_for_node(obstacles)}")
+                    yield waiting(game, kind, f"{job.id} {waits_for_node(obstacles)}")
                 continue
             why = f"{job.id} needs {needed / GB:.2f} GB of memory; {why}"
-            yield Wait(game, kind, why, is_trouble=True, lacks_memory=True)
+            yield waiting(game, kind, why, is_stuck=True, lacks_memory=True)
 
     def obstacles(self, job: Job, now: float) -> dict[str, str]:
         """Why each node does not take a job; "" where it has room."""
         found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
         found |= {node: room.why_not(job) for node, room in self._rooms.items()}
-        found |= dict.fromkeys(self._without_gpu(job, now), Obstacle.GPU.value)
+        found |= dict.fromkeys(self._without_gpu(job, now), NO_GPU.message)
         found |= {node: why for node, why in self._selector.refusals(job).items() if node in self._rooms}
         if is_open_ended(job):
             found |= dict.fromkeys(self._assigned_elsewhere(job), "plays other configurations")
@@ -348,11 +351,11 @@ def _in_turn(state: ClusterState, now: float) -> list[Job]:
     return sorted(queued, key=lambda job: (-rank(job, now), -processes_of(job), job.queued_at))
 
 
-def _postponed(state: ClusterState, now: float) -> Iterator[Wait]:
+def _postponed(state: ClusterState, now: float) -> Iterator[Condition]:
     """Failed jobs that are tried again later."""
     for job in state.jobs.active.values():
         if job.status is JobStatus.QUEUED and (why := retry_text(job, now)):
-            yield Wait(job.game, job.kind, f"{job.id} is {why}")
+            yield waiting(job.game, job.kind, f"{job.id} is {why}")
 
 
 def judge_of(job: Job, state: ClusterState) -> str | None:

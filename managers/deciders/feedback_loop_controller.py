@@ -7,7 +7,7 @@ share of the time. Gauntlets that ended without a verdict or met a former champi
 from collections.abc import Callable, Iterator
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait, pause_after_failures
+from managers.deciders.decision import Decision, pause_after_failures, waiting
 from managers.deciders.gauntlet_pace import rest_s, share_of_time
 from managers.deciders.training_coordinator import gate_form
 from managers.state.apply import seed_of
@@ -57,13 +57,13 @@ class FeedbackLoopController:
         share = share_of_time(state, learner.game, self._settings.evaluation.time_share)
         if (rest := rest_s(state, learner.game, share, now)) > 0:
             why = f"the next gauntlet starts in {rest:.0f} s, because gauntlets may use only {share:.0%} of the time"
-            return Decision(waits=(Wait(learner.game, "gauntlet", why),))
+            return Decision(waits=(waiting(learner.game, "gauntlet", why),))
         seed = seed_of(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
         body = Judge(game=learner.game, candidate=net.sha256, seed=seed, form=gate_form(self._settings))
         why = (
             "the champion has changed" if stale else "its gauntlet failed verification" if refuted else net_reason(net)
         )
-        return Decision((body,), (Wait(learner.game, "gauntlet", f"tested again: {why}"),) if why else ())
+        return Decision((body,), (waiting(learner.game, "gauntlet", f"tested again: {why}"),) if why else ())
 
     def _overtaken(self, state: ClusterState, learner: Learner) -> Iterator[Body]:
         """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""

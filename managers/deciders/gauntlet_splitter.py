@@ -8,10 +8,11 @@ when the judge no longer needs it.
 from collections.abc import Iterable, Iterator, Mapping
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait, pause_after_failures
+from managers.deciders.decision import Decision, pause_after_failures
 from managers.deciders.gauntlet_parts import AheadChunk, chunk_of, parts_of
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.trust import Trust
+from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Body, Cancel, Enqueue
 from managers.state.jobs import ASSIGNED, Job, JobStatus
@@ -34,7 +35,7 @@ class GauntletSplitter:
         if state.halt is not None:
             return Decision()
         bodies: list[Body] = list(_orphans(state))
-        waits: list[Wait] = []
+        waits: list[Condition] = []
         for job in state.jobs.active.values():
             if isinstance(job.task, GauntletTask) and job.status in ASSIGNED:
                 decision = self._decide(state, job, job.task, ahead.get(job.id), unfit, now)

@@ -6,7 +6,8 @@ from config.schema import Settings
 from managers.deciders.training_groups import plan_group
 from managers.deciders.training_machines import machines_max, trainers_max
 from managers.deciders.trusted_network import SLOW_PAUSE_S, TrustedNetwork
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.child_jobs import assigned_helpers
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
@@ -31,7 +32,7 @@ def describe_group(state: ClusterState, settings: Settings, run: Job) -> str:
     return f"on one machine: {reason}" if reason else ""
 
 
-def group_findings(state: ClusterState, settings: Settings, now: float) -> Iterator[Finding]:
+def group_conditions(state: ClusterState, settings: Settings, now: float) -> Iterator[Condition]:
     """Report that training uses fewer machines than the settings call for."""
     cidr = None if settings.training.machines == 1 else settings.training.trusted_network
     if state.schema_version < ChildTask.SINCE:
@@ -39,7 +40,11 @@ def group_findings(state: ClusterState, settings: Settings, now: float) -> Itera
             is_shared = cidr or machines_max(state, settings) > 1
             effect = "train alone" if is_shared else "train no larger net beside the loop"
             text = f"until the upgrade is finalized, upgraded nodes {effect}"
-            yield Finding("helpers", text, advice=f"upgrade all nodes, then run `{FINALIZE_COMMAND}`")
+            yield Condition(
+                type=ConditionType.SHARED_TRAINING_DEGRADED,
+                message=text,
+                remedy=f"upgrade all nodes, then run `{FINALIZE_COMMAND}`",
+            )
         return
     if cidr is None:
         return
@@ -47,9 +52,13 @@ def group_findings(state: ClusterState, settings: Settings, now: float) -> Itera
     own = (member for member in state.members.values() if not member.is_guest)
     if sum(not network.exclusion(member) or now - member.joined_at < REPORT_S for member in own) < 2:
         text = f"torch.distributed is not in use: fewer than two of your own machines report an address in {cidr}"
-        yield Finding("helpers", text, advice="compare training.trusted_network with `ip address` on each machine")
+        yield Condition(
+            type=ConditionType.SHARED_TRAINING_DEGRADED,
+            message=text,
+            remedy="compare training.trusted_network with `ip address` on each machine",
+        )
     elif network.slow_models:
         hardware = ", ".join(sorted(model or "CPUs" for model in network.slow_models))
         text = f"a training run with helpers on {hardware} was slower than on one machine"
-        advice = f"use a faster network or equal machines; the cluster tries again after {SLOW_PAUSE_S / 3600:g} hours"
-        yield Finding("helpers", text, advice=advice)
+        remedy = f"use a faster network or equal machines; the cluster tries again after {SLOW_PAUSE_S / 3600:g} hours"
+        yield Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy)

@@ -5,7 +5,8 @@ The leader decides as if they did not exist: selfplay and the next training cont
 
 from collections.abc import Collection, Iterator, Mapping
 
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
 
@@ -31,10 +32,12 @@ def last_net(learner: Learner, lost: Collection[str]) -> str | None:
     return None if sha256 in lost else sha256
 
 
-def lost_findings(state: ClusterState, lost: Mapping[str, str]) -> Iterator[Finding]:
+def lost_net_conditions(state: ClusterState, lost: Mapping[str, str]) -> Iterator[Condition]:
     """The same for people; `lost` has the current nets that are lost, by configuration."""
     for game, sha256 in lost.items():
         then = last_net(state.learner(game), lost.values())
         text = f"the newest net of {game}, {sha256[:16]}, is only on machines that are not responding"
-        advice = f"selfplay and training continue with {then[:16] if then else 'heuristic-v1'}"
-        yield Finding("net", text, game, advice=advice)
+        detail = f"selfplay and training continue with {then[:16] if then else 'heuristic-v1'}"
+        yield Condition(
+            type=ConditionType.NET_UNAVAILABLE, message=text, game=game, detail=detail, remedy="restart those machines"
+        )

@@ -11,8 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait
+from managers.deciders.decision import Decision, waiting
 from managers.deciders.feedback_loop_controller import newest_candidate
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote
@@ -87,11 +88,11 @@ class PromotionController:
                 return Decision()
             why = self._restraint(learner, passed[-1], now)
             if why is not None:
-                return Decision(waits=(Wait(learner.game, "promotion", why, is_trouble=True),))
+                return Decision(waits=(waiting(learner.game, "promotion", why, is_stuck=True),))
         net = (requested or passed)[-1]
         decision = self._promotion_of(learner, net, now)
-        if net.gauntlet is not None and any(wait.is_trouble for wait in decision.waits):
-            self.refused[net.gauntlet] = decision.waits[0].why
+        if net.gauntlet is not None and any(wait.type is ConditionType.WORK_STUCK for wait in decision.waits):
+            self.refused[net.gauntlet] = decision.waits[0].message
         if not decision.bodies and not requested:
             # Verification may take longer than a gauntlet, and then the newest net would always be waiting for it.
             verified = (older for older in reversed(passed[:-1]) if self._objection(learner, older) is None)
@@ -115,12 +116,12 @@ class PromotionController:
         except StorageError as error:
             is_late = now - self._wanted.setdefault(stem, now) >= FETCH_S
             why = f"the gauntlet result cannot be read: {error}"
-            return Decision(waits=(Wait(learner.game, "promotion", why, is_trouble=is_late),))
+            return Decision(waits=(waiting(learner.game, "promotion", why, is_stuck=is_late),))
         decision = self._policy.decide(result, present_state(learner))
         if not decision.promoted or decision.candidate != net.sha256:
-            return Decision(waits=(Wait(learner.game, "promotion", decision.reason, is_trouble=True),))
+            return Decision(waits=(waiting(learner.game, "promotion", decision.reason, is_stuck=True),))
         if (objection := self._objection(learner, net)) is not None:
-            return Decision(waits=(Wait(learner.game, "promotion", objection.why, is_trouble=objection.is_final),))
+            return Decision(waits=(waiting(learner.game, "promotion", objection.why, is_stuck=objection.is_final),))
         body = Promote(
             game=learner.game,
             candidate=net.sha256,
@@ -137,7 +138,7 @@ class PromotionController:
         if net is None or net.status is not NetStatus.UNJUDGED or net.sha256 in learner.blocked:
             return Decision()
         if (objection := self._objection(learner, net)) is not None:
-            return Decision(waits=(Wait(learner.game, "promotion", objection.why, is_trouble=objection.is_final),))
+            return Decision(waits=(waiting(learner.game, "promotion", objection.why, is_stuck=objection.is_final),))
         body = Promote(
             game=learner.game,
             candidate=net.sha256,

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import ceil
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait
+from managers.deciders.decision import Decision, waiting
 from managers.deciders.dispatcher import NOBODY, UNHEARD
 from managers.deciders.game_assignment import Assignment
 from managers.deciders.job_memory import needed_bytes
@@ -58,7 +58,7 @@ class QueuePopulator:
         if state.halt is not None:
             return Decision()
         if not self._settings.active_games:
-            paused = tuple(Wait(game, "selfplay", "the game is in paused_games") for game in self._settings.games)
+            paused = tuple(waiting(game, "selfplay", "the game is in paused_games") for game in self._settings.games)
             return Decision(tuple(map(self._cancel_inactive, _selfplay(state))), paused)
         waits = tuple(self._scheduler.pauses(state, now))
         resting = {wait.game for wait in waits}

@@ -11,7 +11,7 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait
+from managers.deciders.decision import Decision, waiting
 from managers.deciders.trust import Trust
 from managers.deciders.witnesses import Withdrawn, second_opinions, without_games_of
 from managers.state.cluster_state import ClusterState
@@ -76,10 +76,10 @@ class RollbackManager:
         if decision is None or decision.action is Action.KEEP:
             return Decision()
         if doubt := self._doubt(state, learner, now):
-            return Decision(waits=(Wait(game, "rollback", f"{decision.reason}; {doubt}", is_trouble=True),))
+            return Decision(waits=(waiting(game, "rollback", f"{decision.reason}; {doubt}", is_stuck=True),))
         if not self._settings.rollback.enabled or learner.held:
             why = learner.held or "rollback.enabled is false"
-            return Decision(waits=(Wait(learner.game, "rollback", f"{decision.reason}; {why}"),))
+            return Decision(waits=(waiting(learner.game, "rollback", f"{decision.reason}; {why}"),))
         if decision.action is Action.HALT or decision.trigger is None:
             return Decision((HoldRollbacks(game=learner.game, reason=decision.reason),))
         body = self.rollback(learner, decision.trigger, decision.reason)

@@ -3,11 +3,13 @@
 import math
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from enum import Enum
 
+from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.gpu_slots import devices_of, uses_gpu
 from managers.deciders.job_memory import GB, job_bytes
 from managers.deciders.selfplay_teams import processes_of
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from managers.state.commands import Assign, Body, Cancel
 from managers.state.jobs import Job
 from managers.state.members import Member
@@ -17,15 +19,19 @@ JUDGING = frozenset({"gauntlet", "part"})
 NOT_BEGUN = 1e12  # unix seconds: later than any job has begun
 
 
-class Obstacle(Enum):
-    """Why a job cannot begin on a node."""
+def _unschedulable(reason: str, message: str) -> Condition:
+    return Condition(type=ConditionType.WORK_WAITING, reason=reason, severity=Severity.INFO, message=message)
 
-    KEPT = "its cores are reserved for a job that has waited longer"
-    SHARE = "the other cores are reserved for selfplay (selfplay.minimum_share_of_cores)"
-    CORES = "too few cores"
-    MEMORY = "too little memory"
-    TRAINING = "is already training a net"
-    GPU = "no GPU is available"
+
+# Why a job cannot begin on a node. They are constants, because the dispatcher tests every job against every node.
+CORES_RESERVED = _unschedulable("CoresReserved", "its cores are reserved for a job that has waited longer")
+SELFPLAY_SHARE = _unschedulable(
+    "SelfplayShare", "the other cores are reserved for selfplay (selfplay.minimum_share_of_cores)"
+)
+TOO_FEW_CORES = _unschedulable("InsufficientCores", "too few cores")
+TOO_LITTLE_MEMORY = _unschedulable(INSUFFICIENT_MEMORY, "too little memory")
+ALREADY_TRAINING = _unschedulable("AlreadyTraining", "is already training a net")
+NO_GPU = _unschedulable("NoGpu", "no GPU is available")
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,41 +103,38 @@ class Room:
 
     def fits(self, job: Job) -> bool:
         """Whether a job can begin here, if need be after selfplay jobs were cancelled for it."""
-        return self.obstacle(job) is None
+        return self.unschedulable_reason(job) is None
 
-    def obstacle(self, job: Job) -> Obstacle | None:
+    def unschedulable_reason(self, job: Job) -> Condition | None:
         """Why a job cannot begin here; None when it can."""
         cores, free, free_bytes = self.cores(job), self.free_cores, self.memory_bytes
         if processes_of(job) > self.member.cores:  # a team is made for a larger machine
-            return Obstacle.CORES
+            return TOO_FEW_CORES
         if is_child(job.task) and (self.is_training or (self.member.gpus and not self.suits(job))):
-            return Obstacle.TRAINING if self.is_training else Obstacle.GPU
+            return ALREADY_TRAINING if self.is_training else NO_GPU
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
-                return Obstacle.KEPT
+                return CORES_RESERVED
             others = self.other_cores - (self.judging_cores if job.kind == "training" else 0)
             if others > 0 and others + cores > self.other_cores_max:
-                return Obstacle.SHARE if self.other_cores_max < self.member.cores else Obstacle.CORES
+                return SELFPLAY_SHARE if self.other_cores_max < self.member.cores else TOO_FEW_CORES
         if job.kind != "selfplay":
             free += sum(it.cores for it in self.selfplay)
             free_bytes += sum(self.needs(it) for it in self.selfplay)
         if free < cores:
-            return Obstacle.CORES
-        return Obstacle.MEMORY if free_bytes < self.needs(job) else None
+            return TOO_FEW_CORES
+        return TOO_LITTLE_MEMORY if free_bytes < self.needs(job) else None
 
     def why_not(self, job: Job) -> str:
         """Why a job cannot begin here, as a message for people; "" when it can."""
-        match self.obstacle(job):
-            case Obstacle.MEMORY:
-                giving_way = 0 if job.kind == "selfplay" else sum(self.needs(it) for it in self.selfplay)
-                left, needed = max(0.0, self.memory_bytes + giving_way) / GB, self.needs(job) / GB
-                return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f} GB"
-            case Obstacle.CORES:
-                return (
-                    f"{max(0, self.free_cores)} of {self.member.cores} cores are free; the job needs {self.cores(job)}"
-                )
-            case lack:
-                return "" if lack is None else lack.value
+        condition = self.unschedulable_reason(job)
+        if condition is TOO_LITTLE_MEMORY:
+            giving_way = 0 if job.kind == "selfplay" else sum(self.needs(it) for it in self.selfplay)
+            left, needed = max(0.0, self.memory_bytes + giving_way) / GB, self.needs(job) / GB
+            return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f} GB"
+        if condition is TOO_FEW_CORES:
+            return f"{max(0, self.free_cores)} of {self.member.cores} cores are free; the job needs {self.cores(job)}"
+        return "" if condition is None else condition.message
 
     def suits(self, job: Job) -> bool:
         """Whether a job finds a GPU slot here or, if it needs none, leaves a free core for each free GPU slot."""

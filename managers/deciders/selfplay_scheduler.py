@@ -13,12 +13,13 @@ from math import ceil
 
 from config.schema import Settings
 from managers.deciders.curriculum import curriculum_weight
-from managers.deciders.decision import Wait, pause_after_failures
+from managers.deciders.decision import pause_after_failures, waiting
 from managers.deciders.game_assignment import Assignment, assign_games
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.signal_computer import elo_velocity
 from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner
@@ -101,7 +102,7 @@ class SelfplayScheduler:
         shares = {game: share for game, share in self.shares(state, now).items() if game not in resting}
         return assign_games(state, nodes, shares)
 
-    def pauses(self, state: ClusterState, now: float) -> Iterator[Wait]:
+    def pauses(self, state: ClusterState, now: float) -> Iterator[Condition]:
         """Configurations that get no job now, and why."""
         failures_max = self._settings.safety.max_consecutive_failures
         for game in self._settings.active_games:
@@ -109,7 +110,9 @@ class SelfplayScheduler:
                 yield pause
             elif self.bootstrapped(state, game, now):
                 training = pause_after_failures(state, game, "training", now, failures_max)
-                yield Wait(game, "selfplay", BOOTSTRAPPED if training is None else f"{BOOTSTRAPPED}: {training.why}")
+                yield waiting(
+                    game, "selfplay", BOOTSTRAPPED if training is None else f"{BOOTSTRAPPED}: {training.message}"
+                )
 
     def shares(self, state: ClusterState, now: float) -> Mapping[str, float]:
         """The share of selfplay that each configuration should have; they sum to 1."""

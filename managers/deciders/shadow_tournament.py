@@ -7,7 +7,7 @@ plays the first batch again.
 """
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait, pause_after_failures
+from managers.deciders.decision import Decision, pause_after_failures, waiting
 from managers.deciders.witnesses import Withdrawn
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
@@ -45,7 +45,9 @@ class ShadowTournament:
         unproven = self._unproven(learner, now)
         left_s = 0.0 if unproven else self._rest_s(learner, now)
         if left_s > 0:
-            return Decision(waits=(Wait(game, "canary", f"the next check of the champion starts in {left_s:.0f} s"),))
+            return Decision(
+                waits=(waiting(game, "canary", f"the next check of the champion starts in {left_s:.0f} s"),)
+            )
         task = CanaryTask(
             game=game,
             model=reign.sha256,

@@ -72,7 +72,7 @@ class UnifiedSignalComputer:
             regression=_regressed(learner),
             urgency=_urgency(learner, since / least, now),
             should_train=wait is None,
-            reason="enough new games" if wait is None else wait.why,
+            reason="enough new games" if wait is None else wait.message,
         )
 
 

@@ -6,12 +6,13 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 """
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait, failure_streak, pause_after_failures
+from managers.deciders.decision import Decision, failure_streak, pause_after_failures, waiting
 from managers.deciders.gauntlet_pace import ALWAYS
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
 from managers.deciders.net_growth import FIRST_SIZE, NetSizes, larger_size, next_size, rival_beside, run_cost
 from managers.deciders.training_device import decide_without_gpu
 from managers.deciders.training_machines import concurrent_runs, gpu_trainers
+from managers.runtime.condition import Condition
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
@@ -183,15 +184,15 @@ class TrainingCoordinator:
             return str(error)
         return None
 
-    def obstacle(self, state: ClusterState, game: str, now: float, others: int = 0) -> Wait | None:
+    def obstacle(self, state: ClusterState, game: str, now: float, others: int = 0) -> Condition | None:
         """Why no training can be queued now; None when one can. `others` are runs that are about to be queued."""
         if game in self._settings.paused_games:
-            return Wait(game, "training", f"{game} is paused")
+            return waiting(game, "training", f"{game} is paused")
         why = self._under_way(state, game, others)
         if why is None and (pause := self._pause(state, game, now)) is not None:
             return pause
         why = why or self._not_due(state, game, now)
-        return None if why is None else Wait(game, "training", why)
+        return None if why is None else waiting(game, "training", why)
 
     def _under_way(self, state: ClusterState, game: str, others: int) -> str | None:
         running = [job for job in state.jobs.active.values() if job.kind == "training"]
@@ -218,7 +219,7 @@ class TrainingCoordinator:
         """Whether each net has its gauntlet as soon as it is trained; else FeedbackLoopController decides which."""
         return self._settings.evaluation.time_share >= ALWAYS and not self._settings.promotion.skip_gauntlet
 
-    def _pause(self, state: ClusterState, game: str, now: float) -> Wait | None:
+    def _pause(self, state: ClusterState, game: str, now: float) -> Condition | None:
         return pause_after_failures(state, game, "training", now, self._settings.safety.max_consecutive_failures)
 
     def games_wanted(self, learner: Learner) -> tuple[int, int]:

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 
 from config.schema import Settings
-from managers.deciders.decision import Decision, Wait
+from managers.deciders.decision import Decision, waiting
 from managers.deciders.gpu_slots import GPU_WAIT_S
 from managers.deciders.room import NodeCapacity, Room, gpus_of
 from managers.deciders.training_machines import gpu_trainers
@@ -54,5 +54,5 @@ def decide_without_gpu(state: ClusterState, settings: Settings, now: float, *, h
             decision += Decision((Cancel(job=job.id, reason=RESIZED),))
         elif (may_recover or had_gpu) and (is_waiting or job.task.sized_for == "cpu"):
             why = f"{job.id} is {'waiting' if is_waiting else 'sized for CPUs'} because no GPU is usable"
-            decision += Decision(waits=(Wait(job.game, "training", why + advice, is_trouble=may_recover),))
+            decision += Decision(waits=(waiting(job.game, "training", why + advice, is_stuck=may_recover),))
     return decision

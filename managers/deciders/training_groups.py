@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from config.schema import Settings
 from managers.deciders.child_jobs import CHILD_PRIORITY, FAILURES
-from managers.deciders.decision import Decision, Wait
+from managers.deciders.decision import Decision, waiting
 from managers.deciders.training_machines import machines_for
 from managers.deciders.trusted_network import TrustedNetwork, local_devices
 from managers.state.apply import seed_of
@@ -85,7 +85,7 @@ def _fill_group(state: ClusterState, settings: Settings, run: Job, pace: Trainin
     else:
         plan = plan_group(state, settings, run, pace)
     if plan.reason:
-        return Decision(waits=(Wait(run.game, "helper", f"{run.id} is training on one machine: {plan.reason}"),))
+        return Decision(waits=(waiting(run.game, "helper", f"{run.id} is training on one machine: {plan.reason}"),))
     if _prohibition(state, settings, plan.engine, run.node):
         return Decision()
     taken = {task.rank for job, task in group if job.status not in FAILURES}

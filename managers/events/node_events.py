@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
 from managers.events.event_source import events_of
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
 from managers.runtime.resource_watch import Resources
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.jobs import Job
@@ -72,13 +72,13 @@ class NodeEvents:
             payload = {"available_bytes": found.memory_free_bytes, "threshold_bytes": found.memory_floor_bytes}
             self._publish(DataEventType.MEMORY_PRESSURE, {"node_id": self._node, **payload})
 
-    def publish_damaged(self, finding: Finding, expected: str) -> None:
+    def publish_damaged(self, condition: Condition, expected: str) -> None:
         """Publish that a canonical file does not contain the `expected` net."""
-        payload = {"expected_sha256": expected, "found_sha256": finding.sha256}
-        place = f"models/canonical_{finding.game}.pth"
+        payload = {"expected_sha256": expected, "found_sha256": condition.subject or None}
+        place = f"models/canonical_{condition.game}.pth"
         self._publish(
             DataEventType.CANONICAL_DAMAGED,
-            {"config_key": finding.game, "node_id": self._node, "path": place, **payload},
+            {"config_key": condition.game, "node_id": self._node, "path": place, **payload},
         )
 
     def publish_copied(self, game: str, games: int) -> None:

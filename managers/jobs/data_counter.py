@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from managers.deciders.decision import Decision, Wait
+from managers.deciders.decision import Decision, waiting
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import SEED_BITS, seed_of
@@ -95,7 +95,7 @@ class DataCounter:
             counted = self.shards.count(learner.game, is_alone=is_alone)
         except (StorageError, OSError) as error:
             why = f"cannot count new games: {error}"
-            return Decision(waits=(Wait(learner.game, "data", why, is_trouble=True),))
+            return Decision(waits=(waiting(learner.game, "data", why, is_stuck=True),))
         if counted is None:
             return Decision()
         total, pending = counted.total, counted.pending
@@ -104,13 +104,13 @@ class DataCounter:
         known = learner.data.get(node, DataCount())
         if count.games < known.games and pending:
             why = f"{pending} shards will be counted once another node has verified a copy"
-            return Decision(waits=(Wait(learner.game, "data", why),))
+            return Decision(waits=(waiting(learner.game, "data", why),))
         if count.games < known.games:
             why = (
                 f"the shard index has {count.games} games, but {known.games} were counted before: new games will "
                 "be added to the earlier count"
             )
-            return Decision(waits=(Wait(learner.game, "data", why),))
+            return Decision(waits=(waiting(learner.game, "data", why),))
         if count.games == known.games:
             return Decision()
         return Decision((CountData(game=learner.game, node=node, count=count),))

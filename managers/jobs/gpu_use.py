@@ -4,7 +4,7 @@ from collections import Counter
 
 from config.schema import Settings
 from managers.jobs.job_manager import JobManager
-from managers.runtime.gpu_lacks import GpuUse
+from managers.runtime.gpu_monitor import GpuUse
 from ringrift_core.capacity import usable_cores
 
 

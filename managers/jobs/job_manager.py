@@ -31,7 +31,6 @@ from managers.jobs.next_nets import GivenNet, NextNets, given_net, lead_to
 from managers.jobs.play_process import recorded_bytes_max
 from managers.jobs.selfplay_pool import SelfplayPool
 from managers.jobs.team import PROCESS, SEPARATOR, Team, team_of
-from managers.runtime.hindrance import Hindrance, hindrance_of
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
@@ -222,6 +221,7 @@ class JobManager:
         self._pool = SelfplayPool(gpus, launcher, lambda: self.stop_s)
         self._next_nets = NextNets(folder)
         self.pause = ""  # why this node runs no jobs now and returns those it has; "" when it may
+        self.is_owner_waiting = False  # the pause is for the owner of the machine, so jobs must stop quickly
         self.selfplay_pause = ""  # why no selfplay runs here, set by OwnSelfplay; "" when it may run
         self._running: dict[str, ActiveJob] = {}
         self.own_trainings: dict[str, Job] = {}  # those that are not in the state, set by OwnTraining
@@ -243,7 +243,7 @@ class JobManager:
     def stop_s(self) -> float:
         """How long a job may take to end."""
         stop_s = self.host.settings.jobs.stop_seconds
-        return min(stop_s, PAUSED_STOP_S) if hindrance_of(self.pause) is Hindrance.PAUSED else stop_s
+        return min(stop_s, PAUSED_STOP_S) if self.is_owner_waiting else stop_s
 
     @property
     def device_trouble(self) -> str:

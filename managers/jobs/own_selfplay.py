@@ -14,9 +14,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
 
-from managers.deciders.decision import Wait
+from managers.deciders.decision import waiting
 from managers.jobs.job_manager import OWN, JobManager
 from managers.jobs.job_progress import progress_text
+from managers.runtime.condition import Condition
 from managers.runtime.local_machine import LocalMachine
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
@@ -60,7 +61,7 @@ class OwnSelfplay:
         self._numbers = count(1)
         self._playing: dict[str, Playing] = {}
         self._swept = False
-        self.waits: tuple[Wait, ...] = ()
+        self.waits: tuple[Condition, ...] = ()
 
     @property
     def playing(self) -> Mapping[str, Playing]:
@@ -81,7 +82,9 @@ class OwnSelfplay:
         elif (task := self._next_task(state)) is not None and now - self._failed_s >= FAILED_S:
             await self._begin(await asyncio.to_thread(self._with_next_net, task, state), group)
         self.waits = tuple(
-            Wait(it.job.game, "selfplay", f"playing independently ({progress_text('selfplay', it.report)}): {trouble}")
+            waiting(
+                it.job.game, "selfplay", f"playing independently ({progress_text('selfplay', it.report)}): {trouble}"
+            )
             for it in self._playing.values()
         )
 

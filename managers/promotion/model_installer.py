@@ -11,7 +11,8 @@ from collections.abc import Collection, Iterator, Mapping
 from managers.deciders.net_traffic import installs_champions
 from managers.deciders.rollback_manager import get_rollback_history, utc
 from managers.promotion.version_numbers import VersionNumbers, record_numbering
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
@@ -24,6 +25,24 @@ from ringrift_core.registry.model_files import digest_of, write_verified
 INSTALL_S = 10.0  # for a champion's net that this node has
 INSTALL_CHECK_S = 0.1
 PATIENCE_S = 900.0  # before an unexpected canonical file is replaced
+REMEDIES = {  # by reason; the others (Awaited, Installed, Repaired) are informational
+    "Missing": "start a node that has the net, or restore it from a backup",
+    "Damaged": "to keep this file, promote it with `ringrift promote`",
+    "Failed": "check the free space and the permissions of the models folder",
+}
+
+
+def file_condition(reason: str, message: str, game: str, sha256: str | None = None) -> Condition:
+    """A condition of the champion's canonical file; its subject is the digest, if one is known."""
+    return Condition(
+        type=ConditionType.CHAMPION_NOT_INSTALLED,
+        reason=reason,
+        severity=Severity.WARNING if reason in REMEDIES else Severity.INFO,
+        message=message,
+        remedy=REMEDIES.get(reason, ""),
+        game=game,
+        subject=sha256 or "",
+    )
 
 
 class ModelInstaller:
@@ -40,35 +59,35 @@ class ModelInstaller:
         self._staged: dict[str, str] = {}  # digest of the net in the staging folder, by configuration
         self.installed: Mapping[str, str] = {}  # digest of the canonical file as last seen, by configuration
 
-    def repair(self, now: float) -> tuple[Finding, ...]:
+    def repair(self, now: float) -> tuple[Condition, ...]:
         """Repair the registry after an interrupted write and record its numbering; call it before jobs begin."""
         try:
             repairs = self.registry.repair(utc(now)) if self._folder.models.exists() else ()
             record_numbering(self._folder, self.registry, self._stored_history())
-            return tuple(Finding("repaired", text, "registry") for text in repairs)
+            return tuple(file_condition("Repaired", text, "registry") for text in repairs)
         except RingriftError as error:
-            return (Finding("failed", str(error), "registry"),)
+            return (file_condition("Failed", str(error), "registry"),)
 
-    def install(self, state: ClusterState, now: float) -> tuple[Finding, ...]:
+    def install(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
         """Install the champions that are not installed yet, and enter the state's blocked nets into the registry."""
-        found: list[Finding] = []
+        found: list[Condition] = []
         is_installing = installs_champions(state, self._settings.current.node.node_id)
         for learner in state.learners.values() if is_installing else ():
             try:
                 found += self._install(learner, now, is_alone=len(state.members) < 2)
             except RingriftError as error:
-                found.append(Finding("failed", str(error), learner.game, learner.champion))
+                found.append(file_condition("Failed", str(error), learner.game, learner.champion))
         try:
             self._write_history(state)
         except StorageError as error:
-            found += [Finding("failed", str(error), it.game) for it in state.learners.values() if it.rollbacks]
+            found += [file_condition("Failed", str(error), it.game) for it in state.learners.values() if it.rollbacks]
         return tuple(found)
 
-    def check(self, state: ClusterState, now: float) -> tuple[Finding, ...]:
+    def check(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
         """Compare the digests of the canonical files with the champions."""
-        return tuple(finding for learner in state.learners.values() for finding in self._check(learner, now))
+        return tuple(condition for learner in state.learners.values() for condition in self._check(learner, now))
 
-    def _install(self, learner: Learner, now: float, *, is_alone: bool) -> Iterator[Finding]:
+    def _install(self, learner: Learner, now: float, *, is_alone: bool) -> Iterator[Condition]:
         key, at = ConfigKey.parse(learner.game), utc(now)
         blocked = self.registry.blocked() if learner.blocked else {}
         for sha256, reason in learner.blocked.items():
@@ -85,30 +104,30 @@ class ModelInstaller:
                 return
             self.registry.install(key, version.version, at, reign.reason or reign.kind, force=True)
             self._note_digest(learner.game, reign.sha256)
-            yield Finding("installed", f"{reign.kind}: {reign.reason}", learner.game, reign.sha256)
+            yield file_condition("Installed", f"{reign.kind}: {reign.reason}", learner.game, reign.sha256)
         self._missing_since.pop(learner.game, None)
         if self._settings.current.promotion.sync_staging:
             self._sync_staging(key, reign.sha256)
 
-    def _missing(self, game: str, sha256: str, now: float, *, is_alone: bool) -> Finding:
-        """The finding about a champion's net that is not here: "awaited" from other nodes at first, then "missing"."""
+    def _missing(self, game: str, sha256: str, now: float, *, is_alone: bool) -> Condition:
+        """A champion's net that is not here is Awaited from other nodes at first, then Missing."""
         text = "this node does not have the champion's net yet"
         if is_alone:
-            return Finding("missing", text, game, sha256)
+            return file_condition("Missing", text, game, sha256)
         timeout_s = self._settings.current.promotion.distribution_timeout_seconds
         if now - self._missing_since.setdefault(game, now) < timeout_s:
-            return Finding("awaited", "the champion's net is being copied from another node", game, sha256)
-        return Finding(
-            "missing", f"{text}, and no node is sending it: see MODEL_SYNC in logs/coordination.log", game, sha256
+            return file_condition("Awaited", "the champion's net is being copied from another node", game, sha256)
+        return file_condition(
+            "Missing", f"{text}, and no node is sending it: see MODEL_SYNC in logs/coordination.log", game, sha256
         )
 
-    def _check(self, learner: Learner, now: float) -> Iterator[Finding]:
+    def _check(self, learner: Learner, now: float) -> Iterator[Condition]:
         key = ConfigKey.parse(learner.game)
         path = self.registry.files.canonical(key)
         try:
             present, found = self.registry.production(key), digest_of(path)
         except StorageError as error:
-            yield Finding("failed", str(error), learner.game)
+            yield file_condition("Failed", str(error), learner.game)
             return
         self._note_digest(learner.game, found)
         if present is None or found == present.sha256 or present.sha256 != learner.champion:
@@ -119,16 +138,16 @@ class ModelInstaller:
         is_what = "is missing" if found is None else f"has the digest {found[:16]}"
         text = f"{path.name} {is_what}, the champion is {present.sha256[:16]}"
         if left_s > 0:
-            yield Finding("damaged", f"{text}; it will be reinstalled in {left_s:.0f} s", learner.game, found)
+            yield file_condition("Damaged", f"{text}; it will be reinstalled in {left_s:.0f} s", learner.game, found)
             return
         try:
             self.registry.install(key, present.version, utc(now), "the champion's file was damaged", force=True)
         except RingriftError as error:
-            yield Finding("failed", f"{text}; {error}", learner.game, found)
+            yield file_condition("Failed", f"{text}; {error}", learner.game, found)
             return
         del self._unexpected_since[learner.game]
         self._note_digest(learner.game, present.sha256)
-        yield Finding("installed", f"{text}; reinstalled", learner.game, present.sha256)
+        yield file_condition("Installed", f"{text}; reinstalled", learner.game, present.sha256)
 
     def _note_digest(self, game: str, sha256: str | None) -> None:
         """Note the digest of a canonical file; replaces the mapping, because another thread may be reading it."""

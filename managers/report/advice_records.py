@@ -4,7 +4,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from managers.state.line import Line
+from managers.state.line import Line, LongLine
 from managers.state.record import StateRecord
 
 
@@ -18,22 +18,25 @@ class Remedy(StateRecord):
     view: str | None = None
 
 
+RESUME = Remedy(label="Resume", method="POST", path="/admin/resume", body={})
+
+
 class Headline(StateRecord):
     """The one sentence that says how the cluster is doing."""
 
     id: Line  # stays the same while the wording of the same thing changes
     level: Literal["bad", "news", "quiet"]  # trouble that needs a person, an outcome, nothing new
     text: Line
-    second: Line = ""  # what is stuck, or the cause
+    second: LongLine = ""  # what is stuck, or the cause
 
 
-class AdviceLine(StateRecord):
-    """Something that is wrong."""
+class AdviceRow(StateRecord):
+    """One condition, or several similar ones."""
 
     id: Line  # stays the same while the trouble lasts
     level: Literal["bad", "warn"]  # something is stuck, or is slower or less safe than it could be
     text: Line
-    why: Line = ""
+    why: LongLine = ""  # the cause and the remedy
     cost: Line = ""  # "": unknown
     game: str | None = None
     node: str | None = None
@@ -45,7 +48,7 @@ class Advice(StateRecord):
 
     at: float  # of the status that it was made from
     headline: Headline
-    advice: tuple[AdviceLine, ...]
+    advice: tuple[AdviceRow, ...]
     more: int  # lines beyond those
     # suggestions while nothing is wrong; left out if empty, since earlier releases reject the field
     hints: tuple[Line, ...] = Field(default=(), exclude_if=lambda hints: not hints)

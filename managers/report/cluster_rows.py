@@ -56,6 +56,7 @@ def node_rows(
             spot=member.spot,
             addresses=member.addresses,
             unfit=seen.unfit.get(member.node) or silent.get(member.node, ""),
+            unfit_reason=seen.unfit_reasons.get(member.node, "") if member.node in seen.unfit else "",
             resources=None if report is None else report.resources,
             health=seen.health.get(member.node),
             heard_ago_s=seen.heard_ago_s.get(member.node),

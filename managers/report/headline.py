@@ -4,54 +4,26 @@ from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Literal
 
-from managers.events.outcomes import short
-from managers.report.advice_records import AdviceLine, Headline
+from managers.report.advice_records import AdviceRow, Headline
+from managers.report.diagnosis import LEARNING, RECENT_S, active_games, named
 from managers.report.status_records import ChampionStatus, GameStatus, Status
-from managers.report.words import DAY_S, MINUTE_S, ago, between, counted, date, ended, lasting, listed, sentence, since
-from managers.state.members import CLOCK_SESSION_MIN
+from managers.report.words import DAY_S, MINUTE_S, between, counted, date, ended, lasting, listed, sentence, since
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 
-RECENT_S = 6 * 3600.0  # in which something should have got stronger
-LEARNING = frozenset({"selfplay", "training", "gauntlet", "promotion"})  # without these a game learns nothing new
-
-Rule = Callable[[Status, Sequence[AdviceLine]], Headline | None]
+Rule = Callable[[Status, Sequence[AdviceRow]], Headline | None]
 
 
-def headline_of(status: Status, troubles: Sequence[AdviceLine]) -> Headline:
+def headline_of(status: Status, troubles: Sequence[AdviceRow]) -> Headline:
     """The headline of a status; `troubles` are its advice, the most costly first."""
     status = status.model_copy(update={"games": active_games(status) or status.games})
     found = (rule(status, troubles) for rule in RULES.values())
     return next(it for it in found if it is not None)
 
 
-def active_games(status: Status) -> tuple[GameStatus, ...]:
-    """The games that are expected to improve."""
-    return tuple(game for game in status.games if not game.paused)
-
-
 def rank_of(headline: Headline) -> int:
     """The place of a headline's rule in the list: those before it were not true."""
     return list(RULES).index(headline.id.partition(" ")[0])
-
-
-def answering_voters(status: Status) -> int:
-    """How many voters answer, as far as this node knows."""
-    return len(set(status.voters) - set(status.missing_voters))
-
-
-def has_majority(status: Status) -> bool:
-    """Whether more than half of the voters answer; a cluster of one has no voters and needs none."""
-    return not status.voters or 2 * answering_voters(status) > len(status.voters)
-
-
-def running_since(status: Status) -> float:
-    """When the oldest session of the nodes that are alive began: since then the cluster has worked."""
-    sessions = [it.session / 1000 for it in status.peers if it.alive and it.session >= CLOCK_SESSION_MIN]
-    return min([status.at - status.uptime_s, *sessions])
-
-
-def named(champion: ChampionStatus) -> str:
-    """A champion by its version, or by its digest if it has none."""
-    return f"v{champion.version}" if champion.version else short(champion.sha256)
 
 
 def rated(champion: ChampionStatus) -> str:
@@ -71,14 +43,14 @@ def new_champion(game: str, champion: ChampionStatus) -> str:
 def _trouble(kind: str) -> Rule:
     """The rule for a trouble that is the headline wherever it is in the advice."""
 
-    def rule(_status: Status, troubles: Sequence[AdviceLine]) -> Headline | None:
+    def rule(_status: Status, troubles: Sequence[AdviceRow]) -> Headline | None:
         found = next((it for it in troubles if it.id.partition(" ")[0] == kind), None)
         return None if found is None else Headline(id=found.id, level="bad", text=found.text, second=found.why)
 
     return rule
 
 
-def _paused(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
+def _paused(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None:
     if active_games(status):
         return None
     text = f"Training is paused for {listed([game.game for game in status.games])}."
@@ -86,16 +58,13 @@ def _paused(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
     return Headline(id="paused", level="quiet", text=text, second=second)
 
 
-def _taken_back(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
-    for game, champion in _champions(status):
-        if champion.kind == "rollback" and status.at - champion.since < RECENT_S:
-            when = ago(champion.since, status.at)
-            text = f"The champion of {game} was rolled back {when}: {named(champion)} is champion again."
-            return Headline(id=f"rollback {game}", level="bad", text=text, second=sentence(champion.reason))
-    return None
+def _taken_back(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None:
+    if (rollback := _find_latest(status, ConditionType.CHAMPION_ROLLED_BACK)) is None:
+        return None
+    return Headline(id=f"rollback {rollback.game}", level="bad", text=rollback.message, second=rollback.detail)
 
 
-def _stopped(status: Status, troubles: Sequence[AdviceLine]) -> Headline | None:
+def _stopped(status: Status, troubles: Sequence[AdviceRow]) -> Headline | None:
     """What keeps all configurations from getting stronger, and does not end by itself; named before hours are lost.
 
     A promotion may wait for a file of another node for some seconds, so that is not among it.
@@ -107,26 +76,19 @@ def _stopped(status: Status, troubles: Sequence[AdviceLine]) -> Headline | None:
         if games <= {it.game for it in status.waits if it.is_trouble and it.what == what}
     }
     found = next((it for it in troubles if it.level == "bad" and it.id in {"machines", *stopped}), None)
+    found = found or next((row for row in troubles if row.level == "bad" and row.id.startswith("danger ")), None)
     if found is None:
         return None
     return Headline(id=f"stopped {found.id}", level="bad", text=found.text, second=found.why)
 
 
-def _standstill(status: Status, troubles: Sequence[AdviceLine]) -> Headline | None:
-    champions = _champions(status)
-    if not champions:
+def _standstill(status: Status, troubles: Sequence[AdviceRow]) -> Headline | None:
+    if (standstill := _find_latest(status, ConditionType.NO_IMPROVEMENT)) is None:
         return None
-    latest = champions[0][1].since
-    if status.at - max(latest, running_since(status)) < RECENT_S:
-        return None
-    when, games = since(latest, status.at), [it.game for it in status.games]
-    text = f"No net has improved {when}: {listed(games)}."
-    if len(games) == 1:
-        text = f"{games[0]} has not improved {when}."
-    return Headline(id="standstill", level="bad", text=text, second=_cause(status, troubles))
+    return Headline(id="standstill", level="bad", text=standstill.message, second=_cause(status, troubles))
 
 
-def _stronger(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
+def _stronger(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None:
     """Which games improved recently, if several are trained."""
     new = [game for game, champion in _champions(status) if _is_new(champion, status.at)]
     if len(status.games) < 2 or not new:
@@ -141,7 +103,7 @@ def _stronger(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | Non
     return Headline(id="stronger", level="news", text=text, second=" ".join(f"{part}." for part in parts))
 
 
-def _training(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | None:
+def _training(status: Status, _troubles: Sequence[AdviceRow]) -> Headline | None:
     """The latest champion: of the only game, or of several of which none improved recently."""
     champions = _champions(status)
     if not champions:
@@ -159,7 +121,7 @@ def _training(status: Status, _troubles: Sequence[AdviceLine]) -> Headline | Non
     return Headline(id="training", level=level, text=text, second=f"Latest champion: {game} {latest}.")
 
 
-def _beginning(status: Status, _troubles: Sequence[AdviceLine]) -> Headline:
+def _beginning(status: Status, _troubles: Sequence[AdviceRow]) -> Headline:
     """What happens before there is a champion, in the configuration that is nearest to one."""
     found = max(status.games, key=lambda it: (0, 0.0) if it.step is None else (it.step.number, it.step.share or 0.0))
     now = "" if found.step is None else f" {ended(found.step.text)}"
@@ -200,11 +162,18 @@ def _champions(status: Status) -> list[tuple[str, ChampionStatus]]:
     return sorted(found, key=lambda it: -it[1].since)
 
 
+def _find_latest(status: Status, condition_type: ConditionType) -> Condition | None:
+    matches = (
+        condition for condition in status.conditions if condition.type is condition_type and not condition.forwarded
+    )
+    return max(matches, key=lambda condition: condition.since or 0.0, default=None)
+
+
 def _is_new(champion: ChampionStatus, now: float) -> bool:
     return champion.kind != "rollback" and now - champion.since < RECENT_S
 
 
-def _cause(status: Status, troubles: Sequence[AdviceLine]) -> str:
+def _cause(status: Status, troubles: Sequence[AdviceRow]) -> str:
     """The likeliest cause of a standstill: the most costly trouble, else the verdict on the latest candidate."""
     if troubles:
         return f"{troubles[0].text} {troubles[0].why}".strip()

@@ -9,16 +9,22 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from statistics import median_high
-from typing import get_args
 
 from managers.cluster.machine_records import GpuRow, MachineReport
 from managers.cluster.sightings import Seen
-from managers.deciders.decision import Wait
-from managers.report.advice_records import Remedy
-from managers.report.cause import Cause, CauseKind
+from managers.report.condition_rows import CAUSE_KINDS, CauseRow, render_causes
 from managers.report.status_records import NodeRow
 from managers.report.words import counted, lasting, listed
-from managers.runtime.hindrance import WANTED, Hindrance, hindrance_of
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.unschedulable import (
+    DISK_PRESSURE,
+    DUPLICATE_KEY,
+    INTENDED,
+    MEMORY_PRESSURE,
+    SILENT,
+    resolve_reason,
+)
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.members import Member
@@ -29,16 +35,7 @@ IDLE_S = 60.0  # jobs take seconds to begin, so a shorter rest is normal
 IDLE_SHARE = 0.25  # of a machine's cores; fewer may rest, because a free GPU has a core kept for it
 SLOW_SHARE = 0.8  # of what a machine should play; above it the difference may be chance
 SLOWING = frozenset({"heat", "quota", "twin", "network"})  # causes with which a machine still gets jobs
-HINDRANCES: Mapping[Hindrance | None, CauseKind] = {
-    Hindrance.PAUSED: "work",
-    Hindrance.TWIN: "twin",
-    Hindrance.PROTOCOL: "version",
-    Hindrance.RULES: "version",
-    Hindrance.DISK: "disk",
-    Hindrance.MEMORY: "memory",
-}
-TOLD = frozenset({Hindrance.DISK, Hindrance.MEMORY})  # of which machines tell more among their lacks
-KINDS = frozenset(get_args(CauseKind))
+MEASURED = frozenset({DISK_PRESSURE, MEMORY_PRESSURE})  # reasons that machines report with their figures
 MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # uninformative words in GPU names
 
 
@@ -49,7 +46,7 @@ class Place:
     state: ClusterState
     seen: Seen
     now: float
-    waits: Sequence[Wait] = ()  # of the deciders; only the leader has them
+    waits: Sequence[Condition] = ()  # of the deciders; only the leader has them
 
 
 def explained(rows: Iterable[NodeRow], place: Place) -> tuple[NodeRow, ...]:
@@ -57,7 +54,10 @@ def explained(rows: Iterable[NodeRow], place: Place) -> tuple[NodeRow, ...]:
     rows = tuple(rows)
     finder = CauseFinder(place, {row.node_id for row in rows if row.alive})
     known = [
-        row.model_copy(update={"hardware": finder.hardware(row), "causes": tuple(finder.causes(row))}) for row in rows
+        row.model_copy(
+            update={"hardware": finder.hardware(row), "causes": tuple(render_causes(finder.causes(row), row.node_id))}
+        )
+        for row in rows
     ]
     expected = expected_rates(known, finder.shares)
     return tuple(row.model_copy(update={"expected_per_h": expected[row.node_id]}) for row in known)
@@ -93,12 +93,12 @@ class CauseFinder:
         gpus = gpu_names(row.gpu_devices) or ([f"{row.gpus} GPUs"] if row.gpus else [])
         return ", ".join([*([machine.processor] if machine is not None and machine.processor else []), cores, *gpus])
 
-    def causes(self, row: NodeRow) -> Iterator[Cause]:
+    def causes(self, row: NodeRow) -> Iterator[Condition]:
         """Why a machine plays less than it should; what stops it altogether comes first."""
         if not row.alive:
             yield self._silent(row)
             return
-        found = [*self._refused(row), *self._lacks(row), *self._connection(row)]
+        found = [*self._refused(row), *self._reported(row), *self._connection(row)]
         yield from found
         if not found and not row.unfit and not row.draining:
             yield from self._without_work(row)
@@ -110,58 +110,54 @@ class CauseFinder:
         others = sum(job.cores for job in self._jobs[member.node] if job.kind != "selfplay")
         return max(0.0, 1 - others / member.cores)
 
-    def _silent(self, row: NodeRow) -> Cause:
+    def _silent(self, row: NodeRow) -> Condition:
         for_s, probed = row.heard_ago_s, self._place.seen.probed.get(row.node_id, "")
         how = "no contact" if for_s is None else f"no contact for {lasting(for_s)}"
-        return Cause(
-            kind="silent",
-            text=f"{how}; {probed}" if probed else how,
+        return Condition(
+            type=ConditionType.NODE_UNSCHEDULABLE,
+            reason=SILENT,
+            message=f"{how}; {probed}" if probed else how,
             value=for_s,
-            since=None if for_s is None else self._place.now - for_s,
-            remedy=Remedy(label="Remove", method="POST", path=f"/admin/nodes/{row.node_id}/remove", body={}),
+            since=None if for_s is None else max(0.0, self._place.now - for_s),
         )
 
-    def _refused(self, row: NodeRow) -> Iterator[Cause]:
+    def _refused(self, row: NodeRow) -> Iterator[Condition]:
         """Why a machine gets no jobs, whatever it has room for."""
-        hindrance, crowd = hindrance_of(row.unfit), self._beside.get(row.node_id, ())
+        reason, crowd = resolve_reason(row.unfit_reason, row.unfit), self._beside.get(row.node_id, ())
         machine = self._place.seen.machines.get(row.node_id)
-        if hindrance in HINDRANCES and not (hindrance in TOLD and machine is not None):
-            path = f"/admin/nodes/{row.node_id}/resume"
-            resume = Remedy(label="Resume", method="POST", path=path, body={})
-            remedy = resume if hindrance is Hindrance.PAUSED else None
-            yield Cause(kind=HINDRANCES[hindrance], text=row.unfit, remedy=remedy)
-        if crowd and machine is not None and hindrance is not Hindrance.TWIN:
+        if reason and not (reason in MEASURED and machine is not None):
+            yield Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=row.unfit)
+        if crowd and machine is not None and reason != DUPLICATE_KEY:
             offered, others = row.cores + sum(it.cores for it in crowd), listed(sorted(it.node for it in crowd))
             text = (
                 f"runs on the same machine as {others}: together they claim {offered} cores, but the machine has "
                 f"{machine.cores}; stop one of them, or set node.cores"
             )
-            yield Cause(kind="twin", text=text, value=offered)
+            yield Condition(type=ConditionType.NODE_DUPLICATED, message=text, value=offered)
         if row.clock_ahead_s is not None and abs(row.clock_ahead_s) > CLOCK_S:
             side = "ahead of" if row.clock_ahead_s > 0 else "behind"
             text = (
                 f"its clock is {lasting(abs(row.clock_ahead_s))} {side} the leader's: correct it (timedatectl "
                 "set-ntp true)"
             )
-            yield Cause(kind="clock", text=text, value=row.clock_ahead_s)
+            yield Condition(type=ConditionType.CLOCK_SKEW, message=text, value=row.clock_ahead_s)
 
-    def _lacks(self, row: NodeRow) -> Iterator[Cause]:
+    def _reported(self, row: NodeRow) -> Iterator[Condition]:
         """What the machine itself has noticed."""
         machine = self._place.seen.machines.get(row.node_id)
         for lack in () if machine is None else machine.lacks:
-            if lack.kind in KINDS:
-                since = self._place.now - lack.for_s
-                yield Cause.model_validate(dict(lack.model_dump(exclude={"for_s"}), since=since))
+            if lack.kind in CAUSE_KINDS.values():
+                yield lack.decode(self._place.now)
 
-    def _connection(self, row: NodeRow) -> Iterator[Cause]:
+    def _connection(self, row: NodeRow) -> Iterator[Condition]:
         if callers := self._callers.get(row.node_id):
             text = f"{listed(sorted(caller for caller, _ in callers))} cannot reach it: {callers[0][1]}"
-            yield Cause(kind="network", text=text, value=len(callers))
+            yield Condition(type=ConditionType.NETWORK_DEGRADED, message=text, value=len(callers))
         elif row.round_trip_s is not None and row.round_trip_s > SLOW_S:
             text = f"its round trip to the leader takes {row.round_trip_s:.1f} s"
-            yield Cause(kind="network", text=text, value=row.round_trip_s)
+            yield Condition(type=ConditionType.NETWORK_DEGRADED, message=text, value=row.round_trip_s)
 
-    def _without_work(self, row: NodeRow) -> Iterator[Cause]:
+    def _without_work(self, row: NodeRow) -> Iterator[Condition]:
         state, now = self._place.state, self._place.now
         jobs, member = self._jobs.get(row.node_id, []), state.members[row.node_id]
         idle = row.cores - sum(job.cores for job in jobs)
@@ -170,18 +166,24 @@ class CauseFinder:
         if idle <= IDLE_SHARE * row.cores or now - since < IDLE_S:
             return
         had = f"{idle} of {counted(row.cores, 'core')} {'is' if idle == 1 else 'are'} idle"
-        remedy = Remedy(label="See waiting jobs", view="jobs")
-        selfplay = next((it for it in self._place.waits if it.what == "selfplay"), None)
+        reason = "NoJobs"
+        selfplay = next((it for it in self._place.waits if it.subject == "selfplay"), None)
         if state.halt is not None:
             why = f"the cluster was halted by {state.halt.by}: {state.halt.reason}"
-            remedy, since = Remedy(label="Resume", method="POST", path="/admin/resume", body={}), state.halt.at
+            reason, since = ConditionType.HALTED.value, state.halt.at
         elif selfplay is not None:
-            why = f"selfplay of {selfplay.game} is paused: {selfplay.why}"
+            why = f"selfplay of {selfplay.game} is paused: {selfplay.message}"
         elif self._queued:
             why = f"{counted(self._queued, 'job')} waiting, but none can run on this machine"
         else:
             why = "the queue is empty"
-        yield Cause(kind="work", text=f"no work is available: {had}; {why}", value=idle, since=since, remedy=remedy)
+        yield Condition(
+            type=ConditionType.NODE_IDLE,
+            message=f"no work is available: {had}; {why}",
+            value=idle,
+            since=since,
+            reason=reason,
+        )
 
 
 def expected_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict[str, float | None]:
@@ -199,7 +201,7 @@ def expected_rates(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict
     found: dict[str, float | None] = {}
     for row in rows:
         share, own = shares.get(row.node_id, 0.0), [row.node_id]
-        if not share or hindrance_of(row.unfit) in WANTED:
+        if not share or resolve_reason(row.unfit_reason, row.unfit) in INTENDED:
             found[row.node_id] = 0.0
         elif row.hardware in best and alike[row.hardware] != own:
             found[row.node_id] = share * best[row.hardware]
@@ -215,7 +217,7 @@ def is_free(row: NodeRow) -> bool:
     return not row.unfit and all(cause.kind not in SLOWING | {"work"} for cause in row.causes)
 
 
-def slowing(row: NodeRow) -> Cause | None:
+def slowing(row: NodeRow) -> CauseRow | None:
     """What holds back a machine that takes jobs; None for one that plays about what it should."""
     if not row.alive or row.unfit or row.draining:
         return None

@@ -7,6 +7,7 @@ import math
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import islice
 
 from config.schema import Settings
 from managers.cluster.gpu_efficiency import GpuEfficiency
@@ -15,7 +16,6 @@ from managers.cluster.net_reports import NO_REPORTS, NetReports
 from managers.cluster.own_report import gpu_rows
 from managers.cluster.sightings import NOTHING, Seen
 from managers.cluster.versions import PRESENT
-from managers.deciders.decision import Wait
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.signal_computer import UnifiedSignalComputer
@@ -27,15 +27,18 @@ from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.promotion_result import opponent_results
 from managers.promotion.promotion_ticket import Ticket
 from managers.report.cluster_rows import champion_rows, distributions, elo_of, node_rows, promotion_status
+from managers.report.condition_rows import NOTE_TYPES, render_findings, render_wait
+from managers.report.diagnosis import diagnose
 from managers.report.efficiency_text import describe_efficiency
 from managers.report.estimate import UNKNOWN
 from managers.report.first_guess import FirstGuess
-from managers.report.gpu_findings import gpu_findings
+from managers.report.gpu_conditions import gpu_conditions
 from managers.report.milestones import GamesRate, Outlook, milestones_of
 from managers.report.next_champion import step_of
 from managers.report.pace_text import pace_text
 from managers.report.status_records import (
     CANDIDATES_MAX,
+    CONDITIONS_MAX,
     DAEMONS_MAX,
     EVENTS_MAX,
     FINDINGS_MAX,
@@ -54,17 +57,18 @@ from managers.report.status_records import (
     Status,
     WorkQueue,
 )
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition, ConditionKey, merge_conditions, select_conditions
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.health import Health
 from managers.runtime.resource_watch import Resources
 from managers.runtime.service import ServiceStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, Reign
+from managers.state.line import one_line
 from managers.state.members import LEADER, RoleLease
 from managers.state.ports import Report, Usage
 from managers.state.ratings import promotion_elo
-from managers.state.schema import FINALIZE_HINT
 from managers.state.tally import promotions_of
 from managers.state.tasks import (
     NET_FREE_EVALUATORS,
@@ -114,8 +118,8 @@ class Sight:
     health: Health = WELL
     clock_apart_s: float = 0.0
     services: tuple[ServiceStatus, ...] = ()
-    waits: tuple[Wait, ...] = ()
-    findings: tuple[Finding, ...] = ()  # but for those about GPUs
+    waits: tuple[Condition, ...] = ()
+    conditions: tuple[Condition, ...] = ()  # of components and members; the status adds those that follow from it
     resources: Resources | None = None
     work: Mapping[str, JobActivity] = field(default_factory=dict)
     games_per_h: Mapping[str, float | None] = field(default_factory=dict)
@@ -136,6 +140,8 @@ class Sight:
     withdrawn: frozenset[str] = frozenset()  # guests whose games are not used, and so not shown in the counts
     before: tuple[GameStatus, ...] = ()  # in the previous status
     gpu_efficiency: GpuEfficiency | None = None
+    condition_since: Mapping[ConditionKey, float | None] = field(default_factory=dict)  # of the registry's conditions
+    resumed_at: Mapping[str, float] = field(default_factory=dict)  # by game
 
 
 def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
@@ -157,6 +163,29 @@ def outlook_of(state: ClusterState, settings: Settings, now: float, work: Mappin
 
 def status_of(sight: Sight) -> Status:
     """The status of a node."""
+    return build_status(sight)[0]
+
+
+def build_status(sight: Sight) -> tuple[Status, tuple[Condition, ...]]:
+    """The status of a node, and the conditions that were derived while building it."""
+    status, seen = _status_without_conditions(sight), sight.known_nodes
+    derived = tuple(
+        condition.model_copy(update={"since": condition.since or sight.condition_since.get(condition.key, sight.now)})
+        for condition in (*diagnose(status), *gpu_conditions(sight.state, sight.now, seen.gpus, seen.machines))
+    )
+    conditions = merge_conditions((*derived, *sight.conditions))
+    own = [condition for condition in conditions if not condition.forwarded]
+    update: dict[str, object] = {
+        "conditions": select_conditions(conditions, CONDITIONS_MAX),
+        "findings": tuple(islice(render_findings(own), FINDINGS_MAX)),
+        "notes": (*(one_line(condition.summary) for condition in own if condition.type in NOTE_TYPES), *status.notes),
+    }
+    if any(condition.type is ConditionType.NO_COMPUTE for condition in own):  # no forecast holds
+        update["games"] = tuple(game.model_copy(update={"milestones": ()}) for game in status.games)
+    return status.model_copy(update=update), derived
+
+
+def _status_without_conditions(sight: Sight) -> Status:
     state, node, seen = sight.state, sight.settings.node.node_id, sight.known_nodes
     games = _GameStatusBuilder(sight)
     rows = tuple(games.game(game) for game in sight.games)
@@ -202,12 +231,12 @@ def status_of(sight: Sight) -> Status:
         model_distribution=distributions(state, sight.nets),
         daemons={it.name: daemon_row(it) for it in sight.services[:DAEMONS_MAX]},
         loops=dict(_loops(sight)),
-        waits=sight.waits[:WAITS_MAX],
-        findings=(*sight.findings, *gpu_findings(state, sight.now, seen.gpus, seen.machines))[:FINDINGS_MAX],
+        waits=tuple(map(render_wait, sight.waits[:WAITS_MAX])),
+        findings=(),
         missing=sight.missing,
         recent=sight.recent[-OUTCOMES_MAX:],
         recent_events=tuple(entry.row for entry in sight.events[-EVENTS_MAX:]),
-        notes=(*sight.notes, FINALIZE_HINT) if sight.can_finalize else sight.notes,
+        notes=sight.notes,
     )
 
 
@@ -288,6 +317,7 @@ class _GameStatusBuilder:
             if sight.running and not paused
             else (),
             paused=paused,
+            resumed_at=sight.resumed_at.get(game),
             step=None
             if paused
             else step_of(outlook, game, signals.new_games + unsaved, signals.games_wanted, self._progress),
@@ -478,6 +508,7 @@ def _own(sight: Sight) -> SelfStatus:
         memory_bytes=found.memory_bytes,
         cpu_percent=found.cpu_percent if math.isfinite(found.cpu_percent) else 0.0,
         unfit=found.unfit,
+        unfit_reason=found.unfit_reason,
         gpus=gpu_rows(found, {name: it.gpus for name, it in sight.work.items()}),
         gpus_total=len(found.gpus.devices),
         gpu_trouble=found.gpus.trouble,

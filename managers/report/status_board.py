@@ -6,7 +6,7 @@ It is rebuilt at regular intervals, and for requests at most once a second, howe
 import asyncio
 import os
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -14,6 +14,7 @@ from typing import Protocol
 
 from managers.cluster.game_rate import GameRate
 from managers.cluster.gpu_efficiency import EfficiencyMeter, GpuEfficiency
+from managers.cluster.member_conditions import LEADER_TYPES
 from managers.cluster.node_output import OutputMeter
 from managers.cluster.sightings import Seen
 from managers.cluster.size import is_large
@@ -21,17 +22,18 @@ from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.pipeline import Pipeline
 from managers.report.advice import troubles_of
 from managers.report.curves import Sample, Sampler
-from managers.report.status import Sight, status_of, work_of
-from managers.report.status_records import EVENTS_MAX, OUTCOMES_MAX, REQUESTS_MAX, Status, encode_status
-from managers.runtime.condition import Severity
-from managers.runtime.finding import Finding
-from managers.runtime.health import Health, health_of
+from managers.report.resume_times import ResumeTimes
+from managers.report.status import Sight, build_status, work_of
+from managers.report.status_records import CONDITIONS_MAX, EVENTS_MAX, OUTCOMES_MAX, REQUESTS_MAX, Status, encode_status
+from managers.runtime.condition import Condition, merge_conditions, select_conditions
+from managers.runtime.health import Health, degrades, health_of
 from managers.runtime.service import ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.line import one_line
 
 SETTLED_S = 120.0  # after the start; until then other nodes may join, and make their copies of the state
+HEALTH_CONDITIONS_MAX = 12  # other nodes read at most 64 KiB of `/health`
 AILING_MAX = 20  # nodes that `/health` names
 FRESH_S = 1.0  # requests get a status that is as old as this
 NODE_S = 0.5  # of age that each member adds to a status that nobody asks for, in a large cluster
@@ -59,14 +61,6 @@ class Networked(Protocol):
     def voters(self) -> Voters:
         """The voters."""
 
-    @property
-    def remarks(self) -> tuple[str, ...]:
-        """Present problems that a person should fix."""
-
-    @property
-    def warnings(self) -> tuple[Finding, ...]:
-        """Those that also count for the health and the advice."""
-
 
 class StatusBoard:
     """Holds the status of a node; every method but `refresh` returns at once."""
@@ -92,7 +86,12 @@ class StatusBoard:
         self._maker = ThreadPoolExecutor(1, "status")
         self._making = asyncio.Lock()
         self._made_at = self._began
-        self.status, self.content = _made(self._collect())
+        self._resume_times = ResumeTimes()
+        self._sampled: tuple[Condition, ...] = ()  # too costly to poll every second
+        self._derived: tuple[Condition, ...] = ()  # from the latest status
+        self._forwarded: tuple[Condition, ...] = ()  # by the other members
+        self._node.conditions.add_source(lambda: (*self._sampled, *self._derived))
+        self.status, self.content, _ = _made(self._collect())
         pipeline.consensus.on_applied(self._applied)
 
     @property
@@ -107,11 +106,16 @@ class StatusBoard:
     def _known_nodes(self, own_health: Health) -> Seen:
         now, node = self._node.clock(), self._node.name
         heard = self._node.membership.seen(self.state, self._monotonic())
+        degraded = {  # gossip carries only a short code, and only for services
+            condition.node: f"degraded: {condition.message}"
+            for condition in reversed(self._forwarded)
+            if heard.health.get(condition.node, "ok") == "ok"
+        }
         return replace(
             heard,
             outputs=self._meter.outputs(now),
             reports={**heard.reports, node: self._node.report},
-            health={**heard.health, node: own_health.summary},
+            health={**heard.health, **degraded, node: own_health.summary},
             probed=self._node.status.probed,
         )
 
@@ -121,15 +125,29 @@ class StatusBoard:
 
     def _health(self, services: Iterable[ServiceStatus]) -> Health:
         trouble = self._pipeline.consensus.write_problem
-        problems = (condition for condition in self._node.conditions.active if condition.severity is not Severity.INFO)
-        warnings = (*(it.sentence for it in self._dangers), *(condition.summary for condition in problems))
-        halted = self.state.halt is not None
-        return health_of(services, trouble, warnings, halted=halted, nodes=self._ailing)
+        own = filter(degrades, self._component_conditions())
+        warnings = (condition.summary for condition in select_conditions(own, HEALTH_CONDITIONS_MAX))
+        return health_of(services, trouble, warnings, halted=self.state.halt is not None, nodes=self._ailing)
 
-    @property
-    def _dangers(self) -> tuple[Finding, ...]:
-        """What endangers the cluster or its state."""
-        return (*self._network.warnings, *(self._node.status.dangers if self.uptime_s >= SETTLED_S else ()))
+    def health_conditions(self) -> tuple[Condition, ...]:
+        """The most important conditions of this node and, on the leader, of the other members."""
+        conditions = merge_conditions((*self._node.conditions.active, *self._forwarded))
+        return select_conditions(conditions, HEALTH_CONDITIONS_MAX)
+
+    def _component_conditions(self) -> Iterator[Condition]:
+        """The registry's conditions, except those that the latest status added: they must not feed the next one."""
+        derived = {(condition.key, condition.severity) for condition in self._derived}
+        return (active for active in self._node.conditions.active if (active.key, active.severity) not in derived)
+
+    def _sample_conditions(self) -> Iterator[Condition]:
+        node = self._node
+        yield from self._pipeline.conditions
+        yield from node.status.dangers if self.uptime_s >= SETTLED_S else ()
+        yield from node.status.settings_conflicts
+        yield from node.membership.schemas.conditions(self.state, self._monotonic())
+        for condition in node.machine.conditions:
+            if condition.type not in LEADER_TYPES:  # the status derives those for all nodes
+                yield condition.model_copy(update={"node": node.name})
 
     def note(self, text: str) -> None:
         """Add a note that stays in the status until the node stops."""
@@ -143,8 +161,9 @@ class StatusBoard:
                 return
             sight = replace(self._collect(), before=self.status.games)
             loop = asyncio.get_running_loop()
-            self.status, self.content = await loop.run_in_executor(self._maker, _made, sight)
+            self.status, self.content, self._derived = await loop.run_in_executor(self._maker, _made, sight)
             self._made_at = began
+            self._node.conditions.refresh()
             self._compare(self.status)
             for game in self.status.games:
                 self._samplers[game.game].record(self.status.at, game, self.status.jobs)
@@ -179,6 +198,9 @@ class StatusBoard:
     def _collect(self) -> Sight:
         pipeline, now = self._pipeline, self._node.clock()
         self._count(now)
+        self._sampled = tuple(self._sample_conditions())
+        self._forwarded = select_conditions(self._node.member_conditions, CONDITIONS_MAX)
+        active = self._node.conditions.refresh()
         services = tuple(self._node.services.values())
         silent, known_nodes = self._node.silent, self._known_nodes(self._health(services))
         self._ailing = ailing_nodes(silent, known_nodes.unfit)
@@ -197,12 +219,9 @@ class StatusBoard:
             clock_apart_s=self._node.clock.machine_ahead_s if isinstance(self._node.clock, SteadyClock) else 0.0,
             services=services,
             waits=self._node.waits,
-            findings=(
-                *pipeline.findings,
-                *self._dangers,
-                *self._node.status.settings_conflicts,
-                *schemas.findings(self.state, at),
-            ),
+            conditions=(*self._component_conditions(), *self._forwarded),
+            condition_since={condition.key: condition.since for condition in active},
+            resumed_at=self._resume_times.update(self.state, self._node.settings.active_games, now),
             resources=self._node.machine.resources,
             work=work_of(pipeline),
             games_per_h={game: rate.per_h(now) for game, rate in self._rates.items()},
@@ -218,7 +237,7 @@ class StatusBoard:
             missing_voters=self._network.voters.missing,
             addresses=self.addresses,
             can_finalize=self._node.leads and schemas.can_finalize(self.state, self._node.name, lease_start),
-            notes=(*self._network.remarks, *self._notes),
+            notes=self._notes,
             missing=pipeline.files.counter.shards.missing,
             gpu_efficiency=self._measure_efficiency(known_nodes, silent),
         )
@@ -269,6 +288,6 @@ def ailing_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[s
     return tuple(f"{node}: {why}" for node, why in sorted(found.items())[:AILING_MAX])
 
 
-def _made(sight: Sight) -> tuple[Status, bytes]:
-    status = status_of(sight)
-    return status, encode_status(status)
+def _made(sight: Sight) -> tuple[Status, bytes, tuple[Condition, ...]]:
+    status, derived = build_status(sight)
+    return status, encode_status(status), derived

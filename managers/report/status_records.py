@@ -10,14 +10,13 @@ from pydantic import Field
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.machine_records import GpuRow, NodeResources, Versions
 from managers.cluster.net_reports import AwaitedNet
-from managers.deciders.decision import Wait
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import OutcomeLine
 from managers.files.shard_table import MissingShards
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Ticket
-from managers.report.cause import Cause
-from managers.runtime.finding import Finding
+from managers.report.condition_rows import CauseRow, FindingRow, WaitRow
+from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.state.line import Line
 from managers.state.members import Halt
@@ -31,6 +30,7 @@ JOBS_MAX = 100
 DAEMONS_MAX = 64
 WAITS_MAX = 100
 FINDINGS_MAX = 50
+CONDITIONS_MAX = 128
 OUTCOMES_MAX = 30
 EVENTS_MAX = 30
 REQUESTS_MAX = 10  # to promote, the latest
@@ -117,6 +117,7 @@ class GameStatus(StateRecord):
     milestones: tuple[Milestone, ...]
     step: Step | None = None
     paused: bool = False
+    resumed_at: float | None = None  # when it was last added or resumed, as far as this node knows
     tally: dict[str, int]  # all trainings, verdicts, promotions and rollbacks so far, counted (managers/state/tally.py)
 
 
@@ -234,6 +235,7 @@ class NodeRow(StateRecord):
     spot: bool = False  # a machine that its provider may take away at any time
     addresses: tuple[Line, ...] = ()  # at which other nodes reach it, the best first
     unfit: Line = ""  # why it gets no jobs; "" when no reason is known
+    unfit_reason: str = ""  # the same for programs, where known
     resources: NodeResources | None = None  # by its latest heartbeat; None for this node, and when it does not lead
     health: str | None = None  # as it judges itself: `ok`, or `degraded` or `failing` with a cause; None: unknown
     heard_ago_s: float | None = None  # since it was last heard; None: unknown
@@ -245,7 +247,7 @@ class NodeRow(StateRecord):
     # The next three only in `/nodes` (node_causes.py); those of other nodes as the leader knows them
     hardware: Line = ""  # processor, cores and GPUs in a few words; the same for comparable machines
     expected_per_h: float | None = None  # new games that it should make; None: no other machine shows it yet
-    causes: tuple[Cause, ...] = ()  # why it makes fewer
+    causes: tuple[CauseRow, ...] = ()  # why it makes fewer
 
 
 class SelfStatus(StateRecord):
@@ -259,6 +261,7 @@ class SelfStatus(StateRecord):
     memory_bytes: int | None
     cpu_percent: float | None
     unfit: Line = ""  # why no job is started here
+    unfit_reason: str = ""  # the same for programs, where known
     gpus: tuple[GpuRow, ...] = ()  # that this node may use
     gpus_total: int = 0
     gpu_trouble: Line = ""  # why nothing, or nothing new, is known about them
@@ -314,8 +317,9 @@ class Status(StateRecord):
     model_distribution: dict[str, Distribution]  # by digest of a champion
     daemons: dict[str, DaemonRow]
     loops: dict[str, LoopRow]
-    waits: tuple[Wait, ...]
-    findings: tuple[Finding, ...]
+    conditions: tuple[Condition, ...] = ()  # all that is wrong; on the leader also what the members report
+    waits: tuple[WaitRow, ...]
+    findings: tuple[FindingRow, ...]
     missing: tuple[MissingShards, ...] = ()
     recent: tuple[OutcomeLine, ...]  # what happened recently, for people; the latest last
     recent_events: tuple[EventRow, ...]  # the same for programs, and more
@@ -327,7 +331,7 @@ def encode_status(status: Status) -> bytes:
     content = status.model_dump_json().encode()
     share = 2
     while len(content) > STATUS_BYTES_MAX and share <= JOBS_MAX * 2:
-        names = ("jobs", "waits", "findings", "missing", "recent", "recent_events", "peers", "notes")
+        names = ("jobs", "waits", "findings", "missing", "recent", "recent_events", "peers", "notes", "conditions")
         cut: dict[str, object] = {name: getattr(status, name)[: len(getattr(status, name)) // share] for name in names}
         promotions = status.promotion_status
         shorter = promotions.model_copy(update={"requests": promotions.requests[: REQUESTS_MAX // share]})

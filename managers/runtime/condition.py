@@ -4,6 +4,7 @@ As in Kubernetes, programs read `type` and `reason`, and people read `message` a
 while it holds, so it has no status field. See "What is wrong" in docs/design/runtime.md.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import StrEnum
@@ -20,13 +21,14 @@ from managers.state.record import StateRecord, Time
 POLL_S = 1.0  # between two polls of the sources
 POLL_TIMEOUT_S = 30.0
 
+Reason = Annotated[str, Field(pattern="^[A-Za-z0-9_]{0,64}$")]
 ConditionKey = tuple[ConditionType, str, str, str]  # type, node, game, subject
 
 
 class Severity(StrEnum):
     """How urgent a condition is."""
 
-    INFO = "info"  # nothing is broken; it degrades no health and alerts nobody
+    INFO = "info"  # no action is needed yet; it degrades no health and alerts nobody
     WARNING = "warning"  # slower or less safe than it should be
     CRITICAL = "critical"  # something important has stopped
 
@@ -37,14 +39,17 @@ class Condition(StateRecord):
     model_config = ConfigDict(extra="ignore")  # later releases may add fields
 
     type: ConditionType
-    reason: Annotated[str, Field(pattern="^[A-Za-z0-9_]{0,64}$")] = ""  # the cause in CamelCase, such as Overdue
+    reason: Reason = ""  # the cause in CamelCase, such as Overdue
     severity: Severity = Severity.WARNING
     message: Line  # what is wrong, with the figure that proves it
+    detail: Line = ""  # the cause, if the message does not give it
     remedy: Line = ""  # what to do
     node: Line = ""  # the affected node; "": the whole cluster
     game: Line = ""  # the affected game, if any
     subject: Line = ""  # what else tells it from others of its type: a file, a service, a duty
     since: Time | None = None  # when it began; the registry sets it unless the source knows
+    value: float | None = None  # the figure in the message, for programs
+    forwarded: bool = False  # `node` reported it to the leader
 
     @property
     def key(self) -> ConditionKey:
@@ -53,9 +58,13 @@ class Condition(StateRecord):
 
     @property
     def summary(self) -> str:
-        """The message and the remedy in one line."""
-        separator = " " if self.message.endswith(".") else ": "
-        return f"{self.message}{separator}{self.remedy}" if self.remedy else self.message
+        """The message, its detail and the remedy in one line."""
+        return join_clauses(self.message, self.detail, self.remedy)
+
+    @property
+    def needs_attention(self) -> bool:
+        """Whether it is more than informational."""
+        return self.severity is not Severity.INFO
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,10 +116,9 @@ class ConditionRegistry:
         """Poll the sources, call the listeners with what changed, and return the active conditions."""
         now, previous = self._clock(), self._active
         current: dict[ConditionKey, Condition] = {}
-        for condition in sort_by_severity(condition for source in self._sources for condition in source()):
-            if (key := condition.key) not in current:
-                since = previous.get(key, condition).since
-                current[key] = condition.model_copy(update={"since": now if since is None else since})
+        for condition in merge_conditions(condition for source in self._sources for condition in source()):
+            since = previous.get(condition.key, condition).since
+            current[condition.key] = condition.model_copy(update={"since": now if since is None else since})
         self._active = current
         transitions = [Transition(old, is_active=False, at=now) for key, old in previous.items() if key not in current]
         transitions += [
@@ -122,6 +130,31 @@ class ConditionRegistry:
             for listener in self._listeners:
                 listener(transition)
         return self.active
+
+
+def join_clauses(*clauses: str) -> str:
+    """Join the non-empty texts: by a space after a full sentence, otherwise by a colon."""
+    line = ""
+    for clause in filter(None, clauses):
+        line += f"{' ' if line.endswith('.') else ': '}{clause}" if line else clause
+    return line
+
+
+def merge_conditions(conditions: Iterable[Condition]) -> list[Condition]:
+    """The most severe first; of those with the same key, only the first."""
+    unique: dict[ConditionKey, Condition] = {}
+    for condition in sort_by_severity(conditions):
+        unique.setdefault(condition.key, condition)
+    return list(unique.values())
+
+
+def select_conditions(conditions: Iterable[Condition], count: int) -> tuple[Condition, ...]:
+    """At most `count` conditions, the most severe first. Types take turns, so a frequent one hides no other."""
+    ordered, seen, turns = sort_by_severity(conditions), Counter[ConditionType](), []
+    for index, condition in enumerate(ordered):
+        seen[condition.type] += 1
+        turns.append((seen[condition.type], index))
+    return tuple(ordered[index] for index in sorted(index for _, index in sorted(turns)[:count]))
 
 
 def sort_by_severity(conditions: Iterable[Condition]) -> list[Condition]:

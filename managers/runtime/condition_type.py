@@ -31,6 +31,61 @@ class ConditionType(StrEnum):
 
     # this process
     SERVICE_DOWN = "ServiceDown"
+    NODE_FAILING = "NodeFailing"
+    PORT_UNAVAILABLE = "PortUnavailable"
+    LOCAL_STATE_FAILING = "LocalStateFailing"
+    CHAMPION_NOT_INSTALLED = "ChampionNotInstalled"
+
+    # machines
+    NODE_UNSCHEDULABLE = "NodeUnschedulable"
+    NODE_SLOW = "NodeSlow"
+    NODE_IDLE = "NodeIdle"
+    NODE_DUPLICATED = "NodeDuplicated"
+    OVERHEATING = "Overheating"
+    CPU_THROTTLED = "CpuThrottled"
+    DISK_FILLING = "DiskFilling"
+    CLOCK_SKEW = "ClockSkew"
+    GPU_DEGRADED = "GpuDegraded"
+    GPU_FALLBACK = "GpuFallback"
+
+    # network
+    NETWORK_DEGRADED = "NetworkDegraded"
+    NODE_UNREACHABLE = "NodeUnreachable"
+    NODE_ISOLATED = "NodeIsolated"
+    PATH_MTU_TOO_SMALL = "PathMtuTooSmall"
+    PEER_MISCONFIGURED = "PeerMisconfigured"
+    LEADER_UNREACHABLE = "LeaderUnreachable"
+
+    # the replicated state, settings and upgrades
+    STATE_NOT_REPLICATED = "StateNotReplicated"
+    VOTERS_PREEMPTIBLE = "VotersPreemptible"
+    MEMBER_LIMIT_NEAR = "MemberLimitNear"
+    COUNT_LIMIT_NEAR = "CountLimitNear"
+    SETTINGS_CONFLICT = "SettingsConflict"
+    SETTINGS_UNUSABLE = "SettingsUnusable"
+    SETTINGS_NOT_APPLIED = "SettingsNotApplied"
+    NODE_OUTDATED = "NodeOutdated"
+    UPGRADE_PENDING = "UpgradePending"
+
+    # learning
+    HALTED = "Halted"
+    WORK_WAITING = "WorkWaiting"
+    WORK_STUCK = "WorkStuck"
+    NO_NEW_GAMES = "NoNewGames"
+    GAMES_UNAVAILABLE = "GamesUnavailable"
+    NET_UNAVAILABLE = "NetUnavailable"
+    CANDIDATES_REJECTED = "CandidatesRejected"
+    NO_IMPROVEMENT = "NoImprovement"
+    CHAMPION_REGRESSED = "ChampionRegressed"
+    CHAMPION_ROLLED_BACK = "ChampionRolledBack"
+    ROLLBACKS_PAUSED = "RollbacksPaused"
+    SHARED_TRAINING_DEGRADED = "SharedTrainingDegraded"
+
+    # guests and rented machines
+    RESULTS_REJECTED = "ResultsRejected"
+    GAMES_UNVERIFIED = "GamesUnverified"
+    IMPLAUSIBLE_DATA = "ImplausibleData"
+    GPU_TIME_WASTED = "GpuTimeWasted"
 
     UNKNOWN = "Unknown"  # reported by a node of a later release
 

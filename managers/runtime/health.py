@@ -3,8 +3,10 @@
 from collections.abc import Iterable
 from typing import Literal
 
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.service import ServiceStatus, State
-from managers.state.line import Line
+from managers.state.line import Line, LongLine
 from managers.state.record import StateRecord
 
 WELL = frozenset({State.RUNNING, State.DONE})
@@ -15,7 +17,7 @@ class Health(StateRecord):
 
     status: Literal["ok", "halted", "failing"]
     reasons: tuple[Line, ...] = ()  # why it fails
-    degraded: tuple[Line, ...] = ()  # services that are down but not critical, and what endangers the state
+    degraded: tuple[LongLine, ...] = ()  # non-critical services that are down, and conditions; never a failure
     nodes: tuple[Line, ...] = ()  # what is wrong with nodes of the cluster, and what to do
 
     @property
@@ -48,6 +50,11 @@ def health_of(
         degraded=(*(f"{it.name} {_how(it)}" for it in down if not it.critical), *warnings),
         nodes=nodes,
     )
+
+
+def degrades(condition: Condition) -> bool:
+    """Whether a condition counts against this node's health. The absence of other machines does not."""
+    return condition.needs_attention and condition.type not in {ConditionType.NODE_DOWN, ConditionType.NO_COMPUTE}
 
 
 def _how(service: ServiceStatus) -> str:

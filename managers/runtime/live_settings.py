@@ -10,7 +10,8 @@ from typing import TypeVar, cast
 
 from config.schema import Settings
 from config.scope import MACHINE_OVERRIDES, apply_cluster_values, explicit_cluster_values, split_usable
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from managers.state.ports import StateSource
@@ -52,14 +53,14 @@ class LiveSettings:
         return self._refresh().for_own_jobs
 
     @property
-    def findings(self) -> tuple[Finding, ...]:
-        """A finding if the state has values that this release cannot use."""
+    def conditions(self) -> tuple[Condition, ...]:
+        """A condition if the state has values that this release cannot use."""
         if not (unusable := self._refresh().unusable):
             return ()
         node, (key, reason) = self.local.node.node_id, min(unusable.items())
         text = f"{node} is ignoring cluster settings that its release cannot use: {', '.join(unusable)}"
-        advice = f"upgrade {node}, or run `ringrift-p2p config unset {key}`. Defaults apply until then ({reason})"
-        return (Finding("unusable_settings", text, advice=advice, node=node),)
+        remedy = f"upgrade {node}, or run `ringrift-p2p config unset {key}`. Defaults apply until then ({reason})"
+        return (Condition(type=ConditionType.SETTINGS_UNUSABLE, message=text, remedy=remedy, node=node),)
 
     def derive(self, factory: Callable[[Settings], T]) -> T:
         """`factory(current)`, cached until the settings change; pass a class or a method, not a new lambda."""

@@ -2,24 +2,43 @@
 
 from dataclasses import dataclass
 
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.gpu_probe import Gpu
-from managers.runtime.machine_lacks import Lack
 from managers.runtime.node_pause import NodePause
 from managers.runtime.resource_watch import Resources
 
 
 @dataclass(slots=True)
 class LocalMachine:
-    """The service RESOURCE_WATCH updates `resources`, and STATE_MANAGER `stored_lacks`."""
+    """The service RESOURCE_WATCH updates `resources`, and STATE_MANAGER `history_conditions`."""
 
     pause: NodePause
     resources: Resources | None = None  # None before the first measurement
-    stored_lacks: tuple[Lack, ...] = ()  # what it lacks by what the node has stored over time
+    history_conditions: tuple[Condition, ...] = ()  # derived from stored samples
 
     @property
     def unfit(self) -> str:
         """Why it has no room for jobs; "" when it has, or before its first measurement."""
         return self.pause.reason or ("" if self.resources is None else self.resources.unfit)
+
+    @property
+    def unfit_reason(self) -> str:
+        """The same for programs (unschedulable.py)."""
+        if (paused := self.pause.condition) is not None:
+            return paused.reason
+        return "" if self.resources is None else self.resources.unfit_reason
+
+    @property
+    def conditions(self) -> tuple[Condition, ...]:
+        """What stops the machine or slows it down. A full disk needs no forecast."""
+        if self.resources is None:
+            return ()
+        is_full = self.resources.disk_low
+        history = (
+            past for past in self.history_conditions if not (is_full and past.type is ConditionType.DISK_FILLING)
+        )
+        return (*self.resources.conditions, *history)
 
     def memory_bytes(self) -> int | None:
         """All its memory; None before the first measurement."""

@@ -8,11 +8,11 @@ from collections.abc import Callable
 
 from managers.runtime.circuit_breaker import BreakerRow, CircuitBreaker
 from managers.runtime.every import every
+from managers.runtime.history_conditions import LOOK_BACK_S, history_conditions
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.node_store import ResourceSample
 from managers.runtime.service import Beat
 from managers.runtime.state_manager import StateManager
-from managers.runtime.stored_lacks import LOOK_BACK_S, stored_lacks
 from managers.state.members import LEADER
 from managers.state.ports import BusyError, StateSource
 from ringrift_core.errors import StorageError
@@ -80,7 +80,9 @@ class NodeKeeper:
                     await self._state_manager.samples(now - LOOK_BACK_S),
                     await self._state_manager.refusals(),
                 )
-                self._machine.stored_lacks = tuple(stored_lacks(samples, refusals, found.disk_floor_bytes, now))
+                self._machine.history_conditions = tuple(
+                    history_conditions(samples, refusals, found.disk_floor_bytes, now)
+                )
             self._sampled += 1
         rows = self._breaker.rows(now)
         if [(it.target, it.failures) for it in rows] != [(it.target, it.failures) for it in self._rows]:

@@ -8,11 +8,12 @@ import math
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 
-from managers.runtime.hindrance import Hindrance
+from managers.runtime.condition import Condition
 from managers.runtime.node_store import Json
 from managers.runtime.state_manager import StateManager
+from managers.runtime.unschedulable import PAUSED, PREEMPTED, unschedulable
 
-PAUSED = "paused"  # fact of the StateManager: when the pause ends in unix seconds, ENDLESS for one without an end
+FACT = "paused"  # fact of the StateManager: when the pause ends in unix seconds, ENDLESS for one without an end
 ENDLESS = -1.0
 
 
@@ -27,29 +28,39 @@ class NodePause:
 
     @property
     def reason(self) -> str:
-        """Why the node runs no jobs now; "" while it is not paused."""
+        """The message of `condition`; "" while the node is not paused."""
+        return "" if (condition := self.condition) is None else condition.message
+
+    @property
+    def is_for_owner(self) -> bool:
+        """Whether the node is paused because its owner needs the machine."""
+        return not self._taken_away and self._clock() < self._until
+
+    @property
+    def condition(self) -> Condition | None:
+        """Why the node runs no jobs now; None while it is not paused."""
         if self._taken_away:
-            return Hindrance.TAKEN_AWAY
+            return unschedulable(PREEMPTED)
         if self._clock() >= self._until:
-            return ""
+            return None
         end = "" if math.isinf(self._until) else f" until {datetime.fromtimestamp(self._until, UTC):%Y-%m-%d %H:%M} UTC"
-        return f"{Hindrance.PAUSED}{end}"
+        return unschedulable(PAUSED, end)
 
     def load(self, facts: Mapping[str, Json]) -> None:
         """Continue the pause that an earlier run of the node has stored."""
-        until = facts.get(PAUSED)
+        until = facts.get(FACT)
         if isinstance(until, int | float):
             self._until = math.inf if until == ENDLESS else until
 
     async def begin(self, kept: StateManager, for_s: float | None) -> None:
         """Pause for some seconds, or without an end (None); replaces an earlier pause."""
         until = math.inf if for_s is None else self._clock() + for_s
-        await kept.save_state({PAUSED: ENDLESS if for_s is None else until})
+        await kept.save_state({FACT: ENDLESS if for_s is None else until})
         self._until = until
 
     async def end(self, kept: StateManager) -> None:
         """End the pause."""
-        await kept.save_state({PAUSED: None})
+        await kept.save_state({FACT: None})
         self._until = 0.0
 
     def take_away(self) -> None:

@@ -7,13 +7,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from config.schema import Settings
-from managers.runtime.gpu_lacks import NO_USE, GpuLacks, GpuUse
+from managers.runtime.condition import Condition
+from managers.runtime.gpu_monitor import NO_USE, GpuMonitor, GpuUse
 from managers.runtime.gpu_probe import GpuProbe, Gpus
 from managers.runtime.hardware import Hardware, hardware
-from managers.runtime.hindrance import Hindrance, hindrance_of
 from managers.runtime.known_gpus import KnownGpus
-from managers.runtime.machine_lacks import Lack, MachineLacks, slowdowns
+from managers.runtime.machine_conditions import StartTimes, slowdowns, wall_time
 from managers.runtime.node_folder import NodeFolder
+from managers.runtime.unschedulable import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable
 from ringrift_core.capacity import CpuMeter, usable_memory
 from ringrift_core.slowdown import SlowdownMeter
 
@@ -38,12 +39,13 @@ class Resources:
     unfit: str = ""  # why no job may be started here; "" when jobs may be started
     gpus: Gpus = NONE
     hardware: Hardware = UNKNOWN
-    lacks: tuple[Lack, ...] = ()  # what makes the machine play less than it could
+    conditions: tuple[Condition, ...] = ()  # what makes the machine play less than it could
+    unfit_reason: str = ""  # `unfit` for programs
 
     @property
     def disk_low(self) -> bool:
         """Whether the node is unfit because its disk is too full."""
-        return hindrance_of(self.unfit) is Hindrance.DISK
+        return self.unfit_reason == DISK_PRESSURE
 
 
 class ResourceWatch:
@@ -62,31 +64,30 @@ class ResourceWatch:
         self._root = root
         self._gpus = gpus
         known = None if gpus is None else KnownGpus(NodeFolder(root).known_gpus, gpus.visible)
-        self._gpu_lacks = GpuLacks(known, monotonic)
+        self._gpu_monitor = GpuMonitor(known, monotonic)
         self._cpu = CpuMeter()
-        self._monotonic = monotonic
         self._slowdown = SlowdownMeter(monotonic)
-        self._lacks = MachineLacks()
+        self._start_times = StartTimes()
         self._hardware: Hardware | None = None
 
     def measure(self, gpu_use: GpuUse = NO_USE) -> Resources:
         """Return the resources now; `gpu_use` says how the node's jobs use the GPUs."""
         disk, memory = shutil.disk_usage(self._root), usable_memory()
         memory_floor = int(MEMORY_LEAST_SHARE * memory.total_bytes)
-        hindering = list[Lack]()
+        pressure = None
         if disk.free < self._floor_bytes:
-            wanted = f"but node.disk_floor_gb requires {self._floor_bytes / GB:g}: free some space"
+            wanted = f"but node.disk_floor_gb requires {self._floor_bytes / GB:g}"
             text = f"{disk.free / GB:.1f} GB free, {wanted}"
-            hindering = [Lack(kind="disk", text=text, value=disk.free)]
+            pressure = unschedulable(DISK_PRESSURE, text, "free some space", disk.free)
         elif memory.free_bytes < memory_floor:
             text = f"{memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB free"
-            hindering = [Lack(kind="memory", text=text, value=memory.free_bytes)]
+            pressure = unschedulable(MEMORY_PRESSURE, text, "stop other programs", memory.free_bytes)
         gpus = NONE if self._gpus is None else self._gpus.look()
         self._hardware = self._hardware or hardware()
-        lacks = (
-            *hindering,
+        conditions = (
+            *([] if pressure is None else [pressure]),
             *slowdowns(self._slowdown.measure(), gpus.devices),
-            *self._gpu_lacks.find(gpus, gpu_use),
+            *self._gpu_monitor.find(gpus, gpu_use),
         )
         return Resources(
             disk_free_bytes=disk.free,
@@ -96,10 +97,11 @@ class ResourceWatch:
             cpu_percent=self._cpu.percent(),
             disk_floor_bytes=self._floor_bytes,
             memory_floor_bytes=memory_floor,
-            unfit="".join(f"{it.kind}: {it.text}" for it in hindering),  # begins as a Hindrance
+            unfit="" if pressure is None else pressure.summary,
+            unfit_reason="" if pressure is None else pressure.reason,
             gpus=gpus,
             hardware=self._hardware,
-            lacks=self._lacks.with_durations(lacks, self._monotonic()),
+            conditions=self._start_times.stamp(conditions, wall_time()),
         )
 
 

@@ -15,3 +15,4 @@ def one_line(text: str, chars_max: int = LINE_MAX) -> str:
 
 
 Line = Annotated[str, AfterValidator(one_line)]
+LongLine = Annotated[str, AfterValidator(lambda text: one_line(text, 3 * LINE_MAX))]  # several lines joined

@@ -11,8 +11,8 @@ from contextlib import suppress
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.report.advice import advice
-from managers.report.advice_records import Advice, AdviceLine
+from managers.report.advice import MEMBER_ROW, advice
+from managers.report.advice_records import Advice, AdviceRow
 from managers.report.status_records import NodeRow, Status
 from p2p.api.node_facade import NodeFacade
 from p2p.api.routes import route_of
@@ -59,10 +59,11 @@ def merged(from_leader: Advice, own: Advice, node: str) -> Advice:
     """The leader's advice as `node` shows it, with what is wrong with that node alone at the end."""
     known = {it.id for it in from_leader.advice}
     mine = (it for it in own.advice if (it.node == node or it.id in UPGRADE_LINES) and it.id not in known)
-    return from_leader.model_copy(update={"advice": (*(_shown_at(node, it) for it in from_leader.advice), *mine)})
+    theirs = (row for row in from_leader.advice if not (row.node == node and row.id.startswith(MEMBER_ROW)))
+    return from_leader.model_copy(update={"advice": (*(_shown_at(node, row) for row in theirs), *mine)})
 
 
-def _shown_at(node: str, line: AdviceLine) -> AdviceLine:
+def _shown_at(node: str, line: AdviceRow) -> AdviceRow:
     """The line without its remedy if that is a request which only the node that it is about can carry out."""
     remedy = line.remedy
     if remedy is None or remedy.method is None or remedy.path is None or line.node in {None, node}:

@@ -9,6 +9,7 @@ from managers.report.job_view import JobDetail
 from managers.report.model_history import Ancestor, GateReport
 from managers.report.model_rows import EloRow, ModelRow
 from managers.report.status_records import DaemonRow, Distribution, JobStatusRow, NodeRow
+from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.state.record import StateRecord
 from p2p.exchange.planned_file import PlannedFile
@@ -20,6 +21,7 @@ class HealthAnswer(Health):
 
     node_id: str
     uptime_s: float
+    conditions: tuple[Condition, ...] = ()  # the most important; `/status` has more
 
 
 class OrderAnswer(StateRecord):

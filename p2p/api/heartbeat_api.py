@@ -8,7 +8,7 @@ from managers.cluster.sightings import NodeReport
 from managers.state.bounds import OUT_OF_BOUNDS, excess_of
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.membership.heartbeat import GAUGES, Clocks, HeartbeatAnswer
+from p2p.membership.heartbeat import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatAnswer
 from p2p.membership.twin import TWIN
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, serialized_answer
@@ -31,8 +31,17 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         if known:
             membership.hear_report(node, report, at)
         word = trim_summary(membership.summary(state, at), node, len(state.members), is_guest=state.is_guest(node))
-        is_asked = GAUGES in request.query
-        answer = HeartbeatAnswer(epoch=state.epoch, wall=clocks.wall(), known=known, word=word, reads_gauges=is_asked)
+        is_asked, is_extended = GAUGES in request.query, EXTENDED_QUERY in request.query
+        if not is_extended:
+            word = word.model_copy(update={"unfit_reasons": {}})
+        answer = HeartbeatAnswer(
+            epoch=state.epoch,
+            wall=clocks.wall(),
+            known=known,
+            word=word,
+            reads_gauges=is_asked,
+            reads_extended=is_extended,
+        )
         left_out = None if is_asked else {"word": {"jobs": {"__all__": {"gauge"}}}}
         return serialized_answer(answer.model_dump_json(exclude=left_out))
 

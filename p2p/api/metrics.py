@@ -14,13 +14,14 @@ from prometheus_client.metrics_core import Metric
 
 from config.schema import BOARD_TYPES
 from managers.cluster.gpu_time import Waste
-from managers.report.advice import idle_machines, troubles_of
-from managers.report.headline import has_majority
+from managers.report.advice import MEMBER_ROW, troubles_of
+from managers.report.condition_rows import CANONICAL
+from managers.report.diagnosis import has_majority, idle_machines
 from managers.report.status_records import GameStatus, Status
-from managers.runtime.finding import CANONICAL
 from managers.runtime.health import WELL
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
+from p2p.api.condition_metric import condition_metric
 from p2p.api.request_metrics import NOTHING, RequestCounts
 
 GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 3, 4))
@@ -32,6 +33,7 @@ JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStat
 TROUBLES = (  # how the ids of managers/report/advice.py begin
     *("halted", "majority", "failing", "machines", "services", "danger", "gpus"),
     *("stuck", "regression", "no games", "waits", "missing", "canonical", "held", "doubted", "lost", "waste"),
+    MEMBER_ROW,
 )
 
 
@@ -56,6 +58,7 @@ class NodeCollector:
         yield from self._gpu_efficiency()
         yield from self._of_the_node()
         yield from self._of_http()
+        yield condition_metric(self._status.conditions)
 
     def _counters(self) -> Iterator[Metric]:
         synced = counter("games_synced", "Total games played by each node.", ("host",))

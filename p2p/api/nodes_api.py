@@ -15,8 +15,8 @@ from typing import get_args
 from aiohttp import web
 
 from managers.cluster.versions import PRESENT
-from managers.report.cause import CauseKind
 from managers.report.cluster_rows import node_rows
+from managers.report.condition_rows import CauseKind
 from managers.report.node_causes import Place, explained
 from managers.report.status_records import NodeRow
 from managers.state.cluster_state import ClusterState

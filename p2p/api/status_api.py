@@ -37,7 +37,12 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
 
     async def health(_request: web.Request) -> web.Response:
         found = source.board.health()
-        answer = HealthAnswer(**dict(found), node_id=source.board.status.node_id, uptime_s=source.board.uptime_s)
+        answer = HealthAnswer(
+            **dict(found),
+            node_id=source.board.status.node_id,
+            uptime_s=source.board.uptime_s,
+            conditions=source.board.health_conditions(),
+        )
         return json_answer(answer, 503 if found.status == "failing" else 200)
 
     async def status(request: web.Request) -> web.Response:

@@ -133,7 +133,7 @@ class RunningFacts(Fact):
     cluster: str = ""  # the id of its cluster
     waits: str = ""  # what it waits for while it is in no cluster yet
     gpus: dict[str, tuple[str, ...]] = {}  # a line per GPU, by node; other nodes only if this one leads
-    gpu_findings: tuple[str, ...] = ()
+    gpu_conditions: tuple[str, ...] = ()
     upgrade: str = ""  # the next step of an upgrade that is not finalized
     settings_conflicts: dict[str, str] = {}  # what to do, by description
     trouble: str = ""  # why it is not responding

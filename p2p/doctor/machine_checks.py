@@ -178,7 +178,7 @@ def check_gpu_use(facts: RunningFacts | None) -> list[CheckResult]:
     if facts is None:
         return []
     found = [ok(f"gpus of {node}", "; ".join(devices)) for node, devices in facts.gpus.items()]
-    return [*found, *(warn("gpu use", text) for text in facts.gpu_findings)]
+    return [*found, *(warn("gpu use", text) for text in facts.gpu_conditions)]
 
 
 def check_slurm(trouble: str | None) -> list[CheckResult]:

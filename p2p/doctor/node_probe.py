@@ -15,9 +15,10 @@ from pydantic import ValidationError
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.log.log_files import LOCK
-from managers.report.gpu_findings import gpu_words
+from managers.report.condition_rows import FINDING_KINDS
+from managers.report.gpu_conditions import gpu_words
 from managers.report.status_records import Status
-from managers.runtime.finding import SETTINGS
+from managers.runtime.condition_type import ConditionType
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningFacts, TokenFacts
 from p2p.net.node_client import NotRunning, fetch
@@ -76,7 +77,7 @@ def running_found(folder: Path) -> tuple[RunningFacts, float | None]:
             "settings_conflicts": {
                 str(finding.get("text")): str(finding.get("advice"))
                 for finding in _list(status.get("findings"))
-                if isinstance(finding, dict) and finding.get("what") == SETTINGS
+                if isinstance(finding, dict) and finding.get("what") == FINDING_KINDS[ConditionType.SETTINGS_CONFLICT]
             },
             **gpu_use(status),
         }
@@ -103,7 +104,7 @@ def gpu_use(status: Mapping[str, object]) -> Mapping[str, object]:
     devices = {known.node_id: known.self.gpus, **{it.node_id: it.gpu_devices for it in known.peers}}
     return {
         "gpus": {node: tuple(map(gpu_words, found)) for node, found in devices.items() if found},
-        "gpu_findings": tuple(it.text for it in known.findings if it.what == "gpu"),
+        "gpu_conditions": tuple(it.text for it in known.findings if it.what == "gpu"),
     }
 
 

@@ -7,7 +7,7 @@ from managers.cluster.net_reports import AwaitedNet
 from managers.deciders.net_traffic import installs_champions
 from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
 from p2p.exchange.audits.auditor import Auditor
 from p2p.exchange.audits.coordinator import AuditCoordinator
 from p2p.exchange.audits.guest_handover import GuestHandover
@@ -110,10 +110,10 @@ class Exchange(NodeFiles):
         return {**self.peers.awaited, self.node.name: self.awaited()}
 
     @property
-    def findings(self) -> Iterator[Finding]:
+    def conditions(self) -> Iterator[Condition]:
         """What is wrong with the verification of games, and with shared runs."""
         for part in (self.policy, self.audits, self._source, self.shared_runs, self.network):
-            yield from part.findings
+            yield from part.conditions
 
     @property
     def lost(self) -> Set[str]:

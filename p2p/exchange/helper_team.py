@@ -12,7 +12,8 @@ from time import monotonic
 from pydantic import ValidationError
 
 from managers.jobs.job_progress import number
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.commands import Fail
 from managers.state.jobs import ASSIGNED, Job, JobCause, JobStatus, ReportedCause
 from managers.state.line import one_line
@@ -38,7 +39,7 @@ class HelperTeam:
     def __init__(self, files: NodeFiles, job: Job, size: str, endpoint: GroupEndpoint | None = None) -> None:
         self.endpoint = endpoint  # of a run that can have DDP helpers
         self._machines = 1  # in its DDP group
-        self.findings: tuple[Finding, ...] = ()
+        self.conditions: tuple[Condition, ...] = ()
         self.job, self._files, self._size = job, files, size
         self.folder = files.node.folder.rounds(job.id) / size
         self._helpers: dict[str, Job] = {}  # the DiLoCo helpers that are ready, by node
@@ -61,7 +62,7 @@ class HelperTeam:
             machines = int(number(report, "machines") or 1)
             level = logging.WARNING if machines < self._machines else logging.INFO
             logger.log(level, "%s is continuing with a group size of %d", self.job.id, machines)
-            self._machines, self.findings = machines, ()
+            self._machines, self.conditions = machines, ()
         elif report["event"] == "slow_group":
             self._on_slow_group(number(report, "relative_speed") or 0.0)
 
@@ -72,10 +73,12 @@ class HelperTeam:
         if node.settings.training.machines == "auto":
             for job in self._list_assigned():
                 self._drop(job, text, JobCause.SLOW_GROUP)
-        elif not self.findings:
-            advice = "use a faster network or equal machines, or set training.machines to auto"
-            self.findings = (Finding("helpers", text, advice=advice, node=node.name),)
-            logger.warning("%s", self.findings[0].sentence)
+        elif not self.conditions:
+            remedy = "use a faster network or equal machines, or set training.machines to auto"
+            self.conditions = (
+                Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy, node=node.name),
+            )
+            logger.warning("%s", self.conditions[0].summary)
 
     async def run(self) -> None:
         """Hold rounds whenever helpers are ready, until cancelled; StorageError (grouped) if the disk fails."""

@@ -3,8 +3,9 @@
 import asyncio
 
 from managers.local_node import LocalNode
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
-from managers.runtime.finding import Finding
 from managers.runtime.service import Beat, Service
 from managers.state.commands import ReportNetwork
 from ringrift_core.errors import TrainingError
@@ -20,7 +21,7 @@ class NetworkReporter:
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
-        self.findings: tuple[Finding, ...] = ()
+        self.conditions: tuple[Condition, ...] = ()
         self.service = Service(name=NAME, run=self._run)
 
     async def report(self) -> None:
@@ -43,8 +44,15 @@ class NetworkReporter:
         try:
             interface = await asyncio.to_thread(find_interface, network) if network else None
         except TrainingError as error:
-            advice = "make it the first address of an interface, such as a VLAN or a WireGuard interface"
-            self.findings = (Finding("helpers", f"{name} cannot share runs: {error}", advice=advice, node=name),)
+            remedy = "make it the first address of an interface, such as a VLAN or a WireGuard interface"
+            self.conditions = (
+                Condition(
+                    type=ConditionType.SHARED_TRAINING_DEGRADED,
+                    message=f"{name} cannot share runs: {error}",
+                    remedy=remedy,
+                    node=name,
+                ),
+            )
             return ""
-        self.findings = ()
+        self.conditions = ()
         return "" if interface is None else interface.address

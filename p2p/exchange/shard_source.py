@@ -21,7 +21,8 @@ from managers.deciders.audit_schedule import OWN_DUTY, SCREENED_GAMES
 from managers.files.guest_shard_rules import matches_listing
 from managers.files.ref import Ref
 from managers.files.token_bucket import TokenBucket
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.learners import DataCount
 from p2p.exchange.download import FetchError, Throttle, unpaced
 from p2p.exchange.download_installer import local_path
@@ -64,15 +65,27 @@ class ShardSource:
         )
 
     @property
-    def findings(self) -> Iterator[Finding]:
+    def conditions(self) -> Iterator[Condition]:
         """The guests whose games are being rejected, or cannot be searched again."""
         for guest, why in tuple(self._rejections.items()):
             if guest in self._node.state.members:
-                advice = f"its latest shard cannot be verified: {why}"
-                yield Finding("audit", f"games of {guest} are not being used", advice=advice, node=guest)
+                yield Condition(
+                    type=ConditionType.GAMES_UNVERIFIED,
+                    message=f"games of {guest} are not being used",
+                    detail=f"its latest shard cannot be verified: {why}",
+                    remedy="upgrade the machine, or remove it",
+                    node=guest,
+                    subject="rejected",
+                )
         for guest, coverage in tuple(self._coverage.items()):
             if coverage.is_low and guest in self._node.state.members:
-                yield Finding("audit", f"games of {guest} are only partly verified", advice=LOW_COVERAGE, node=guest)
+                yield Condition(
+                    type=ConditionType.GAMES_UNVERIFIED,
+                    message=f"games of {guest} are only partly verified",
+                    remedy=LOW_COVERAGE,
+                    node=guest,
+                    subject="coverage",
+                )
 
     def in_use(self, holders: Holders) -> Holders:
         """The same without the shards of withdrawn guests, as far as this node knows them; reads the disk."""

@@ -6,7 +6,7 @@ import shutil
 
 from pydantic import ValidationError
 
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
 from managers.runtime.service import Beat, Service
 from managers.state.child_jobs import assigned_helpers
 from managers.state.commands import ReportPace
@@ -49,9 +49,9 @@ class SharedRuns:
             self._teams[job.id].on_report(report)
 
     @property
-    def findings(self) -> list[Finding]:
+    def conditions(self) -> list[Condition]:
         """The groups that are slower than one machine."""
-        return [finding for team in self._teams.values() for finding in team.findings]
+        return [condition for team in self._teams.values() for condition in team.conditions]
 
     async def invite(self, sender: str, run: str) -> GroupInvitation:
         """Let a node join the DDP group of a run here; RingriftError unless the node has one of its helper jobs."""

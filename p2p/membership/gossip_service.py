@@ -12,7 +12,7 @@ import asyncio
 import logging
 import secrets
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from random import Random  # noqa: TID251 - the protocol needs its own generator
@@ -22,6 +22,8 @@ from managers.cluster.observation import Observation
 from managers.cluster.silence import PAIR
 from managers.cluster.size import is_large
 from managers.jobs.job_manager import NodeIdentity
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.runtime.steady_clock import boot_time
@@ -93,7 +95,7 @@ class GossipService:
         self._timer: asyncio.TimerHandle | None = None
         self._try_at: dict[str, float] = {}  # missing members that were tried, and when to try again
         self._rng = Random(secrets.randbits(64))  # noqa: S311 - for pauses, not for secrets
-        self.remark = ""  # what a person should know
+        self._duplicate: Condition | None = None
 
     # ---- what it knows ----
 
@@ -115,10 +117,18 @@ class GossipService:
         return self._core is not None and self._core.isolated
 
     @property
-    def remarks(self) -> tuple[str, ...]:
-        """What a person should know."""
-        is_cut_off = self.is_cut_off and len(self._source.state.members) > PAIR
-        return tuple(it for it in (self.remark, CUT_OFF if is_cut_off else "") if it)
+    def conditions(self) -> Iterator[Condition]:
+        """Whether this node runs twice or is isolated."""
+        if self._duplicate is not None:
+            yield self._duplicate
+        if self.is_cut_off and len(self._source.state.members) > PAIR:
+            yield Condition(
+                type=ConditionType.NODE_ISOLATED,
+                severity=Severity.INFO,  # returning many rented machines at once looks the same
+                message=CUT_OFF,
+                remedy="check its network connection",
+                node=self._own.node,
+            )
 
     # ---- the service ----
 
@@ -217,11 +227,14 @@ class GossipService:
                     else "is in contact with the other members again",
                 )
             case Superseded(epoch):
-                self.remark = (
-                    f"another process is running as {self._own.node}, in session {epoch}: a copy of this data "
-                    "folder is in use elsewhere; stop one of the two, and start the copy with a new folder"
+                self._duplicate = Condition(
+                    type=ConditionType.NODE_DUPLICATED,
+                    message=f"another process is running as {self._own.node}, in session {epoch}",
+                    detail="a copy of this data folder is in use elsewhere",
+                    remedy="stop one of the two, and start the copy with a new folder",
+                    node=self._own.node,
                 )
-                logger.error("%s", self.remark)
+                logger.error("%s", self._duplicate.summary)
             case Rejected(peer, reason):
                 logger.debug("ignored a frame from %s: %s", peer, reason)
             case Changed(node, None):

@@ -7,7 +7,7 @@ They do so four times per lease, at once when the leader changes, and only twice
 while they have no jobs and gossip tells all nodes who is online.
 
 Older nodes refuse the gauges of jobs. So a node asks for them in its query, which older leaders ignore, and sends its
-own once the leader has answered that it reads them.
+own once the leader has answered that it reads them. The EXTENDED fields are negotiated in the same way.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from typing import Any, Protocol
 from pydantic import Field, ValidationError
 
 from managers.cluster.leader_summary import LeaderSummary
-from managers.cluster.sightings import OPTIONAL, SECONDS_MAX, NodeReport
+from managers.cluster.sightings import EXTENDED, OPTIONAL, SECONDS_MAX, NodeReport
 from managers.log.replica import Listener, SnapshotListener
 from managers.runtime.every import every
 from managers.runtime.service import Beat
@@ -37,7 +37,8 @@ CALL_MAX_S = 60.0  # for one request, however long the lease is
 LEAST_S = 0.2  # between two, however often the leader changes
 BAD_BODY = 400  # status with which a leader refuses a report that it cannot read
 GAUGES = "gauges"  # in the query
-PATH = f"/cluster/heartbeat?{GAUGES}=1"
+EXTENDED_QUERY = "extended"
+PATH = f"/cluster/heartbeat?{GAUGES}=1&{EXTENDED_QUERY}=1"
 NO_GAUGES: Mapping[str, Any] = {"jobs": {"__all__": {"word": {"gauge"}}}}  # to exclude from a report
 UNHEARD = "this node's heartbeats are not reaching the leader"
 
@@ -52,6 +53,7 @@ class HeartbeatAnswer(StateRecord):
     known: bool  # whether the node is a member in that session
     word: LeaderSummary = LeaderSummary()
     reads_gauges: bool = Field(default=False, exclude_if=lambda it: not it)  # only for nodes that ask for gauges
+    reads_extended: bool = Field(default=False, exclude_if=lambda reads: not reads)  # likewise
 
 
 class Followed(Protocol):
@@ -118,6 +120,7 @@ class Heartbeat:
         self._answer: HeartbeatAnswer | None = None
         self._reads_less = ("", 0)  # node and session of the leader that has refused a whole report
         self._reads_gauges = ("", 0)  # the same of the leader that reads the gauges of jobs
+        self._reads_extended = ("", 0)  # and of the one that reads the EXTENDED fields
         self.trouble = ""  # why the leader did not hear the latest one
         self.refusals: frozenset[str] = frozenset()  # codes with which that one was refused
         consensus.on_applied(self._applied)
@@ -188,6 +191,8 @@ class Heartbeat:
 
     async def _called(self, life: tuple[str, int], without: Collection[str] = ()) -> HeartbeatAnswer:
         leader, report = life[0], self._report(self._measured)
+        if self._reads_extended != life or without:
+            without = (*without, *EXTENDED)
         left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == life else NO_GAUGES)}
         body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
         wall, began = self._clocks.wall(), self._clocks.monotonic()
@@ -199,6 +204,8 @@ class Heartbeat:
             raise CallError(leader, excess)
         if answer.reads_gauges:
             self._reads_gauges = life
+        if answer.reads_extended:
+            self._reads_extended = life
         round_trip_s = self._clocks.monotonic() - began
         ahead_s = wall + round_trip_s / 2 - answer.wall  # more than a report can say where a clock has no battery
         self._measured = HeartbeatTimes(round_trip_s, max(-SECONDS_MAX, min(SECONDS_MAX, ahead_s)))

@@ -9,8 +9,9 @@ import logging
 from collections.abc import Sequence
 from typing import Protocol
 
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
-from managers.runtime.finding import Finding
 from managers.runtime.service import Beat
 from managers.state.ports import StateSource
 from p2p.membership.bootstrap import Card
@@ -21,6 +22,7 @@ LOOK_S = 20.0
 SETTLED_LOOKS = 15  # a peer that is in this cluster is asked only once in this many checks
 LOOK_TIMEOUT_S = 60.0
 TOGETHER_MAX = 16  # peers that are asked at once
+REMEDY = "remove that node from the peers, or correct its settings (ringrift-p2p doctor)"
 
 logger = logging.getLogger(__name__)
 
@@ -33,20 +35,15 @@ class Asking(Protocol):
 
 
 class PeerWatch:
-    """Checks the peers of one node; `remarks` has the warnings of the latest check."""
+    """Checks the peers of one node; `conditions` has the warnings of the latest check."""
 
     def __init__(self, node: str, peers: Sequence[str], source: StateSource) -> None:
         """`peers` are addresses of others."""
         self._node = node
         self._peers = tuple(peers)
         self._source = source
-        self.remarks: tuple[str, ...] = ()
+        self.conditions: tuple[Condition, ...] = ()
         self._spared: dict[str, int] = {}  # looks that leave out a peer which is in this cluster, by address
-
-    @property
-    def findings(self) -> tuple[Finding, ...]:
-        """The first of the warnings, for the health and the advice of the node."""
-        return tuple(Finding("peers", text) for text in self.remarks[:1])
 
     async def run(self, asking: Asking, beat: Beat) -> None:
         """Check all peers at intervals until cancelled."""
@@ -73,12 +70,18 @@ class PeerWatch:
                 except PeerError as error:
                     return str(error) if error.code in TLS_FAULTS else ""
 
-        found = await asyncio.gather(*(one(address) for address in self._peers))
-        remarks = tuple(text for text in found if text)
-        for text in remarks:
-            if text not in self.remarks:
-                logger.error("%s", text)
-        self.remarks = remarks
+        messages = await asyncio.gather(*(one(address) for address in self._peers))
+        conditions = tuple(
+            Condition(
+                type=ConditionType.PEER_MISCONFIGURED, message=message, remedy=REMEDY, node=self._node, subject=address
+            )
+            for address, message in zip(self._peers, messages, strict=True)
+            if message
+        )
+        for condition in conditions:
+            if condition not in self.conditions:
+                logger.error("%s", condition.summary)
+        self.conditions = conditions
 
     def _against(self, address: str, card: Card) -> str:
         """The warning about a peer that is in another cluster; "" if it is in this one, or in none yet."""
@@ -88,5 +91,5 @@ class PeerWatch:
             return ""
         return (
             f"waiting for your decision: the peer {address} ({card.node}) is in the cluster {theirs}, but this "
-            f"node is in {own}; clusters are never merged: remove that node from the peers (ringrift-p2p doctor)"
+            f"node is in {own}; clusters are never merged"
         )

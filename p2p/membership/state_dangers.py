@@ -3,7 +3,8 @@
 from collections.abc import Iterator, Sequence, Set
 
 from managers.deciders.voter_policy import leader_of
-from managers.runtime.finding import Finding
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import COUNTED_MAX
 from managers.state.members import MEMBERS_MAX, remedy_for
@@ -12,7 +13,7 @@ from managers.state.untrue import untrue_records
 NEAR = 0.9  # share of a limit at which a warning is shown
 
 
-def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Sequence[str]) -> Iterator[Finding]:
+def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Sequence[str]) -> Iterator[Condition]:
     """What a person should change; nothing at a node that does not lead.
 
     `copies` are nodes that do not vote and have a copy of the state, `peers` the addresses of others that this node was
@@ -23,35 +24,43 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
         return
     voters = [members[it] for it in state.voters if it in members] or [leader]
     if len(voters) == 1 and not copies & members.keys():
-        advice = "start a node on another machine, or update the other nodes, so that each keeps a copy of the state"
+        remedy = "start a node on another machine, or update the other nodes, so that each keeps a copy of the state"
         if len(members) == 1:
-            advice = f"start the node at {peers[0]} too, and let it join"
-        yield Finding("copies", f"the cluster state is stored only on {node}", advice=advice)
+            remedy = f"start the node at {peers[0]} too, and let it join"
+        yield Condition(
+            type=ConditionType.STATE_NOT_REPLICATED,
+            message=f"the cluster state is stored only on {node}",
+            remedy=remedy,
+        )
     spot = [it.node for it in voters if it.spot]
     if 2 * len(spot) >= len(voters):
         text = f"the cluster will stop when its spot instances are reclaimed ({', '.join(spot)})"
-        advice = "start a node without --spot on a permanent machine; it will take over after a minute"
-        yield Finding("spot", text, advice=advice)
+        remedy = "start a node without --spot on a permanent machine; it will take over after a minute"
+        yield Condition(type=ConditionType.VOTERS_PREEMPTIBLE, message=text, remedy=remedy)
     if not leader.addresses and len(members) > 1:
         text = f"{node} is the leader, but no other node can reach it directly"
-        advice = "open its port to the other nodes, or start a reachable node, which will take over after a minute"
-        yield Finding("hidden", text, advice=advice)
+        remedy = "open its port to the other nodes, or start a reachable node, which will take over after a minute"
+        yield Condition(type=ConditionType.LEADER_UNREACHABLE, message=text, remedy=remedy)
     yield from near_limits(state)
     for it, why in untrue_records(state).items():
         if members[it].is_real:  # else it is unfit
             text = f"{it} has reported implausible data, {why}"
-            yield Finding("untrue", text, advice=remedy_for(it), node=it)
+            yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=remedy_for(it), node=it)
 
 
-def near_limits(state: ClusterState) -> Iterator[Finding]:
+def near_limits(state: ClusterState) -> Iterator[Condition]:
     """What the state will soon have no room for."""
     if (count := state.names_in_use) > NEAR * MEMBERS_MAX:
         text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
-        yield Finding("members", text, advice="remove nodes that no longer exist (ringrift-p2p nodes remove)")
+        yield Condition(
+            type=ConditionType.MEMBER_LIMIT_NEAR,
+            message=text,
+            remedy="remove nodes that no longer exist (ringrift-p2p nodes remove)",
+        )
     for game, learner in state.learners.items():
         if (count := len(learner.data)) > NEAR * COUNTED_MAX:
             text = (
                 f"{count:,} machines have played {game}, but only the games of {COUNTED_MAX:,} machines can be counted"
             )
-            advice = "restart machines with their existing data folders instead of adding them as new nodes"
-            yield Finding("counted", text, game, advice=advice)
+            remedy = "restart machines with their existing data folders instead of adding them as new nodes"
+            yield Condition(type=ConditionType.COUNT_LIMIT_NEAR, message=text, game=game, remedy=remedy)

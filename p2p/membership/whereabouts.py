@@ -12,6 +12,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from pydantic import ValidationError
 
 from config.node_section import NodeSettings
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from managers.state.ports import StateSource
 from p2p.consensus.following import Calls
 from p2p.membership.addresses import names_of
@@ -58,7 +60,7 @@ class Whereabouts:
         self._is_sure = False  # whether the latest answer found nothing wrong
         self.moved = asyncio.Event()
         self._unreached = set[str]()  # members that could not reach this node when they last tried
-        self.remarks: tuple[str, ...] = ()  # what a person should do
+        self.conditions: tuple[Condition, ...] = ()
 
     def needs_relays(self) -> bool:
         """Whether some members cannot dial this node."""
@@ -80,7 +82,7 @@ class Whereabouts:
             self._silence = self._pause = min(SURE_LOOKS, self._silence + 1)
             return
         if self._is_sure:
-            self._faults, self._silence, self._pause, self.remarks = 0, 0, SURE_LOOKS, ()
+            self._faults, self._silence, self._pause, self.conditions = 0, 0, SURE_LOOKS, ()
             return
         self._faults += 1
         if self._faults >= CERTAIN:
@@ -89,10 +91,10 @@ class Whereabouts:
     async def _act(self, recorded: Sequence[str], reached: tuple[str, ...], names: Sequence[str]) -> None:
         if not reached:
             is_relayed = self._relays.parked > 0
-            remark = unreached(self._node, names, is_relayed=is_relayed)
-            if remark not in self.remarks:
-                logger.warning("%s", remark)
-            self.remarks = (remark,)
+            condition = unreachable_condition(self._node, names, is_relayed=is_relayed)
+            if condition not in self.conditions:
+                logger.warning("%s", condition.summary)
+            self.conditions = (condition,)
             self._pause = SURE_LOOKS if is_relayed else 0
             return
         known = ", ".join(recorded) or "none"
@@ -130,13 +132,16 @@ class Whereabouts:
         return reached
 
 
-def unreached(node: NodeSettings, tried: Sequence[str], *, is_relayed: bool = True) -> str:
+def unreachable_condition(node: NodeSettings, tried: Sequence[str], *, is_relayed: bool = True) -> Condition:
     """The warning for the user if no other node reaches this one, except perhaps through a relay."""
     places = f" at {', '.join(tried)}, nor" if tried else ""
     named = "" if node.tls_cert is None else "; this node's certificate must be valid for that address"
     follows = "it still works through relays, but cannot vote" if is_relayed else "its games do not count"
-    return (
-        f"no other node can reach this one{places} at its outbound address, on port {node.port}: {follows}. To "
-        f"fix this, open port {node.port} on this machine to the other nodes, or advertise a reachable address: "
-        f"--advertise HOST:PORT{named}"
+    return Condition(
+        type=ConditionType.NODE_UNREACHABLE,
+        severity=Severity.INFO if is_relayed else Severity.WARNING,
+        message=f"no other node can reach this one{places} at its outbound address, on port {node.port}: {follows}.",
+        remedy=f"To fix this, open port {node.port} on this machine to the other nodes, or advertise a reachable "
+        f"address: --advertise HOST:PORT{named}",
+        node=node.node_id,
     )

@@ -46,7 +46,7 @@ from p2p.membership.kept import (
 from p2p.membership.peer_calls import PeerCalls, ProofCalls
 from p2p.membership.reach import ReachForm, ReachTrials, reached_by
 from p2p.membership.resting import FOLLOWS_FACT
-from p2p.membership.whereabouts import unreached
+from p2p.membership.whereabouts import unreachable_condition
 from p2p.net.envelope import NONCE_BYTES
 from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import ClusterEngine, ClusterLink
@@ -210,7 +210,7 @@ async def _newcomer(arrival: Arrival, peers: PeerCalls, note: Callable[[str], No
                 break
         await keep_reached(facts, reached)
         if reached == ():
-            note(unreached(node, form.addresses))
+            note(unreachable_condition(node, form.addresses).summary)
         return reached != ()
 
     return Newcomer(

@@ -11,7 +11,7 @@ import asyncio
 import secrets
 import ssl
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from functools import partial
 
@@ -25,8 +25,8 @@ from managers.local_node import LocalNode, NodeRun
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.promotion.net_intake import NetIntake
+from managers.runtime.condition import Condition
 from managers.runtime.every import every
-from managers.runtime.finding import Finding
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
@@ -245,6 +245,7 @@ class Node:
         """Connect what must not wait for the next pass of a service."""
         link, consensus = self.link, self.link.consensus
         local, pipeline, exchange = self.local, self.pipeline, self.exchange
+        local.conditions.add_source(self._network_conditions)
         pipeline.start_hooks.append(self.settings_sync.reconcile)
         link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
         consensus.on_applied(lambda _before, after, _result: local.observe_time(after.now))
@@ -275,16 +276,11 @@ class Node:
             *(it.service for it in self._backups),
         )
 
-    @property
-    def remarks(self) -> tuple[str, ...]:
-        """Present problems that a person should fix."""
-        backups = (remark for it in self._backups for remark in it.remarks)
-        return (*self.peer_watch.remarks, *self.whereabouts.remarks, *self.gossip.remarks, *backups)
-
-    @property
-    def warnings(self) -> tuple[Finding, ...]:
-        """Present problems that also count for the health and the advice."""
-        return (*(() if self._paths is None else self._paths.findings(self.local.name)), *self.peer_watch.findings)
+    def _network_conditions(self) -> Iterator[Condition]:
+        for part in (self.peer_watch, self.whereabouts, self.gossip):
+            yield from part.conditions
+        if self._paths is not None:
+            yield from self._paths.conditions(self.local.name)
 
     async def _vote(self, beat: Beat) -> None:
         async def look() -> None:

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import asdict
 from itertools import islice
 
+from managers.cluster.member_conditions import select_forwarded
 from managers.cluster.observation import champions_digest
 from managers.cluster.sightings import ACCUSED_MAX, NodeReport
 from managers.cluster.size import is_large
@@ -66,7 +67,10 @@ class OwnReport:
     def heartbeat(self, measured: HeartbeatTimes) -> NodeReport:
         """The node's report as of now, with what only the leader needs."""
         accused = dict(islice(self._pipeline.files.accused.items(), ACCUSED_MAX))
-        return NodeReport.model_validate({**dict(self._node.report), **asdict(measured), "accused": accused})
+        conditions = select_forwarded(self._node.conditions.active, self._node.name)
+        return NodeReport.model_validate(
+            {**dict(self._node.report), **asdict(measured), "accused": accused, "conditions": conditions}
+        )
 
     def is_calm(self) -> bool:
         """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""

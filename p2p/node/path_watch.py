@@ -10,8 +10,9 @@ import ssl
 from collections.abc import AsyncIterator, Collection, Iterable
 from contextlib import asynccontextmanager
 
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
-from managers.runtime.finding import Finding
 from managers.runtime.task_group import leave_group
 from p2p.net.key_pins import unverified_context
 from p2p.net.path_probe import LEAST_BYTES, PacketLoss, PathProbe
@@ -23,7 +24,7 @@ ROUND_TIMEOUT_S = 3600.0  # each probe has its own limit
 FIRST_MAX = 4  # addresses that a round probes, and rounds that count as the start
 ROUTINE_ROUNDS = 8  # between two probes without a cause; one costs as many bytes as ten seconds of an idle node
 LOSSY_ROUNDS = 2  # the same while a path is known to drop packets
-SHOWN_MAX = 3  # findings
+SHOWN_MAX = 3  # conditions
 
 logger = logging.getLogger(__name__)
 
@@ -68,12 +69,19 @@ class PathWatch:
         """The nodes to which calls have failed since this was last asked."""
         return () if self._link is None else self._link.calls.take_failed() | self._link.file_calls.take_failed()
 
-    def findings(self, node: str) -> tuple[Finding, ...]:
+    def conditions(self, node: str) -> tuple[Condition, ...]:
         """What is wrong with the paths from this node, whose name is `node`."""
         names = self.members() if self._losses else {}
         lossy = [(names.get(address, ""), address, it) for address, it in self._losses.items()][:SHOWN_MAX]
         return tuple(
-            Finding("mtu", it.text(node, name or address), advice=it.advice, node=name) for name, address, it in lossy
+            Condition(
+                type=ConditionType.PATH_MTU_TOO_SMALL,
+                message=it.text(node, name or address),
+                remedy=it.advice,
+                node=name,
+                subject=address,
+            )
+            for name, address, it in lossy
         )
 
     async def probe_some(self) -> None:

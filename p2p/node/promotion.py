@@ -249,7 +249,7 @@ def _applied(show_message: ShowMessage, _before: ClusterState, after: ClusterSta
 
 def _status_line(node: LocalNode) -> str:
     jobs = [job.id for job in node.consensus.state.jobs.active.values() if job.kind in {"gauntlet", "canary"}]
-    waits = [f"{wait.game}: {wait.what}: {wait.why}" for wait in node.waits]
+    waits = [f"{wait.game}: {wait.subject}: {wait.message}" for wait in node.waits]
     return "; ".join([f"jobs: {', '.join(jobs) or 'none'}", *waits])
 
 

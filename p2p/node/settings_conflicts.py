@@ -24,8 +24,9 @@ from config.changes import (
 from config.loading import DEFAULT
 from managers.local_node import LocalNode
 from managers.report.words import listed
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import periodic
-from managers.runtime.finding import SETTINGS, Finding
 from managers.runtime.service import Service
 from managers.state.members import LEADER
 from managers.state.schema import FINALIZE_COMMAND
@@ -42,7 +43,7 @@ WARN_AFTER_FAILURES = 4  # the first requests often fail while a node is startin
 REQUEST_S = 3.0
 REQUESTS_MAX = 8  # per poll
 RESPONSE_BYTES_MAX = 1 << 20
-FINDINGS_MAX = 3  # more would crowd out other advice
+CONDITIONS_MAX = 3  # more would crowd out other advice
 IGNORED_ADVICE = "the cluster's values apply; remove the local ones, or adopt them with `ringrift-p2p config set`"
 ELECTION_ADVICE = (
     f"an election can change what the cluster does; start all nodes with the same settings, or run `{FINALIZE_COMMAND}`"
@@ -91,11 +92,11 @@ class SettingsConflicts:
         due = [node for node, fetch in fetches.items() if fetch.values is None and fetch.due_at <= now]
         await asyncio.gather(*(self._fetch(node, fetches[node], is_seeded=is_seeded) for node in due[:REQUESTS_MAX]))
         others = {node: fetch.values for node, fetch in fetches.items() if fetch.values is not None}
-        findings = tuple(self._compare(others, is_seeded=is_seeded))[:FINDINGS_MAX]
-        for finding in findings:
-            if finding not in local.status.settings_conflicts:
-                logger.warning("%s", finding.sentence)
-        local.status.settings_conflicts = findings
+        conditions = tuple(self._compare(others, is_seeded=is_seeded))[:CONDITIONS_MAX]
+        for condition in conditions:
+            if condition not in local.status.settings_conflicts:
+                logger.warning("%s", condition.summary)
+        local.status.settings_conflicts = conditions
 
     def _nodes_to_fetch(self) -> list[str]:
         local, state = self._local, self._local.state
@@ -117,8 +118,8 @@ class SettingsConflicts:
             level = logging.WARNING if fetch.failures == WARN_AFTER_FAILURES else logging.DEBUG
             logger.log(level, "cannot compare settings with %s: %s; retrying", node, error)
 
-    def _compare(self, others: dict[str, NodeValues], *, is_seeded: bool) -> Iterator[Finding]:
-        """One finding for all nodes with the same differences."""
+    def _compare(self, others: dict[str, NodeValues], *, is_seeded: bool) -> Iterator[Condition]:
+        """One condition for all nodes with the same differences."""
         local, in_force = self._local, cluster_values(self._local.settings)
         if is_seeded:
             ignored = self._sync.ignored or {}
@@ -128,7 +129,7 @@ class SettingsConflicts:
         else:
             compared = {local.name: NodeValues(self._sync.explicit, in_force)}
             in_force = next(iter(others.values())).with_defaults
-        owner, advice = ("cluster", IGNORED_ADVICE) if is_seeded else ("leader", ELECTION_ADVICE)
+        owner, remedy = ("cluster", IGNORED_ADVICE) if is_seeded else ("leader", ELECTION_ADVICE)
         groups: dict[str, list[str]] = defaultdict(list)
         for node, values in compared.items():
             relevant = values.with_defaults if node in local.state.voters else find_ignored(values.explicit, in_force)
@@ -136,7 +137,7 @@ class SettingsConflicts:
                 groups[describe_differences(differences, in_force, owner)].append(node)
         for details, nodes in groups.items():
             text = f"the settings of {listed(nodes)} differ from the {owner}'s: {details}"
-            yield Finding(SETTINGS, text, advice=advice, node=nodes[0])
+            yield Condition(type=ConditionType.SETTINGS_CONFLICT, message=text, remedy=remedy, node=nodes[0])
 
 
 def parse_config(content: bytes) -> NodeValues:

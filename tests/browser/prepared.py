@@ -10,14 +10,13 @@ from pydantic import BaseModel
 from config.rental import RentalPlan
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.net_reports import AwaitedNet
-from managers.deciders.decision import Wait
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import OutcomeLine, Weight
 from managers.rental.costs import Costs, KindCosts, MachineCosts
 from managers.rental.ledger import Phase
-from managers.report.advice_records import Advice, AdviceLine, Headline
+from managers.report.advice_records import Advice, AdviceRow, Headline, Remedy
 from managers.report.advice_records import Remedy as Button
-from managers.report.cause import Cause, Remedy
+from managers.report.condition_rows import CauseRow, WaitRow
 from managers.report.curves import Curves, Sample, TestedNet, TrainedNet
 from managers.report.efficiency_text import describe_efficiency
 from managers.report.model_history import Ancestor, GateRow
@@ -161,19 +160,19 @@ class Cluster:
             text = "No majority: 2 of 5 voters responding."
             head = Headline(id="majority", level="bad", text=text, second="Selfplay goes on, nothing is promoted.")
         troubles = (
-            AdviceLine(
+            AdviceRow(
                 id="still", level="bad", cost="a third of all games", game="square19_2p",
                 text="square19_2p is not improving: five candidates in a row did not beat v2." + self.stranger,
                 why="Each game has been used 3.9 times; the limit is 4. It needs new games, not more training.",
                 remedy=Button(label="View models", view="models/square19_2p"),
             ),
-            AdviceLine(
+            AdviceRow(
                 id="slow", level="warn", text="Seven machines are slower than they should be.",
                 cost="6,100 games per hour",
                 why="Causes: heat, a CPU quota, a slow disk, and two nodes on one machine.",
                 remedy=Button(label="View machines", view="machines"),
             ),
-            AdviceLine(
+            AdviceRow(
                 id="silent", level="warn", text="node-028 is not responding.", cost="1,240 games per hour",
                 why="Its selfplay job was moved to node-004.", node="node-028",
                 remedy=Button(label="Remove node-028", method="POST", path="/admin/nodes/node-028/remove", body={}),
@@ -197,7 +196,7 @@ class Cluster:
             "alive_hosts": ("10.0.0.5:8770", "10.0.0.6:8770"),
             "games": tuple(self._game(game, status.games[0]) for game in self.games),
             "model_distribution": {} if self.is_empty else spread,
-            "waits": (Wait(game="hex8_2p", what="training", why="3,120 of 8,000 new games"),),
+            "waits": (WaitRow(game="hex8_2p", what="training", why="3,120 of 8,000 new games"),),
             "recent": tuple(recent),
             "gpu_efficiency": None if self.is_empty else describe_efficiency(EFFICIENCY),
         }
@@ -273,10 +272,10 @@ class Cluster:
         causes = ()
         if cause:
             remedy = remove if cause[0] == "silent" else None
-            causes = (Cause(kind=cause[0], text=cause[1] + self.stranger, value=1.0, remedy=remedy),)
+            causes = (CauseRow(kind=cause[0], text=cause[1] + self.stranger, value=1.0, remedy=remedy),)
         elif number == PAUSED:
             resume = Remedy(label="Resume", method="POST", path=f"/admin/nodes/{name}/resume", body={})
-            causes = (Cause(kind="work", text="paused for its owner", remedy=resume),)
+            causes = (CauseRow(kind="work", text="paused for its owner", remedy=resume),)
         return NodeRow(
             node_id=name, self=number == 3, session=1, cores=16, gpus=1, memory_bytes=1 << 36, alive=share > 0,
             draining=False, joined_at=self.now - DAY_S, public_key="", versions=None, voter=number < 3, health="ok",

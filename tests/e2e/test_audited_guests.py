@@ -183,7 +183,7 @@ def test_a_guest_that_leaves_nothing_to_search_again_is_named_but_not_accused(tm
             world.elapsed_s += pause_s
             async with asyncio.TaskGroup() as tasks:
                 owner.audits.start_due(tasks)
-        assert {finding.node for finding in owner.findings} == (set() if kept else {A, INVITED})
+        assert {finding.node for finding in owner.conditions} == (set() if kept else {A, INVITED})
         assert not owner.accused
         assert world[INVITED].shards() <= world[OWNER].shards()
 
@@ -198,7 +198,7 @@ def test_shards_from_unknown_parts_or_without_a_job_are_never_used(tmp_path, fau
         for guest in (A, INVITED):
             play(world, guest, fault=fault)
         await world.look(OWNER)
-        assert [it.node for it in world[OWNER].exchange.findings] == [INVITED]
+        assert [it.node for it in world[OWNER].exchange.conditions] == [INVITED]
         assert world.count(OWNER) is None
         result = await world[B].exchange.auditor.audit(AuditRequest(guest=A, after=0))
         assert ("no job has asked" in result.invalid) == (fault != "merged")
@@ -218,7 +218,7 @@ def test_beside_a_node_of_an_earlier_release_the_owner_verifies_and_counts_each_
             for name in (OWNER, A):
                 await world[name].exchange.policy.update()
                 assert not world[name].exchange.policy.is_audited(A)
-            assert [it.node for it in world[OWNER].exchange.findings] == [B]
+            assert [it.node for it in world[OWNER].exchange.conditions] == [B]
             stem = play(world, B)
             await world.look(OWNER)
             assert world[OWNER].shards() == {stem}

@@ -75,7 +75,7 @@ def test_a_slow_group_is_ended(with_group):
 def test_a_slow_group_of_a_chosen_size_is_reported(with_group):
     async def test(team, _helper, _job):
         team.say("slow_group", relative_speed=0.4)
-        (finding,) = team.nodes["n1"].exchange.findings
-        assert "40% of the speed" in finding.text
+        (finding,) = team.nodes["n1"].exchange.conditions
+        assert "40% of the speed" in finding.message
 
     with_group(test)

@@ -12,15 +12,15 @@ __all__ = ["two_gpus"]  # a fixture: their driver says that they never compute
 
 
 def test_gpus_that_idle_with_jobs_are_a_lack_of_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("managers.runtime.gpu_lacks.PERIOD_S", 3.0)
+    monkeypatch.setattr("managers.runtime.gpu_monitor.PERIOD_S", 3.0)
 
     async def run() -> None:
         async with node_with_net(tmp_path, 2) as (pipeline, _):
 
             def found() -> list[str]:
                 resources = pipeline.node.machine.resources
-                lacks = () if resources is None else resources.lacks
-                return [it.text for it in lacks if it.kind == "gpu" and it.text.startswith("2 GPUs")]
+                lacks = () if resources is None else resources.conditions
+                return [it.message for it in lacks if it.type == "GpuDegraded" and it.message.startswith("2 GPUs")]
 
             (text,) = await until(found)
             assert text.startswith(

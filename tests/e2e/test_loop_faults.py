@@ -143,7 +143,7 @@ def pid_of(pipeline: Pipeline, job: str) -> int:
 
 def waits(pipeline: Pipeline, what: str) -> str:
     """What is waited for."""
-    return "; ".join(wait.why for wait in pipeline.node.waits if wait.what == what)
+    return "; ".join(wait.message for wait in pipeline.node.waits if wait.subject == what)
 
 
 def test_a_hanging_child_is_replaced_while_the_others_go_on(tmp_path: Path):
@@ -335,9 +335,9 @@ def test_a_flipped_byte_in_a_canonical_file_is_reported_and_left_alone(tmp_path:
             damaged = bytearray(canonical.read_bytes())
             damaged[len(damaged) // 2] ^= 1
             canonical.write_bytes(damaged)
-            (finding,) = await until(lambda: pipeline.node.status.findings)
-            assert finding.what == "damaged"
-            assert f"the champion is {net.sha256[:16]}; it will be reinstalled in" in finding.text
+            (finding,) = await until(lambda: pipeline.node.status.champion_files)
+            assert finding.reason == "Damaged"
+            assert f"the champion is {net.sha256[:16]}; it will be reinstalled in" in finding.message
             assert canonical.read_bytes() == damaged
 
     asyncio.run(run())

@@ -23,11 +23,11 @@ from p2p.node import path_watch
 async def main():
     watch = path_watch.PathWatch(["b:8770"], None)
     async with watch.running(), HttpClient() as http:
-        while not watch.findings("a"):
+        while not watch.conditions("a"):
             await asyncio.sleep(0.1)
         limits = aiohttp.ClientTimeout(total=60)
         answer = await http.ask("GET", "b:8770", "/dashboard/main.js", limits=limits, bytes_max=1 << 20)
-        print(answer.status, watch.findings("a")[0].text)
+        print(answer.status, watch.conditions("a")[0].message)
 asyncio.run(main())
 """
 

@@ -10,12 +10,11 @@ import msgpack
 import numpy as np
 from pydantic import BaseModel, ValidationError
 
-from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus, NodeResources
+from managers.cluster.machine_records import GpuRow, LackRow, MachineReport, NodeGpus, NodeResources
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT, PROTOCOL
 from managers.deciders.gauntlet_parts import AheadChunk
 from managers.jobs.job_progress import JobGauge, JobProgress, RunTime
-from managers.runtime.machine_lacks import Lack
 from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
 from managers.state.jobs import Job, TrainingPace
@@ -231,7 +230,7 @@ class Member:
             index=0, name="H100", uuid="GPU-1", memory_bytes=80 << 30, memory_free_bytes=70 << 30, busy_percent=50.0,
             trouble="", jobs=tuple(it.id for it in mine[:1]), celsius=60.0, slowed_by_heat=False,
         )  # fmt: skip
-        lack = Lack(kind="heat", text="it is hot", value=90.0, for_s=5.0)
+        lack = LackRow(kind="heat", text="it is hot", value=90.0, for_s=5.0)
         return NodeReport(
             session=self.session,
             versions=PRESENT,

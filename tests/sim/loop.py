@@ -22,7 +22,7 @@ from managers.cluster.reliance import Reliance
 from managers.cluster.silence import NoGossip, Silence
 from managers.cluster.size import is_large
 from managers.deciders.child_jobs import decide_rivals
-from managers.deciders.decision import Decision, Wait
+from managers.deciders.decision import Decision
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.job_reaper import expired_leases
@@ -35,6 +35,7 @@ from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_groups import decide_helpers
 from managers.pipeline import PASS_S, ROLLBACK_S
+from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
 from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, Result, TransitionKind
@@ -115,7 +116,7 @@ class Loop(Timeline):
         self.state = ClusterState()
         self.world = plan.machines.world(plan.seed)
         self.checks = Checks(plan.settings, self.world)
-        self.waits: dict[str, tuple[Wait, ...]] = {}
+        self.waits: dict[str, tuple[Condition, ...]] = {}
         self.history: list[tuple[float, Command, Result]] = []
         self._ahead_s = 0.0  # of the loop's clock, after jumps
         self.nodes = {

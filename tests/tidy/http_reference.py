@@ -6,11 +6,12 @@ from typing import Any
 from pydantic import BaseModel
 
 from managers.events.event_journal import EventRow
-from managers.report.advice_records import AdviceLine, Headline, Remedy
-from managers.report.cause import Cause
+from managers.report.advice_records import AdviceRow, Headline, Remedy
+from managers.report.condition_rows import CauseRow
 from managers.report.model_history import Ancestor, GateRow
 from managers.report.model_rows import EloRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
+from managers.runtime.condition import Condition
 from p2p.api.answers import OpenApiAnswer
 from p2p.api.routes import ROUTES, Route
 from p2p.net.principals import Principal
@@ -113,7 +114,8 @@ PLAY_ROWS = (play.PlyRow, play.SearchedPly, play.LegalPly, play.PlayerRow, play.
 MOVE_ROWS = (serving.Ply, serving.ConsideredPly, serving.GameResult, serving.ServedPlayer, serving.GamePlayers)
 ROWS = (
     Headline,
-    AdviceLine,
+    AdviceRow,
+    Condition,
     Remedy,
     EventRow,
     JobStatusRow,
@@ -121,7 +123,7 @@ ROWS = (
     EloRow,
     DaemonRow,
     RollbackEvent,
-    Cause,
+    CauseRow,
     GateRow,
     Ancestor,
     *PLAY_ROWS,

@@ -8,8 +8,9 @@ import numpy as np
 from pydantic import ValidationError
 
 from managers.deciders.audit_schedule import Audit, AuditResult, AuditSchedule
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
-from managers.runtime.finding import Finding
 from managers.runtime.service import Beat, Service
 from p2p.exchange.audits.auditor import AUDIT_S, Auditor
 from p2p.exchange.node_files import NodeFiles
@@ -32,13 +33,13 @@ class AuditCoordinator:
         self.service = Service(name="AUDITS", run=self._run, progress_s=12 * PASS_S)
 
     @property
-    def findings(self) -> Iterator[Finding]:
+    def conditions(self) -> Iterator[Condition]:
         """That guests play without being verified."""
         if overdue := self._schedule.overdue(self._node.clock()):
             guest, others = min(overdue), f" and {len(overdue) - 1} more" if len(overdue) > 1 else ""
-            advice = f"{overdue[guest]}. To stop using them: ringrift-p2p nodes remove {guest} --with-results"
+            remedy = f"{overdue[guest]}. To stop using them: ringrift-p2p nodes remove {guest} --with-results"
             text = f"the games of {guest}{others} are used without being verified"
-            yield Finding("audit", text, advice=advice, node=guest)
+            yield Condition(type=ConditionType.GAMES_UNVERIFIED, message=text, remedy=remedy, node=guest)
 
     def start_due(self, tasks: asyncio.TaskGroup) -> None:
         """Start the audits that are due, as tasks of a group."""

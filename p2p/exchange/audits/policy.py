@@ -15,8 +15,9 @@ from pydantic import Field, ValidationError
 from managers.deciders.trust import Trust, is_audited
 from managers.files.ref import PeerMessage
 from managers.local_node import LocalNode
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import periodic
-from managers.runtime.finding import Finding
 from managers.state.members import LEADER, Origin
 from p2p.exchange.refs import Withdrawals
 from p2p.exchange.withdrawn_guests import BYTES_MAX, WithdrawnGuests
@@ -67,13 +68,18 @@ class AuditPolicySync:
         return AuditPolicy(audited_from=self.audited_from, withdrawn=dict(self._withdrawn.known))
 
     @property
-    def findings(self) -> Iterator[Finding]:
+    def conditions(self) -> Iterator[Condition]:
         """The nodes that keep guests from being audited; only the leader knows them."""
         if self._outdated:
             node, _ = min(self._outdated)
-            advice = f"upgrade or remove {node}, and any other node of an earlier release"
-            yield Finding("audit", "all games of rented machines wait for verification on your own nodes, which cannot "
-                          "keep up with many GPUs", advice=advice, node=node)  # fmt: skip
+            remedy = f"upgrade or remove {node}, and any other node of an earlier release"
+            text = "all games of rented machines wait for verification on your own nodes"
+            yield Condition(
+                type=ConditionType.GAMES_UNVERIFIED,
+                message=f"{text}, which cannot keep up with many GPUs",
+                remedy=remedy,
+                node=node,
+            )
 
     def is_audited(self, node: str) -> bool:
         """Whether a node is an audited guest."""

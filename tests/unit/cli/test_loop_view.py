@@ -8,12 +8,12 @@ from rich.console import Console
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from managers.deciders.decision import Wait
+from managers.deciders.decision import waiting
 from managers.events.outcomes import OutcomeLine
 from managers.jobs.job_progress import JobProgress
+from managers.promotion.model_installer import file_condition
 from managers.report.status import JobActivity, Sight, status_of
 from managers.report.status_records import Status
-from managers.runtime.finding import Finding
 from managers.state.commands import HaltAll
 from managers.state.ports import Usage
 from p2p.cli.loop_screen import WAITING_MAX, JsonScreen, LiveScreen, PlainScreen, ScreenWriter
@@ -49,7 +49,7 @@ def test_outcomes_stand_first():
     text = shown(
         status(
             loop,
-            waits=(Wait(GAME, "training", "12 of 1500 new games"),),
+            waits=(waiting(GAME, "training", "12 of 1500 new games"),),
             work={job: JobActivity({"games": 31}, Usage(300 << 20, 12.0, 0.0), JobProgress(progress="31 games"))},
             games_per_h={GAME: 900.0},
             uptime_s=200.0,
@@ -75,7 +75,16 @@ def test_the_elo_of_the_champion_has_its_bounds():
 def test_what_a_person_should_look_at_stands_above_the_table():
     loop = learning()
     loop.do(HaltAll(by="admin", reason="a test"))
-    text = shown(status(loop, findings=(Finding(game=GAME, what="damaged", text="canonical file has another digest"),)))
+    text = shown(
+        status(
+            loop,
+            conditions=(
+                file_condition("Damaged", "canonical file has another digest", GAME).model_copy(
+                    update={"node": SETTINGS.node.node_id}
+                ),
+            ),
+        )
+    )
     assert text.index("halted by admin: a test; resume with `ringrift loop --resume`") < text.index("champion")
     assert text.index(
         "The installed champion of hex8_2p on here is damaged. Canonical file has another digest."
@@ -90,7 +99,7 @@ def test_a_state_without_a_loop_says_so():
 def test_nothing_that_is_shown_steers_the_terminal():
     loop = alone()
     loop.do(HaltAll(by="admin\x1b[2J", reason="\x1b]0;owned\x07[bold]"))
-    text = shown(status(loop, waits=(Wait(GAME, "training", "\x1b[31m[red]x[/nope]"),), notes=("\x9b31m",)))
+    text = shown(status(loop, waits=(waiting(GAME, "training", "\x1b[31m[red]x[/nope]"),), notes=("\x9b31m",)))
     assert not {"\x1b", "\x07", "\x9b"} & set(text)
     assert "[red]x[/nope]" in text
 

@@ -12,7 +12,7 @@ from config.environment import ConfigError
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.cluster.machine_records import GpuRow, Versions
-from managers.report.cause import Cause
+from managers.report.condition_rows import CauseRow
 from managers.report.model_rows import ModelRow
 from managers.report.status import Sight, status_of
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
@@ -67,7 +67,7 @@ NODES = encoded(
                         trouble="",
                     ),
                 ),
-                games_per_h=412.4, expected_per_h=800, causes=(Cause(kind="heat", text="GPU 0 is 91 °C hot"),),
+                games_per_h=412.4, expected_per_h=800, causes=(CauseRow(kind="heat", text="GPU 0 is 91 °C hot"),),
             ),
         )
     )

@@ -213,8 +213,8 @@ def test_a_job_that_no_node_has_the_memory_for_says_so_and_keeps_nobody_out():
     found = decision(cluster)
     assert told(found) == [f"+{small} a"]
     (wait,) = found.waits
-    assert (wait.game, wait.what) == (GAME, "training")
-    assert wait.why == (
+    assert (wait.game, wait.subject) == (GAME, "training")
+    assert wait.message == (
         f"{big} needs {NET_BYTES / GB:.2f} GB of memory; b has the most memory for jobs "
         f"({2 * GAMES_BYTES / GB:.2f} GB): free some there, or start a node with more"
     )
@@ -226,7 +226,7 @@ def test_cores_that_idle_for_want_of_memory_are_told_of():
     cluster.running(cluster.queued(NET))
     name = cluster.queued(NET)
     (wait,) = decision(cluster).waits
-    assert wait.why == (
+    assert wait.message == (
         f"{name} needs {NET_BYTES / GB:.2f} GB of memory; a has 3 free cores and 0.10 left: "
         "close other programs there, or lower its node.cores"
     )

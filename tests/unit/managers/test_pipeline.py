@@ -11,7 +11,7 @@ from managers.events.event_router import EventRouter
 from managers.local_node import NodeRun
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import Pipeline
-from managers.runtime.finding import Finding
+from managers.promotion.model_installer import file_condition
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import Resources
 from managers.state.machine import StateMachine
@@ -60,14 +60,14 @@ def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_an
 
 def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_on_its_way(tmp_path: Path):
     pipeline = pipeline_of(Commanded("a"), tmp_path)
-    files = (Finding("awaited", "it comes", GAME), Finding("damaged", "it is strange", GAME))
-    pipeline.node.status.findings = files
+    files = (file_condition("Awaited", "it comes", GAME), file_condition("Damaged", "it is strange", GAME))
+    pipeline.node.status.champion_files = files
     reliance = pipeline.node.membership.reliance
     reliance.doubts.note("guest.12345678", "its games: invented", reliance._clock())
-    damaged, doubted = pipeline.findings
-    assert (damaged.game, damaged.what, damaged.text) == (GAME, "damaged", "it is strange")
-    assert (doubted.node, doubted.what) == ("guest.12345678", "member")
-    assert doubted.advice.startswith("its games: invented. The node will not get training or gauntlet jobs for now; ")
+    damaged, doubted = pipeline.conditions
+    assert (damaged.game, damaged.reason, damaged.message) == (GAME, "Damaged", "it is strange")
+    assert (doubted.node, doubted.type) == ("guest.12345678", "ResultsRejected")
+    assert doubted.remedy.startswith("its games: invented. The node will not get training or gauntlet jobs for now; ")
 
 
 def test_controllers_look_at_once_when_an_election_is_won_though_the_state_is_the_same(tmp_path: Path):

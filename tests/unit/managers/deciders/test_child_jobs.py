@@ -4,9 +4,10 @@ import pytest
 
 from managers.deciders.child_jobs import EXCLUDED_S
 from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.group_status import group_findings
+from managers.deciders.group_status import group_conditions
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_groups import HELPERS_MAX, decide_helpers
+from managers.report.condition_rows import render_wait
 from managers.report.job_view import Surroundings, why_of
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, Expire, Fail, HaltAll, Release, ReportPace
 from managers.state.jobs import TrainingPace
@@ -70,10 +71,10 @@ def test_a_helper_without_a_node_says_why_and_is_no_trouble(problem):
     unfit, doubted = ({"b": problem} if problem == cause else {} for cause in ("silent", "bad results"))
     (helper,) = cluster.decide(unfit, doubted)
     (wait,) = cluster.decision.waits
-    assert (helper.status, wait.what, wait.is_trouble) == ("queued", "helper", False)
+    assert (helper.status, wait.subject, render_wait(wait).is_trouble) == ("queued", "helper", False)
     why = why_of(helper, Surroundings(cluster.state, cluster.now, unfit, {}, cluster.settings, doubted))
     assert problem in why.partition("b: ")[2].partition("a: ")[0]
-    assert why in wait.why
+    assert why in wait.message
 
 
 def test_a_helper_that_has_waited_long_does_not_hold_up_other_jobs():
@@ -157,7 +158,7 @@ def test_helpers_need_finalization_and_a_finding_says_so():
     with pytest.raises(NotFinalizedError):
         cluster.do(cluster.pace("nano"))
     assert cluster.decide() == ()
-    (finding,) = group_findings(cluster.state, cluster.settings, cluster.now)
-    assert "upgrade finalize" in finding.advice
-    assert not [*group_findings(cluster.state, settings_of(), cluster.now)]
-    assert not [*group_findings(SharedRun().state, cluster.settings, cluster.now)]
+    (finding,) = group_conditions(cluster.state, cluster.settings, cluster.now)
+    assert "upgrade finalize" in finding.remedy
+    assert not [*group_conditions(cluster.state, settings_of(), cluster.now)]
+    assert not [*group_conditions(SharedRun().state, cluster.settings, cluster.now)]

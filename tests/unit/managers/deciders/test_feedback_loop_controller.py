@@ -60,7 +60,7 @@ def test_a_candidate_whose_gauntlet_was_given_up_is_judged_again_after_a_pause(c
     cluster.candidate(A)
     cluster.failed(cluster.gauntlet().id, "no disk")
     decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
-    assert [(wait.what, wait.why) for wait in decision.waits] == [
+    assert [(wait.subject, wait.message) for wait in decision.waits] == [
         ("gauntlet", "failed (no disk); next attempt in 60 s")
     ]
     assert decision.bodies == ()
@@ -76,7 +76,7 @@ def test_the_reason_for_another_gauntlet_is_told(cluster: Commanded):
     cluster.decided(cluster.gauntlet().id)
     forced(cluster, C)
     decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
-    assert [wait.why for wait in decision.waits] == ["tested again: the champion has changed"]
+    assert [wait.message for wait in decision.waits] == ["tested again: the champion has changed"]
 
 
 def test_gauntlets_take_their_share_of_the_time(cluster: Commanded):
@@ -91,7 +91,7 @@ def test_gauntlets_take_their_share_of_the_time(cluster: Commanded):
     cluster.later(100)
     cluster.do(Complete(job=job.id, fence=fence, outcome=gauntlet_outcome("failed")))
     decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
-    assert [wait.why for wait in decision.waits] == [
+    assert [wait.message for wait in decision.waits] == [
         "the next gauntlet starts in 300 s, because gauntlets may use only 25% of the time"
     ]
     cluster.later(300)

@@ -1,6 +1,6 @@
 """A net that no node can send is not played with and not trained further."""
 
-from managers.deciders.lost_nets import lost_findings, without_lost
+from managers.deciders.lost_nets import lost_net_conditions, without_lost
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
 from tests.commanded import GAME, A, B, C, Commanded
@@ -18,9 +18,9 @@ def test_selfplay_and_training_go_on_from_the_last_net_that_exists():
     assert SelfplayScheduler(settings).selfplay_task(state, GAME).model == A
     assert TrainingCoordinator(settings).training_task(state, GAME).parent == A
     assert without_lost(cluster.state, {A}) is cluster.state
-    (found,) = lost_findings(cluster.state, {GAME: C})
-    assert found.text == f"the newest net of {GAME}, {C[:16]}, is only on machines that are not responding"
-    assert found.advice == f"selfplay and training continue with {B[:16]}"
+    (found,) = lost_net_conditions(cluster.state, {GAME: C})
+    assert found.message == f"the newest net of {GAME}, {C[:16]}, is only on machines that are not responding"
+    assert found.detail == f"selfplay and training continue with {B[:16]}"
 
 
 def test_without_any_net_the_heuristic_plays_again():

@@ -9,6 +9,7 @@ from managers.deciders.decision import Decision
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.promotion_controller import DAY_S, FETCH_S, PromotionController
 from managers.deciders.training_coordinator import gate_form
+from managers.report.condition_rows import render_wait
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Judge, Promote, RollBack
 from managers.state.learners import NetStatus
@@ -29,8 +30,8 @@ def decided(world: Gated, **promotion: object) -> Decision:
 
 def why(decision: Decision) -> str:
     assert decision.bodies == ()
-    assert [(wait.game, wait.what) for wait in decision.waits] == [(GAME, "promotion")]
-    return decision.waits[0].why
+    assert [(wait.game, wait.subject) for wait in decision.waits] == [(GAME, "promotion")]
+    return decision.waits[0].message
 
 
 def test_a_net_that_passed_becomes_champion_in_the_place_of_the_one_it_met():
@@ -106,7 +107,7 @@ def test_a_gauntlet_that_cannot_be_read_promotes_nobody():
     for later_s, is_trouble in ((0.0, False), (FETCH_S, True)):  # at first it may be on its way from another node
         decision = controller.decide(world.state, world.now + later_s)
         assert why(decision) == f"the gauntlet result cannot be read: there is no gauntlet {stem}"
-        assert decision.waits[0].is_trouble is is_trouble
+        assert render_wait(decision.waits[0]).is_trouble is is_trouble
 
 
 def test_the_stored_gauntlet_decides_and_not_what_the_job_said_of_it():

@@ -137,7 +137,7 @@ def test_a_configuration_whose_jobs_fail_rests_and_says_so(cluster: Commanded):
     cluster.failed(cluster.queued(selfplay()), "no such file")
     decision = populator(GAME, OTHER_GAME).decide(cluster.state, cluster.now)
     assert {task.game for task in queues(cluster, populator(GAME, OTHER_GAME))} == {OTHER_GAME}
-    assert [(wait.game, wait.what, wait.why) for wait in decision.waits] == [
+    assert [(wait.game, wait.subject, wait.message) for wait in decision.waits] == [
         (GAME, "selfplay", "failed (no such file); next attempt in 60 s")
     ]
     cluster.later(60)
@@ -148,14 +148,14 @@ def test_the_heuristic_rests_when_its_games_are_played_and_says_so(cluster: Comm
     cluster.counted(100)
     decision = populator(GAME, OTHER_GAME).decide(cluster.state, cluster.now)
     assert {task.game for task in queues(cluster, populator(GAME, OTHER_GAME))} == {OTHER_GAME}
-    assert [(wait.game, wait.why) for wait in decision.waits] == [(GAME, BOOTSTRAPPED)]
+    assert [(wait.game, wait.message) for wait in decision.waits] == [(GAME, BOOTSTRAPPED)]
 
 
 def test_where_the_first_training_fails_the_heuristic_rests_and_says_why(cluster: Commanded):
     cluster.counted(100)
     cluster.failed(cluster.queued(training()), "torch is not installed")
     (wait,) = populator().decide(cluster.state, cluster.now).waits
-    assert wait.why == f"{BOOTSTRAPPED}: failed (torch is not installed); next attempt in 60 s"
+    assert wait.message == f"{BOOTSTRAPPED}: failed (torch is not installed); next attempt in 60 s"
 
 
 def test_nothing_is_queued_where_everybody_rests(cluster: Commanded):

@@ -93,9 +93,9 @@ def test_a_restrained_rollback_says_why_it_would_be_and_what_holds_it(changes, h
     decision = decided(with_learner(reigning(A, B), seen=seen(LOST), held=held), **changes)
     assert decision.bodies == ()
     (wait,) = decision.waits
-    assert (wait.game, wait.what) == (GAME, "rollback")
-    assert wait.why.endswith(f"; {why}")
-    assert "Elo lost" in wait.why
+    assert (wait.game, wait.subject) == (GAME, "rollback")
+    assert wait.message.endswith(f"; {why}")
+    assert "Elo lost" in wait.message
 
 
 def test_with_nothing_to_go_back_to_a_person_is_called():

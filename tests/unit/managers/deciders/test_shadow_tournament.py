@@ -105,7 +105,7 @@ def test_a_new_champion_plays_on_until_it_has_proven_itself_then_at_intervals(cl
         played(cluster, 8)  # 16 games
     decision = tournament().decide(cluster.state, cluster.now + 100)
     assert decision.bodies == ()
-    assert [wait.why for wait in decision.waits] == ["the next check of the champion starts in 200 s"]
+    assert [wait.message for wait in decision.waits] == ["the next check of the champion starts in 200 s"]
     cluster.later(300)
     assert due(cluster) is not None
 
@@ -137,7 +137,7 @@ def test_one_that_fails_is_followed_by_a_pause(cluster: Commanded):
     cluster.follow(tournament().decide(cluster.state, cluster.now))
     cluster.failed(cluster.state.jobs.of_game(GAME, "canary")[0].id, "no such net")
     decision = tournament().decide(cluster.state, cluster.now)
-    assert [wait.why for wait in decision.waits] == ["failed (no such net); next attempt in 60 s"]
+    assert [wait.message for wait in decision.waits] == ["failed (no such net); next attempt in 60 s"]
     cluster.later(60)
     assert due(cluster) is not None
 

@@ -29,8 +29,8 @@ def why(cluster: Commanded, decider: TrainingCoordinator, game: str = GAME) -> s
     """The reason for no training."""
     decision = decider.decide(cluster.state, cluster.now)
     found = [wait for wait in decision.waits if wait.game == game]
-    assert [wait.what for wait in found] == ["training"]
-    return found[0].why
+    assert [wait.subject for wait in found] == ["training"]
+    return found[0].message
 
 
 def runs(cluster: Commanded, decider: TrainingCoordinator) -> list[tuple[Enqueue, TrainingTask]]:

@@ -8,6 +8,7 @@ from managers.deciders.room import NodeCapacity
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_device import RESIZED, has_usable_gpu
+from managers.report.condition_rows import render_wait
 from managers.state.commands import Fail, Release
 from managers.state.jobs import JobCause
 from tests.commanded import GAME, training
@@ -45,7 +46,7 @@ def test_a_gpu_run_waits_with_a_warning_and_is_then_replaced_by_a_shorter_one(cl
     assert assigned(cluster, BROKEN) == assigned(cluster, {}, unfit=["gpu"]) == []
     waiting = coordinate(cluster, BROKEN)
     assert not waiting.bodies
-    assert any(wait.is_trouble and "doctor --gpu" in wait.why for wait in waiting.waits)
+    assert any(render_wait(wait).is_trouble and "doctor --gpu" in wait.message for wait in waiting.waits)
     cluster.later(GPU_WAIT_S)
     assert assigned(cluster, BROKEN) == []
     cluster.follow(coordinate(cluster, BROKEN))
@@ -60,7 +61,7 @@ def test_learning_continues_at_once_when_no_member_has_a_gpu_left(cluster):
     cluster.join("gpu", session=2)
     cluster.follow(coordinate(cluster, {}))
     (run,) = cluster.follow(coordinate(cluster, {}))
-    assert f"{run.id} is sized for CPUs" in coordinate(cluster, {}).waits[0].why
+    assert f"{run.id} is sized for CPUs" in coordinate(cluster, {}).waits[0].message
 
 
 def test_the_first_cpu_run_replaces_the_speed_of_the_gpu(cluster):

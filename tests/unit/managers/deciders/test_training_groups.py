@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.group_status import REPORT_S, group_findings
+from managers.deciders.group_status import REPORT_S, group_conditions
 from managers.deciders.learning_pace import BEGIN_S, LearningPace
 from managers.deciders.training_groups import decide_helpers
 from managers.deciders.trusted_network import SLOW_PAUSE_S
@@ -48,7 +48,7 @@ class Lan(Commanded):
         return why_of(self.job(self.run), Surroundings(self.state, self.now, settings=self.settings))
 
     def findings(self):
-        return " ".join(finding.sentence for finding in group_findings(self.state, self.settings, self.now))
+        return " ".join(finding.summary for finding in group_conditions(self.state, self.settings, self.now))
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_a_run_without_a_group_says_why(gpus, run, reason):
     lan = Lan(gpus)
     assert lan.train(**run) == ()
     (wait,) = decide_helpers(lan.settings, lan.state, lan.now).waits
-    assert reason in wait.why
+    assert reason in wait.message
     assert reason in lan.why()
 
 
@@ -201,8 +201,8 @@ def test_a_wrong_network_and_a_pending_upgrade_are_reported():
     assert not lan.findings()
     lan.later(REPORT_S + 1)
     assert "fewer than two of your own machines" in lan.findings()
-    (finding,) = group_findings(Commanded("a", schema=1).state, lan.settings, lan.now)
-    assert "train alone" in finding.text
+    (finding,) = group_conditions(Commanded("a", schema=1).state, lan.settings, lan.now)
+    assert "train alone" in finding.message
 
 
 def test_only_an_own_machine_reports_an_address_and_only_its_own():

@@ -6,6 +6,7 @@ from managers.deciders.decision import Decision
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.shadow_tournament import ShadowTournament
+from managers.report.condition_rows import render_wait
 from managers.state.commands import Complete, Enqueue, Fail, TakeRole
 from managers.state.members import RENTER
 from managers.state.tasks import CanaryTask
@@ -58,7 +59,7 @@ def test_games_of_one_guest_cause_a_rollback_only_when_another_machine_confirms_
     for _ in range(3):
         plays(cluster, RENTED, LOST)
     (wait,) = decided(cluster).waits
-    assert (wait.is_trouble, RENTED in wait.why, rolls_back(cluster)) == (True, True, False)
+    assert (render_wait(wait).is_trouble, RENTED in wait.message, rolls_back(cluster)) == (True, True, False)
     plays(cluster, witness, LOST)
     assert rolls_back(cluster)
 
@@ -98,7 +99,7 @@ def test_games_whose_job_is_forgotten_confirm_nothing(schema, player):
     plays(cluster, RENTED, LOST)
     cluster.state = cluster.state.model_copy(update={"jobs": type(cluster.state.jobs)()})
     cluster.state = cluster.machine.load(cluster.machine.dump(cluster.state))
-    assert player in decided(cluster).waits[0].why
+    assert player in decided(cluster).waits[0].message
     plays(cluster, RENTED, LOST)
     assert not rolls_back(cluster)
 

@@ -9,9 +9,10 @@ from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
 from managers.events.node_events import PROGRESS_S, NodeEvents
 from managers.events.service_events import ServiceEvents
-from managers.runtime.finding import Finding
+from managers.promotion.model_installer import file_condition
 from managers.runtime.resource_watch import Resources
 from managers.runtime.service import ServiceStatus, State
+from managers.runtime.unschedulable import DISK_PRESSURE
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
@@ -24,7 +25,7 @@ from tests.unit.managers.told import everything, short
 A, B = digest(10), digest(11)
 RESOURCES = Resources(
     disk_free_bytes=5, disk_bytes=100, memory_free_bytes=7, memory_bytes=200, cpu_percent=1.0, disk_floor_bytes=10,
-    memory_floor_bytes=20, unfit="disk: too little",
+    memory_floor_bytes=20, unfit="disk: too little", unfit_reason=DISK_PRESSURE,
 )  # fmt: skip
 TRAINING_STEP: Report = {"event": "progress", "step": 40, "steps": 100, "total": 2.5, "samples_per_s": 9.0}
 GAUNTLET_ROW: Report = {"event": "progress", "opponent": "champion", "games": 40, "wins": 30, "llr": 1.5}
@@ -187,7 +188,8 @@ def test_a_disk_that_is_full():
 def test_too_little_memory():
     node = Node()
     found = Resources(
-        **{name: getattr(RESOURCES, name) for name in Resources.__slots__ if name != "unfit"}, unfit="memory: 7 bytes"
+        **{name: getattr(RESOURCES, name) for name in Resources.__slots__ if not name.startswith("unfit")},
+        unfit="memory: 7 bytes",
     )
     node.events.publish_low_resources(found, "/data")
     assert node.told() == [("MEMORY_PRESSURE", {"node_id": "n1", "available_bytes": 7, "threshold_bytes": 20})]
@@ -196,7 +198,7 @@ def test_too_little_memory():
 @pytest.mark.parametrize("found", [None, B])
 def test_a_damaged_canonical_file(found: str | None):
     node = Node()
-    node.events.publish_damaged(Finding("damaged", "it is strange", GAME, found), A)
+    node.events.publish_damaged(file_condition("Damaged", "it is strange", GAME, found), A)
     payload = {"config_key": GAME, "node_id": "n1", "path": f"models/canonical_{GAME}.pth", "expected_sha256": A}
     assert node.told() == [("CANONICAL_DAMAGED", payload if found is None else {**payload, "found_sha256": B})]
 
@@ -231,7 +233,7 @@ def of_a_node() -> set[DataEventType]:
     node.events.publish_progress(job(gauntlet(), "j2"), GAUNTLET_ROW)
     node.events.publish_low_resources(RESOURCES, "/data")
     node.events.publish_low_resources(Resources(0, 1, 0, 1, 0.0, 0, 1, "memory: none"), "/data")
-    node.events.publish_damaged(Finding("damaged", "gone", GAME), A)
+    node.events.publish_damaged(file_condition("Damaged", "gone", GAME), A)
     node.events.publish_weights({GAME: 1.0}, {})
     node.events.publish_missed(3, 9)
     node.events.publish_copied(GAME, 17)

@@ -44,7 +44,7 @@ def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeF
     cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
     decision = counter.decide(cluster.state)
     assert decision.bodies == ()
-    assert "has 0 games, but 5 were counted before" in decision.waits[0].why
+    assert "has 0 games, but 5 were counted before" in decision.waits[0].message
 
 
 def test_files_of_killed_writers_are_removed_an_hour_after_their_last_change(folder: NodeFolder):
@@ -86,7 +86,8 @@ def test_shards_that_wait_for_a_copy_are_told(folder: NodeFolder):
     cluster.join(settings.node.node_id)
     cluster.do(CountData(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
     assert (
-        counter.decide(cluster.state).waits[0].why == "1 shards will be counted once another node has verified a copy"
+        counter.decide(cluster.state).waits[0].message
+        == "1 shards will be counted once another node has verified a copy"
     )
 
 

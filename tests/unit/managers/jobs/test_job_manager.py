@@ -235,7 +235,7 @@ def test_in_a_pause_jobs_are_given_back_at_once_and_new_ones_do_not_begin(tmp_pa
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
         other = assigned(cluster, cluster.queued(selfplay()))
-        node.manager.pause = "paused for its owner"
+        node.manager.pause, node.manager.is_owner_waiting = "paused for its owner", True
         node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: not node.manager.running)
         assert [(node.job(it).status, node.job(it).reason) for it in (name, other)] == [
@@ -256,7 +256,7 @@ def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, c
         node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: child.stops == 1)
         assert node.manager.stop_s == 15
-        node.manager.pause = "paused for its owner"
+        node.manager.pause, node.manager.is_owner_waiting = "paused for its owner", True
         for _ in range(3):
             node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: child.stops == 2)

@@ -79,7 +79,7 @@ def test_a_core_whose_job_has_ended_goes_on_with_the_same_net_and_ends_when_ther
         await asyncio.sleep(0)
         await node.look(group, after_s=1.0)
         (wait,) = node.own.waits
-        assert wait.why == f"playing independently (7 games): {TROUBLE}"
+        assert wait.message == f"playing independently (7 games): {TROUBLE}"
         assert len(node.played) == 1, "a node with one core has one"
         await node.look(group, trouble="")
         assert own.stops == 1

@@ -74,7 +74,7 @@ class Desk:
     def decided(self) -> str:
         """What is promoted, or why nothing is."""
         decision = self.controller.decide(self.cluster.state, self.cluster.now)
-        return decision.waits[0].why if decision.waits else decision.bodies[0].kind
+        return decision.waits[0].message if decision.waits else decision.bodies[0].kind
 
     def run(self, story: Callable[[], Awaitable[None]]) -> None:
         async def live() -> None:

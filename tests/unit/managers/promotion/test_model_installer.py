@@ -52,7 +52,7 @@ def canonical(installer: ModelInstaller) -> Path:
 
 def test_a_champion_is_installed_once(installer, world, nets):
     (finding,) = installer.install(world.state, START)
-    assert (finding.game, finding.what, finding.sha256) == (GAME, "installed", nets[0].sha256)
+    assert (finding.game, finding.reason, finding.subject) == (GAME, "Installed", nets[0].sha256)
     assert digest_of(canonical(installer)) == nets[0].sha256
     assert installer.install(world.state, START) == ()
     assert installer.check(world.state, START) == ()
@@ -71,15 +71,15 @@ def test_a_flipped_byte_is_reported_at_once_left_for_a_while_and_then_made_good(
     canonical(installer).write_bytes(content)
     strange = digest_of(canonical(installer))
     (finding,) = installer.check(world.state, START)
-    assert (finding.what, finding.sha256) == ("damaged", strange)
+    assert (finding.reason, finding.subject) == ("Damaged", strange)
     assert strange is not None
-    assert strange[:16] in finding.text
-    assert "reinstalled in 900 s" in finding.text
+    assert strange[:16] in finding.message
+    assert "reinstalled in 900 s" in finding.message
     assert installer.install(world.state, START) == ()
     (finding,) = installer.check(world.state, START + PATIENCE_S - 1)
     assert digest_of(canonical(installer)) == strange
     (finding,) = installer.check(world.state, START + PATIENCE_S)
-    assert (finding.what, finding.sha256) == ("installed", nets[0].sha256)
+    assert (finding.reason, finding.subject) == ("Installed", nets[0].sha256)
     assert digest_of(canonical(installer)) == nets[0].sha256
     assert digest_of(installer.registry.files.backup(KEY)) == strange
     assert installer.check(world.state, START + PATIENCE_S) == ()
@@ -93,16 +93,16 @@ def test_a_strange_file_that_is_gone_again_is_forgotten(installer, world):
     canonical(installer).write_bytes(content)
     assert installer.check(world.state, START + PATIENCE_S) == ()
     canonical(installer).write_bytes(b"strange")
-    assert installer.check(world.state, START + PATIENCE_S)[0].what == "damaged"
+    assert installer.check(world.state, START + PATIENCE_S)[0].reason == "Damaged"
 
 
 def test_a_missing_file_is_reported_and_made_again(installer, world, nets):
     installer.install(world.state, START)
     canonical(installer).unlink()
     (finding,) = installer.check(world.state, START)
-    assert (finding.what, finding.sha256) == ("damaged", None)
-    assert "is missing" in finding.text
-    assert installer.check(world.state, START + PATIENCE_S)[0].what == "installed"
+    assert (finding.reason, finding.subject) == ("Damaged", "")
+    assert "is missing" in finding.message
+    assert installer.check(world.state, START + PATIENCE_S)[0].reason == "Installed"
     assert digest_of(canonical(installer)) == nets[0].sha256
 
 
@@ -144,7 +144,7 @@ def test_the_history_is_a_file_newest_first_that_is_written_only_when_it_changes
     written = path.stat()
     installer.install(world.state, world.now)
     assert path.stat().st_ino == written.st_ino
-    path.write_text("damaged")
+    path.write_text("Damaged")
     installer.install(world.state, world.now)
     assert len(json.loads(path.read_text())) == 2
 
@@ -152,8 +152,8 @@ def test_the_history_is_a_file_newest_first_that_is_written_only_when_it_changes
 def test_a_champion_that_nobody_has_here_is_a_finding(installer, world):
     world.sealed("f" * 64)
     (finding,) = installer.install(world.state, START)
-    assert (finding.what, finding.sha256) == ("missing", "f" * 64)
-    assert "does not have the champion's net" in finding.text
+    assert (finding.reason, finding.subject) == ("Missing", "f" * 64)
+    assert "does not have the champion's net" in finding.message
 
 
 def test_in_a_cluster_the_net_of_a_new_champion_is_awaited_and_missing_when_it_does_not_come(installer, world):
@@ -166,18 +166,18 @@ def test_in_a_cluster_the_net_of_a_new_champion_is_awaited_and_missing_when_it_d
         for after_s in (0, patience_s - 1, patience_s)
         for finding in installer.install(world.state, START + after_s)
     ]
-    assert [it.what for it in found] == ["awaited", "awaited", "missing"]
-    assert "see MODEL_SYNC" in found[-1].text
+    assert [it.reason for it in found] == ["Awaited", "Awaited", "Missing"]
+    assert "see MODEL_SYNC" in found[-1].message
 
 
 def test_a_full_disk_is_a_finding_and_the_next_look_succeeds(installer, world, nets, monkeypatch):
     with monkeypatch.context() as disk:
         full_disk_at(disk, 0)
         (finding,) = installer.install(world.state, START)
-    assert finding.what == "failed"
-    assert "free some space" in finding.text
+    assert finding.reason == "Failed"
+    assert "free some space" in finding.message
     assert not canonical(installer).exists()
-    assert installer.install(world.state, START)[0].what == "installed"
+    assert installer.install(world.state, START)[0].reason == "Installed"
     assert digest_of(canonical(installer)) == nets[0].sha256
 
 
@@ -191,8 +191,8 @@ def test_a_history_that_cannot_be_written_is_a_finding_and_the_next_look_succeed
     with monkeypatch.context() as disk:
         full_disk_at(disk, 0)
         (finding,) = installer.install(world.state, START)
-    assert finding.what == "failed"
-    assert "rollback_history.json" in finding.text
+    assert finding.reason == "Failed"
+    assert "rollback_history.json" in finding.message
     installer.install(world.state, START)
     assert (tmp_path / "data" / "rollback_history.json").exists()
 
@@ -215,7 +215,7 @@ def test_without_sync_staging_nothing_is_copied(tmp_path, installer, world):
 def test_a_staging_folder_that_cannot_be_written_is_said_and_tried_again(tmp_path, world, nets):
     installer = installer_of(tmp_path, nets, sync_staging=True)
     (tmp_path / "staging").write_text("in the way")
-    assert [finding.what for finding in installer.install(world.state, START)] == ["installed", "failed"]
+    assert [finding.reason for finding in installer.install(world.state, START)] == ["Installed", "Failed"]
     assert digest_of(canonical(installer)) == nets[0].sha256
     (tmp_path / "staging").unlink()
     installer.install(world.state, START)

@@ -1,12 +1,12 @@
 """What is wrong, what it costs, and a remedy that there is."""
 
-from managers.deciders.decision import Wait
 from managers.deciders.signal_computer import CANDIDATES_STUCK
 from managers.files.shard_table import MissingShards
 from managers.report.advice import ADVICE_MAX, advice, troubles_of
-from managers.report.advice_records import AdviceLine
+from managers.report.advice_records import AdviceRow
+from managers.report.condition_rows import FindingRow, WaitRow
+from managers.report.diagnosis import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
 from managers.report.status_records import DaemonRow, Status
-from managers.runtime.finding import Finding
 from managers.runtime.health import Health
 from managers.state.members import Halt
 from p2p.api.routes import route_of
@@ -16,7 +16,7 @@ from tests.prepared_status import HOUR_S, NOW, board, machine, status
 VIEWS = {"overview", "machines", "jobs", "models", "games", "events"}  # of the dashboard
 
 
-def only(found: Status) -> AdviceLine:
+def only(found: Status) -> AdviceRow:
     (line,) = troubles_of(found)
     return line
 
@@ -38,25 +38,27 @@ def everything() -> Status:
         peers=(machine("b", alive=False, unfit="silent for 40 s"), machine("d")),
         health=Health(status="ok", degraded=("SYNC is failed: boom", "only gpu-1 has the state: start a node")),
         daemons={"SYNC": daemon(), "A": daemon("running")},
-        waits=(Wait(game=GAME, what="training", why="failed 3 times in a row (boom)", is_trouble=True),),
+        waits=(WaitRow(game=GAME, what="training", why="failed 3 times in a row (boom)", is_trouble=True),),
         findings=(
-            Finding(game=GAME, what="missing", text="this node does not have the champion's net"),
-            Finding(what="gpu", node="d", text="GPU 0 of d idles while training-1 waits; ringrift-p2p jobs says why"),
-            Finding(what="member", node="guest.12345678", text="what it handed in failed verification"),
-            Finding(game=GAME, what="net", text="its newest net is only on machines that are not responding"),
-            Finding(what="copies", text="only gpu-1 has the state", advice="start a node"),
+            FindingRow(game=GAME, what="missing", text="this node does not have the champion's net"),
+            FindingRow(
+                what="gpu", node="d", text="GPU 0 of d idles while training-1 waits; ringrift-p2p jobs says why"
+            ),
+            FindingRow(what="member", node="guest.12345678", text="what it handed in failed verification"),
+            FindingRow(game=GAME, what="net", text="its newest net is only on machines that are not responding"),
+            FindingRow(what="copies", text="only gpu-1 has the state", advice="start a node"),
         ),
         missing=(MissingShards(game=GAME, nodes=("b",), shards=2, games=4, rows=40),),
     )
 
 
 def test_a_cluster_that_works_gets_no_advice():
-    found = advice(status(board(hours=1), peers=(machine("b"),), waits=(Wait(game=GAME, what="data", why="x"),)))
+    found = advice(status(board(hours=1), peers=(machine("b"),), waits=(WaitRow(game=GAME, what="data", why="x"),)))
     assert (found.advice, found.more, found.at) == ((), 0, NOW)
 
 
 def test_a_finding_is_shown_in_the_words_of_whoever_has_found_it():
-    found = Finding(what="copies", text="only gpu-1 has the state", advice="start a node on another machine")
+    found = FindingRow(what="copies", text="only gpu-1 has the state", advice="start a node on another machine")
     line = only(status(findings=(found,)))
     assert (line.text, line.why) == ("Only gpu-1 has the state.", "Start a node on another machine.")
 
@@ -80,7 +82,7 @@ def test_every_remedy_is_a_route_with_a_body_that_it_takes_or_a_view():
 def test_the_most_costly_comes_first_and_each_has_an_id_of_its_own():
     found = [it.id for it in troubles_of(everything())]
     assert found == [
-        "majority", "no games", "machines", "gpus", "stuck", "waits training", "regression square8_2p",
+        "majority", "no games", "gpus", "machines", "stuck", "waits training", "regression square8_2p",
         "missing hex8_2p b", "canonical hex8_2p gpu-1", "doubted guest.12345678", "lost hex8_2p", "danger copies",
         "held hex8_2p", "services gpu-1",
     ]  # fmt: skip
@@ -90,13 +92,13 @@ def test_alike_machines_are_one_line_with_a_number():
     peers = tuple(machine(f"gpu-{number}", unfit="disk: full") for number in range(2, 9))
     line = only(status(board(hours=1), peers=(*peers, machine("b"))))
     assert line.text == "Seven machines are not accepting jobs."
-    assert line.why == "gpu-2: disk: full; gpu-3: disk: full; gpu-4: disk: full; and 4 more."
+    assert line.why == f"gpu-2: disk: full; gpu-3: disk: full; gpu-4: disk: full; and 4 more. {SEE_MACHINES}"
     assert (line.cost, line.level, line.node) == ("7 of 9 machines", "warn", None)
 
 
 def test_one_machine_is_named_with_its_reason():
     line = only(status(board(hours=1), peers=(machine("b", alive=False, unfit="silent for 40 s"), machine("c"))))
-    assert (line.text, line.why) == ("b is not accepting jobs.", "Silent for 40 s.")
+    assert (line.text, line.why) == ("b is not accepting jobs.", f"Silent for 40 s. {SEE_MACHINES}")
     assert (line.cost, line.node) == ("1 of 3 machines", "b")
 
 
@@ -110,7 +112,7 @@ def test_this_machine_counts_too_and_without_any_machine_all_stands_still():
     line = only(status(board(hours=1), self=own))
     assert (line.text, line.why, line.level) == (
         "No machine is accepting jobs.",
-        "gpu-1: disk: 1.0 GB free.",
+        f"gpu-1: disk: 1.0 GB free. {SEE_MACHINES}",
         "bad",
     )
 
@@ -121,7 +123,7 @@ def test_a_machine_without_cores_for_jobs_keeps_nothing_going():
     line = only(status(board(hours=1), self=own, peers=(full, machine("c", cores=0))))
     assert (line.text, line.why, line.level) == (
         "No machine is accepting jobs.",
-        "gpu-2: disk: 1.0 GB free.",
+        f"gpu-2: disk: 1.0 GB free. {SEE_MACHINES}",
         "bad",
     )
     more = status(board(hours=1), self=own, peers=(full,)).model_copy(update={"alive_peer_count": 60})
@@ -130,7 +132,7 @@ def test_a_machine_without_cores_for_jobs_keeps_nothing_going():
 
 def test_where_memory_is_missing_machines_without_jobs_are_named_too():
     why = "training-1 needs 8.00 GB of memory; b has the most for jobs, 4.00: start a node with more"
-    waits = (Wait(game=GAME, what="training", why=why, is_trouble=True, lacks_memory=True),)
+    waits = (WaitRow(game=GAME, what="training", why=why, is_trouble=True, lacks_memory=True),)
     peers = machine("b"), machine("trainer", unfit="disk: 0.1 GB free")
     line = next(it for it in troubles_of(status(board(hours=1), waits=waits, peers=peers)) if it.game == GAME)
     assert line.why == f"{why}. Machines without jobs: trainer: disk: 0.1 GB free."
@@ -138,13 +140,17 @@ def test_where_memory_is_missing_machines_without_jobs_are_named_too():
 
 def test_candidates_that_do_not_pass_cost_the_selfplay_of_their_board():
     line = only(status(board(hours=1, stuck=5, selfplay_share=0.31), board("hex8_3p", 1)))
-    assert (line.text, line.why) == ("hex8_2p is not improving.", "Five candidates in a row did not pass.")
+    assert (line.text, line.why) == (
+        "hex8_2p is not improving.",
+        f"Five candidates in a row did not pass. {PLATEAU_REMEDY}",
+    )
     assert (line.cost, line.game, line.level) == ("31 % of selfplay", GAME, "bad")
     assert troubles_of(status(board(hours=1, stuck=4))) == (), "that is chance"
     both = only(status(board(hours=1, stuck=5), board("hex8_3p", 1, stuck=12)))
     assert both.text == "Two boards are not improving."
     assert (
-        both.why == "hex8_2p: five candidates in a row did not pass; hex8_3p: twelve candidates in a row did not pass."
+        both.why == "hex8_2p: five candidates in a row did not pass; "
+        f"hex8_3p: twelve candidates in a row did not pass. {PLATEAU_REMEDY}"
     )
     assert (both.id, both.cost, both.game) == (line.id, "100 % of selfplay", None)
 
@@ -152,16 +158,16 @@ def test_candidates_that_do_not_pass_cost_the_selfplay_of_their_board():
 def test_a_wait_is_trouble_only_when_it_does_not_end_by_itself():
     why = "training-1 needs 8.00 GB of memory; b has the most for jobs, 4.00: start a node with more"
     waits = (
-        Wait(game=GAME, what="training", why=why, is_trouble=True),
-        Wait(game=GAME, what="data", why="x"),
+        WaitRow(game=GAME, what="training", why=why, is_trouble=True),
+        WaitRow(game=GAME, what="data", why="x"),
     )
     line = only(status(board(hours=1), waits=waits))
-    assert (line.text, line.why) == ("Training of hex8_2p is stuck.", f"{why}.")
+    assert (line.text, line.why) == ("Training of hex8_2p is stuck.", f"{why}. {SEE_JOBS}")
 
 
 def test_a_board_whose_games_are_old_is_not_played():
     line = only(status(board(hours=1, nets=2, freshness_h=9.0)))
-    assert (line.text, line.why) == ("hex8_2p has no new games.", "Its newest games are 9 hours old.")
+    assert (line.text, line.why) == ("hex8_2p has no new games.", f"Its newest games are 9 hours old. {SEE_JOBS}")
     assert troubles_of(status(board(hours=1, nets=2, freshness_h=9.0), uptime_s=HOUR_S)) == (), "it has just started"
 
 
@@ -174,7 +180,7 @@ def test_lost_games_are_counted_against_all():
 
 def test_a_trouble_keeps_its_id_while_its_words_change():
     def ids(text: str) -> list[str]:
-        found = Finding(game=GAME, what="damaged", text=f"it will be reinstalled in {text}")
+        found = FindingRow(game=GAME, what="damaged", text=f"it will be reinstalled in {text}")
         return [it.id for it in troubles_of(status(board(hours=1), findings=(found,)))]
 
     assert ids("800 s") == ids("799 s") == [f"canonical {GAME} gpu-1"]

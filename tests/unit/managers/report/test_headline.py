@@ -2,9 +2,10 @@
 
 import pytest
 
-from managers.deciders.decision import Wait
 from managers.report.advice import advice
 from managers.report.advice_records import Headline
+from managers.report.condition_rows import WaitRow
+from managers.report.diagnosis import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
 from managers.report.headline import RULES, rank_of
 from managers.report.status_records import CandidateStatus, Distribution, Milestone, Status, Step
 from managers.runtime.health import Health
@@ -48,7 +49,10 @@ def test_half_of_the_voters_are_no_majority():
 
 def test_a_node_that_fails_says_why():
     found = status(board(hours=1), health=FAILING)
-    assert words(found) == "gpu-1 is failing. The cluster's state cannot be saved: disk full."
+    assert (
+        words(found) == "gpu-1 is failing. The cluster's state cannot be saved: disk full. "
+        "Run `ringrift-p2p doctor` on that machine."
+    )
 
 
 def test_a_halt_is_named_with_who_why_and_since_when():
@@ -73,16 +77,16 @@ def test_a_champion_that_is_rated_below_the_one_before():
 def test_what_stops_all_learning_is_named_at_once_with_its_cause(age_h: float | None):
     """Before the first champion, after a new one, and when nothing has got stronger for long."""
     own = OWN.model_copy(update={"unfit": FULL})
-    assert words(status(board(hours=age_h), self=own)) == f"No machine is accepting jobs. gpu-1: {FULL}."
+    assert words(status(board(hours=age_h), self=own)) == f"No machine is accepting jobs. gpu-1: {FULL}. {SEE_MACHINES}"
     for why in (CRASHES, MEMORY):
-        waits = (Wait(game=GAME, what="training", why=why, is_trouble=True),)
+        waits = (WaitRow(game=GAME, what="training", why=why, is_trouble=True),)
         found = status(board(hours=age_h), waits=waits)
-        assert words(found).lower() == f"training of hex8_2p is stuck. {why}.".lower()
+        assert words(found).lower() == f"training of hex8_2p is stuck. {why}. {SEE_JOBS}".lower()
         assert headline(found).id == "stopped waits training"
 
 
 def test_what_stops_one_board_of_several_is_advice_and_not_the_headline():
-    waits = (Wait(game=GAME, what="training", why=CRASHES, is_trouble=True),)
+    waits = (WaitRow(game=GAME, what="training", why=CRASHES, is_trouble=True),)
     found = advice(status(board(hours=1), board("hex8_3p", 2), waits=waits))
     assert (found.headline.id, found.advice[0].text) == ("stronger", "Training of hex8_2p is stuck.")
 
@@ -90,10 +94,13 @@ def test_what_stops_one_board_of_several_is_advice_and_not_the_headline():
 def test_nothing_got_stronger_for_six_hours_and_the_likeliest_cause():
     one = status(board(hours=9, stuck=5))
     assert words(one) == (
-        "hex8_2p has not improved for 9 hours. hex8_2p is not improving. Five candidates in a row did not pass."
+        "hex8_2p has not improved for 9 hours. hex8_2p is not improving. Five candidates in a row did not pass. "
+        f"{PLATEAU_REMEDY}"
     )
     two = status(board(hours=9), board("square8_2p", 50), peers=(machine("b", alive=False),))
-    assert words(two) == ("No net has improved for 9 hours: hex8_2p and square8_2p. b is not accepting jobs. Silent.")
+    assert words(two) == (
+        f"No net has improved for 9 hours: hex8_2p and square8_2p. b is not accepting jobs. Silent. {SEE_MACHINES}"
+    )
     assert headline(two).level == "bad"
 
 

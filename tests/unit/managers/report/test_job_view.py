@@ -64,7 +64,7 @@ def test_the_status_and_the_job_give_the_same_reason(cores: int, reason: str):
     job = cluster.queued(training())
     settings = settings_of(GAME, OTHER_GAME, training={"max_concurrent_jobs": 2})
     told = {
-        wait.why
+        wait.message
         for decider in (Dispatcher(settings, SelfplayScheduler(settings)), TrainingCoordinator(settings))
         for wait in decider.decide(cluster.state, cluster.now).waits
         if wait.game == GAME
@@ -83,7 +83,7 @@ def test_a_job_that_is_tried_again_later_says_so_in_both_places():
     (wait,) = Dispatcher(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now).waits
     why = why_of(cluster.state.jobs.active[job], Surroundings(cluster.state, cluster.now))
     assert why == "next attempt in 10 s; attempt 1 failed: it broke"
-    assert wait.why == f"{job} is {why}"
+    assert wait.message == f"{job} is {why}"
 
 
 def test_a_job_waits_for_a_node_that_is_fit():

@@ -2,18 +2,19 @@
 
 import pytest
 
-from managers.cluster.machine_records import GpuRow, MachineReport, Versions
+from managers.cluster.machine_records import GpuRow, LackRow, MachineReport, Versions
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import TWIN, NodeReport, Seen
 from managers.cluster.versions import PRESENT
-from managers.deciders.decision import Wait
-from managers.report.advice import slow_machines
+from managers.deciders.decision import waiting
+from managers.report.advice import slow_machines, troubles_of
 from managers.report.cluster_rows import node_rows
 from managers.report.node_causes import Place, explained, gpu_names
 from managers.report.status_records import NodeRow
-from managers.runtime.machine_lacks import Lack
+from managers.runtime.condition import Condition
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, Start
 from tests.commanded import GAME, alone, selfplay, training
+from tests.prepared_status import status
 
 LATER_S = 1000.0
 
@@ -25,7 +26,7 @@ class Fleet:
         self.loop = alone()
         self.seen: dict[str, dict[str, object]] = {}
         self.silent: dict[str, str] = {}
-        self.waits: tuple[Wait, ...] = ()
+        self.waits: tuple[Condition, ...] = ()
         self.rates: dict[str, float] = {}
         self.machines: dict[str, MachineReport] = {}
         self.reports: dict[str, dict[str, object]] = {}
@@ -62,7 +63,7 @@ class Fleet:
 
 
 def lacking(kind: str, text: str, for_s: float = 5.0) -> MachineReport:
-    return MachineReport(processor="EPYC", cores=64, lacks=(Lack(kind=kind, text=text, value=91, for_s=for_s),))
+    return MachineReport(processor="EPYC", cores=64, lacks=(LackRow(kind=kind, text=text, value=91, for_s=for_s),))
 
 
 def test_alike_machines_show_what_each_should_play():
@@ -80,11 +81,11 @@ def test_slow_machines_are_named_with_what_they_cost():
     fleet.machines["a"] = lacking("heat", "91 °C for 2 hours: it slows itself down")
     fleet.machines["b"] = lacking("heat", "90 °C")
     fleet.rates |= {"a": 300.0}
-    ((share, line),) = slow_machines([*fleet.rows().values()])
-    assert (share, line.cost, line.node) == (500 / 3400, "500 games per hour", "a"), "b is hot, but as fast as others"
+    (line,) = troubles_of(status(), [*fleet.rows().values()])
+    assert (line.cost, line.node) == ("500 games per hour", "a"), "b is hot, but as fast as others"
     assert (line.text, line.why) == ("a is slower than it should be.", "91 °C for 2 hours: it slows itself down.")
     fleet.rates |= {"b": 500.0}
-    ((_, line),) = slow_machines([*fleet.rows().values()])
+    (line,) = troubles_of(status(), [*fleet.rows().values()])
     assert line.text == "Two machines are slower than they should be."
     assert line.why == "a: 91 °C for 2 hours: it slows itself down; b: 90 °C."
 
@@ -151,7 +152,8 @@ def test_a_paused_machine_should_play_nothing_and_can_be_resumed():
 def test_what_a_machine_notices_itself_is_passed_on_with_its_beginning():
     fleet = Fleet(a=8)
     fleet.machines["a"] = MachineReport(
-        cores=64, lacks=(Lack(kind="quota", text="stopped", value=0.3, for_s=60.0), Lack(kind="moon", text="full"))
+        cores=64,
+        lacks=(LackRow(kind="quota", text="stopped", value=0.3, for_s=60.0), LackRow(kind="moon", text="full")),
     )
     (cause,) = fleet.rows()["a"].causes
     assert (cause.kind, cause.text, cause.value) == ("quota", "stopped", 0.3)
@@ -184,8 +186,8 @@ def test_two_nodes_on_one_machine_are_twins_only_where_they_offer_more_than_it_h
     fleet.silent = {}
     fleet.machines |= {node: MachineReport(cores=104, boot_id="x") for node in "abc"}
     assert fleet.rows()["a"].causes == ()
-    fleet.seen = {"unfit": {"a": TWIN}}
-    assert fleet.cause("a") == ("twin", TWIN)
+    fleet.seen = {"unfit": {"a": TWIN.summary}}
+    assert fleet.cause("a") == ("twin", TWIN.summary)
 
 
 def test_a_machine_that_others_cannot_call_names_them():
@@ -210,7 +212,7 @@ def test_a_machine_without_work_is_the_fault_of_the_cluster():
     fleet.loop.do(Join(node="idle", session=1, cores=16))
     text = "no work is available: 16 of 16 cores are idle; "
     assert fleet.cause("idle") == ("work", f"{text}the queue is empty")
-    fleet.waits = (Wait(GAME, "training", "few games"), Wait(GAME, "selfplay", "failed 3 times in a row"))
+    fleet.waits = (waiting(GAME, "training", "few games"), waiting(GAME, "selfplay", "failed 3 times in a row"))
     assert fleet.cause("idle") == ("work", f"{text}selfplay of {GAME} is paused: failed 3 times in a row")
     fleet.loop.do(HaltAll(by="admin", reason="the fan is loud"))
     (cause,) = fleet.rows()["idle"].causes

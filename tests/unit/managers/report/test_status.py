@@ -11,15 +11,15 @@ from managers.cluster.machine_records import GPUS_MAX, NodeGpus
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.sightings import NodeReport, Seen
 from managers.cluster.versions import PRESENT
-from managers.deciders.decision import Wait
+from managers.deciders.decision import waiting
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.jobs.job_progress import JobProgress
+from managers.promotion.model_installer import file_condition
 from managers.report.advice import troubles_of
 from managers.report.model_rows import model_rows
 from managers.report.status import JobActivity, Sight, status_of
 from managers.report.status_board import ailing_nodes
 from managers.report.status_records import JOBS_MAX, OUTCOMES_MAX, PEERS_MAX, STATUS_BYTES_MAX, Status, encode_status
-from managers.runtime.finding import Finding
 from managers.runtime.gpu_probe import Gpu, Gpus
 from managers.runtime.health import health_of
 from managers.runtime.resource_watch import Resources
@@ -116,7 +116,7 @@ def test_it_reads_back_as_it_was_written():
     loop = alone()
     loop.crowned(digest(1), elo=1400)
     loop.do(HaltAll(by="admin", reason="a test"))
-    status = status_of(sight(loop, waits=(Wait(GAME, "training", "why"),), services=(service("A"),), running=True))
+    status = status_of(sight(loop, waits=(waiting(GAME, "training", "why"),), services=(service("A"),), running=True))
     assert Status.model_validate_json(encode_status(status)) == status
     assert json.loads(encode_status(status))["halt"]["reason"] == "a test"
 
@@ -224,8 +224,8 @@ def test_it_never_is_larger_than_it_may_be():
     status = status_of(
         sight(
             loop,
-            waits=tuple(Wait(GAME, text, text) for _ in range(1000)),
-            findings=tuple(Finding(game=GAME, what="damaged", text=text) for _ in range(1000)),
+            waits=tuple(waiting(GAME, text, text) for _ in range(1000)),
+            conditions=tuple(file_condition("Damaged", text, GAME) for _ in range(1000)),
             services=tuple(service(f"{number}", last_error=text) for number in range(1000)),
             recent=tuple(OutcomeLine(at=1, event=text, weight="step", text=text) for _ in range(1000)),
         )

@@ -80,7 +80,9 @@ def test_unusable_values_are_reported_and_the_others_apply(cluster):
     cluster.configure({"seed": 7, "training.size": "giant", "future.knob": 1, "slurm.enabled": True})
     live = follow(cluster)
     assert (live.current.seed, live.current.training.size, live.current.uses_slurm) == (7, "auto", False)
-    (line,) = advice(status_of(Sight(cluster.state, live.current, cluster.now, (GAME,), findings=live.findings))).advice
+    (line,) = advice(
+        status_of(Sight(cluster.state, live.current, cluster.now, (GAME,), conditions=live.conditions))
+    ).advice
     assert "future.knob, slurm.enabled, training.size" in line.text
 
 

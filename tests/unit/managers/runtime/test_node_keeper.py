@@ -8,12 +8,12 @@ import pytest
 
 from managers.runtime import state_manager
 from managers.runtime.circuit_breaker import BreakerRow, CircuitBreaker
-from managers.runtime.machine_lacks import Lack
+from managers.runtime.condition import Condition
+from managers.runtime.history_conditions import disk_forecast, history_conditions
 from managers.runtime.node_keeper import LACKS_SAMPLES, SAMPLE_S, NodeKeeper
 from managers.runtime.node_store import RefusalCount, ResourceSample
 from managers.runtime.resource_watch import Resources
 from managers.runtime.state_manager import StateManager
-from managers.runtime.stored_lacks import disk_forecast, stored_lacks
 from managers.state.cluster_state import ClusterState
 from managers.state.members import RoleLease
 from ringrift_core.errors import StorageError
@@ -27,12 +27,12 @@ class World:
         self.state = ClusterState()
         self.resources: Resources | None = None
         self.breaker = CircuitBreaker(clock=lambda: self.now)
-        self.lacks: list[tuple[Lack, ...]] = []
+        self.lacks: list[tuple[Condition, ...]] = []
 
     def keeper(self, kept: StateManager) -> NodeKeeper:
         return NodeKeeper(kept, lambda: self.now, self, self, self.breaker)
 
-    stored_lacks = property(fset=lambda self, lacks: self.lacks.append(lacks))
+    history_conditions = property(fset=lambda self, lacks: self.lacks.append(lacks))
 
     def office(self, seq: int) -> None:
         role = RoleLease(name="LEADER", node="a", session=1, seq=seq, until=2e9)
@@ -117,7 +117,7 @@ def test_the_samples_foresee_when_the_disk_is_full(tmp_path: Path, monkeypatch: 
     asyncio.run(life())
     assert world.lacks[:6] == [()] * 6, "an hour shows no trend"
     (latest,) = world.lacks[-1]
-    assert latest.text == "the disk has 42 GB free and is losing 6.0 GB per hour: jobs will run out of space in 7 h"
+    assert latest.message == "the disk has 42 GB free and is losing 6.0 GB per hour: jobs will run out of space in 7 h"
 
 
 @pytest.mark.parametrize(("first", "last"), [(50e9, 50e9), (50e9, 60e9), (500e9, 499e9), (9e9, 1e9)])
@@ -132,6 +132,8 @@ def test_calls_that_a_node_refuses_again_and_again_are_a_lack_with_what_to_do():
         RefusalCount(hour, "clock_off", 75), RefusalCount(hour, "unknown_sender", 59),
         RefusalCount(hour - 2, "other_cluster", 900), RefusalCount(hour, "wrong_token", 900),
     ]  # fmt: skip
-    (lack,) = stored_lacks((), refusals, 0, now)
-    assert (lack.kind, lack.value) == ("network", 75)
-    assert lack.text.startswith("it refused 75 calls from other nodes within an hour: their clocks differ from its own")
+    (lack,) = history_conditions((), refusals, 0, now)
+    assert (lack.type, lack.value) == ("NetworkDegraded", 75)
+    assert lack.summary.startswith(
+        "it refused 75 calls from other nodes within an hour: their clocks differ from its own"
+    )

@@ -32,7 +32,7 @@ def machine(monkeypatch: pytest.MonkeyPatch):
         (2e9, 32e9, "", False),
         (1.99e9, 32e9, "disk: 2.0 GB free, but node.disk_floor_gb requires 2: free some space", True),
         (0, 32e9, "disk: 0.0 GB free, but node.disk_floor_gb requires 2: free some space", True),
-        (50e9, 1e9, "memory: 1.0 of 64.0 GB free", False),
+        (50e9, 1e9, "memory: 1.0 of 64.0 GB free: stop other programs", False),
         (0, 0, "disk: 0.0 GB free, but node.disk_floor_gb requires 2: free some space", True),
     ],
 )

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 from aiohttp import web
 
-from managers.deciders.group_status import group_findings
+from managers.deciders.group_status import group_conditions
 from managers.report.advice import advice
 from managers.report.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, Status
@@ -93,7 +93,7 @@ def test_a_node_without_a_leader_says_what_it_knows(
 
 def test_missing_helpers_are_reported_once_even_if_the_leader_is_too_old_to_know():
     cluster = SharedRun(schema=1)
-    own = advice(status(findings=tuple(group_findings(cluster.state, cluster.settings, cluster.now))))
+    own = advice(status(conditions=tuple(group_conditions(cluster.state, cluster.settings, cluster.now))))
     for from_leader in (advice(status()), own):
         (line,) = merged(from_leader, own, "gpu-2").advice
         assert "upgrade finalize" in line.why

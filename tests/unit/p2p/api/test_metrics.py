@@ -44,6 +44,7 @@ DOCUMENTED = {
     "ringrift_work_queue_pending": ("gauge", set()),
     "ringrift_node_silent": ("gauge", {"host"}),
     "ringrift_node_idle": ("gauge", {"host"}),
+    "ringrift_conditions": ("gauge", {"type", "severity"}),
     "ringrift_troubles": ("gauge", {"kind"}),
     "ringrift_majority": ("gauge", set()),
     "ringrift_schema_version": ("gauge", set()),
@@ -87,7 +88,7 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
     loop.crowned(digest(1), elo=1400)
     sight = Sight(
         loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0},
-        gpu_efficiency=Fleet().run(1)[-1],
+        gpu_efficiency=Fleet().run(1)[-1], can_finalize=True,
     )  # fmt: skip
     families = list(text_string_to_metric_families(metrics_text(status_of(sight), loop.state, COUNTS).decode()))
     assert {it.name: (it.type, set(it.samples[0].labels)) for it in families} == DOCUMENTED

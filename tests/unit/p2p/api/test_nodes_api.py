@@ -5,11 +5,10 @@ import json
 
 import pytest
 
-from managers.cluster.machine_records import MachineReport
+from managers.cluster.machine_records import LackRow, MachineReport
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import NodeReport, Seen
 from managers.cluster.versions import PRESENT
-from managers.runtime.machine_lacks import Lack
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.api.nodes_api import NodeTable, seen_by
@@ -17,7 +16,7 @@ from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, alone
 from tests.http_door import Client, FakeDoor, answering, ask
 
-HOT = MachineReport(lacks=(Lack(kind="heat", text="91 °C", value=91),))
+HOT = MachineReport(lacks=(LackRow(kind="heat", text="91 °C", value=91),))
 
 
 def door_of(*nodes: str, leader: str = "") -> FakeDoor:

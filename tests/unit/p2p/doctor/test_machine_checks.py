@@ -162,7 +162,7 @@ def test_a_running_node_tells_what_its_gpus_do_and_which_idle():
     assert check_gpu_use(None) == []
     facts = RunningFacts(
         gpus={"g": ("GPU 0 H100: 37 % busy", "GPU 1 H100: load unknown")},
-        gpu_findings=("GPU 1 of g idles while x waits; do this",),
+        gpu_conditions=("GPU 1 of g idles while x waits; do this",),
     )
     shown, warned = check_gpu_use(facts)
     assert (shown.check, shown.level, shown.text) == (

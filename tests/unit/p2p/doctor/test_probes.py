@@ -239,7 +239,7 @@ def test_what_gpus_do_is_read_from_the_status_of_the_node():
         "GPU 0 H100: 37 % busy, 60.0 of 80.0 GB in use, no job",
         "GPU 1 MIG 1g: load unknown, memory unknown, no job",
     )
-    assert told == {"gpus": {found.node_id: words}, "gpu_findings": ()}
+    assert told == {"gpus": {found.node_id: words}, "gpu_conditions": ()}
     assert gpu_use({"form": "of another version"}) == {}
 
 

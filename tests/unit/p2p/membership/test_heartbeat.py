@@ -72,7 +72,7 @@ class Cluster:
     async def ask(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
-        assert (method, path) == ("POST", "/cluster/heartbeat?gauges=1")
+        assert (method, path) == ("POST", "/cluster/heartbeat?gauges=1&extended=1")
         if self.down:
             raise Unreachable(node, "it is down")
         if self.refuses:

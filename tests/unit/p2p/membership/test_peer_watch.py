@@ -27,9 +27,9 @@ def test_a_peer_of_this_cluster_is_asked_again_after_a_while_and_any_other_at_ea
     watch = PeerWatch("me", tuple(peers.clusters), SimpleNamespace(state=ClusterState(cluster_id=OWN)))
     for _ in range(SETTLED_LOOKS):
         asyncio.run(watch.ask_peers(peers))
-        (remark,) = watch.remarks
+        (remark,) = (condition.summary for condition in watch.conditions)
         assert "the peer there (there) is in the cluster bbb" in remark
     assert [peers.asked.count(it) for it in peers.clusters] == [1, SETTLED_LOOKS, SETTLED_LOOKS]
     peers.clusters["here"] = OTHER
     asyncio.run(watch.ask_peers(peers))
-    assert len(watch.remarks) == 2
+    assert len(watch.conditions) == 2

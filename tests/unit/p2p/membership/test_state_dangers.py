@@ -52,7 +52,7 @@ def test_the_leader_says_what_endangers_the_state_and_what_to_do(
     cluster: Commanded, copies: str, peers: tuple[str, ...], found: list[str]
 ):
     cluster.do(make_view_token(until=2e9)[0])
-    texts = [it.sentence for it in state_dangers(cluster.state, "a", {*copies}, peers)]
+    texts = [it.summary for it in state_dangers(cluster.state, "a", {*copies}, peers)]
     assert len(texts) == len(found)
     for text, part in zip(texts, found, strict=True):
         assert part in text
@@ -69,5 +69,5 @@ def test_people_learn_early_that_there_will_be_no_room(monkeypatch):
     cluster.do(Join(node="j", session=1, cores=1))
     cluster.do(CountData(game=GAME, node="j", count=DataCount(games=1)))
     members, played = near_limits(cluster.state)
-    assert "the maximum is 10: remove nodes that no longer exist" in members.sentence
-    assert f"10 machines have played {GAME}" in played.text
+    assert "the maximum is 10: remove nodes that no longer exist" in members.summary
+    assert f"10 machines have played {GAME}" in played.message

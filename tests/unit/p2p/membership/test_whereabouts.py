@@ -73,20 +73,20 @@ def test_a_node_that_nobody_reaches_says_what_to_type_until_somebody_does():
     others = Others("b")
     others.reach["b"] = ()
     others.look(CERTAIN)
-    (remark,) = others.watch.remarks
+    (remark,) = (condition.summary for condition in others.watch.conditions)
     assert f"at {OLD}" in remark
     assert "--advertise HOST:PORT" in remark
     assert not others.watch.moved.is_set()
     others.reach["b"] = (OLD,)
     others.look(1)
-    assert others.watch.remarks == ()
+    assert others.watch.conditions == ()
 
 
 def test_who_cannot_try_says_nothing_about_an_address_and_is_asked_less_and_less_often():
     others = Others("b", "c")
     others.reach["b"] = None  # of an earlier version; c is down
     others.look(20)
-    assert (others.watch.remarks, others.kept) == ((), [])
+    assert (others.watch.conditions, others.kept) == ((), [])
     assert len(others.asked) == 2 * 5  # at the looks 1, 3, 6, 10 and 15
 
 

@@ -29,7 +29,7 @@ async def remark_on(address: str, tls: ssl.SSLContext | None) -> str:
             await calls.who(address)
         assert raised.value.code in TLS_FAULTS
         await watch.ask_peers(calls)
-    (remark,) = watch.remarks
+    (remark,) = (condition.message for condition in watch.conditions)
     return remark
 
 

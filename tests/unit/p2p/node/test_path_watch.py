@@ -59,7 +59,7 @@ def test_sound_paths_are_probed_rarely_and_in_turn(paths):
 def test_a_failed_call_has_its_path_probed_in_the_next_round(paths):
     paths.lossy, paths.failed = {"c:1"}, {"c"}
     assert paths.rounds(1) == ["c:1"]
-    assert [it.node for it in paths.watch.findings("a")] == ["c"]
+    assert [it.node for it in paths.watch.conditions("a")] == ["c"]
 
 
 def test_a_repaired_path_is_no_longer_reported_after_a_minute(paths):
@@ -67,7 +67,7 @@ def test_a_repaired_path_is_no_longer_reported_after_a_minute(paths):
     paths.rounds(1)
     paths.lossy = set()
     paths.rounds(4)
-    assert paths.watch.findings("a") == ()
+    assert paths.watch.conditions("a") == ()
 
 
 def test_many_failed_calls_cause_few_probes(paths):

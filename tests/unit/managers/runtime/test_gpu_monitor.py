@@ -6,7 +6,7 @@ import pynvml
 import pytest
 
 from managers.runtime.gpu_driver import running_version
-from managers.runtime.gpu_lacks import PERIOD_S, GpuLacks, GpuUse, idle_text
+from managers.runtime.gpu_monitor import PERIOD_S, GpuMonitor, GpuUse, idle_text
 from managers.runtime.gpu_probe import RETRY_S, Gpu, GpuProbe, Gpus
 from managers.runtime.known_gpus import FORGET_S, KnownGpus
 from tests.driver_files import OPEN, driver, library, pci, write
@@ -95,9 +95,9 @@ def test_a_gpu_that_disappears_is_reported_for_a_week(tmp_path: Path):
     path, one, two = tmp_path / "gpus.json", Gpu(0, "H100", "GPU-aaaaaaaa-1"), Gpu(1, "H100", "GPU-bbbbbbbb-1")
     assert KnownGpus(path, None).missing([one, two], 0.0) == ()
     clock = Clock()
-    lacks = GpuLacks(KnownGpus(path, None), clock, clock)  # after a restart of the node
+    lacks = GpuMonitor(KnownGpus(path, None), clock, clock)  # after a restart of the node
     (lack,) = lacks.find(Gpus((one,)))
-    assert lack.text.startswith("a GPU of this machine disappeared: H100 (GPU-bbbbbbbb); check dmesg")
+    assert lack.summary.startswith("a GPU of this machine disappeared: H100 (GPU-bbbbbbbb); check dmesg")
     assert len(KnownGpus(path, "0").missing([one], clock.now)) == 0, "the user has hidden the other one"
     assert [*lacks.find(Gpus((one, two)))] == []
     assert len([*lacks.find(Gpus((one,)))]) == 1
@@ -112,8 +112,8 @@ def test_a_damaged_list_of_gpus_is_begun_anew(tmp_path: Path):
 
 
 def test_a_broken_gpu_is_named():
-    (lack,) = GpuLacks().find(Gpus((Gpu(0, trouble="NVML: GPU is lost"),)))
-    assert lack.text == "GPU 0 cannot be used (NVML: GPU is lost); check dmesg and restart the machine"
+    (lack,) = GpuMonitor().find(Gpus((Gpu(0, trouble="NVML: GPU is lost"),)))
+    assert lack.summary == "GPU 0 cannot be used (NVML: GPU is lost); check dmesg and restart the machine"
 
 
 @pytest.mark.parametrize(
@@ -136,10 +136,10 @@ def test_a_broken_gpu_is_named():
 )
 def test_a_gpu_that_idles_although_it_has_jobs_is_named_after_minutes(busy: float | None, use: GpuUse, words: str):
     clock, found = Clock(), list[str]()
-    lacks, gpus = GpuLacks(monotonic=clock), Gpus((Gpu(0, "H100", "GPU-a", busy_percent=busy),))
+    lacks, gpus = GpuMonitor(monotonic=clock), Gpus((Gpu(0, "H100", "GPU-a", busy_percent=busy),))
     for _ in range(11):
         assert found == []
-        found = [it.text for it in lacks.find(gpus, use)]
+        found = [it.summary for it in lacks.find(gpus, use)]
         clock.now += PERIOD_S / 10
     assert bool(found) is bool(words)
     assert not words or f"GPU 0 was busy for only 12 % of the last 5 minutes {words}" in found[0]

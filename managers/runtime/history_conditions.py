@@ -3,12 +3,14 @@
 from collections.abc import Iterable, Iterator, Sequence
 from statistics import median
 
-from managers.runtime.machine_lacks import Lack
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.node_store import HOUR_S, RefusalCount, ResourceSample
 
 LOOK_BACK_S = 6 * 3600.0  # for samples
 LEAST_S = 3600.0  # of samples: games and nets come and go by the hour
 SOON_S = 24 * 3600.0  # later ends are not worth a word
+URGENT_H = 3.0  # a rented machine is often returned before a later end
 GB = 1e9
 # Refusals of signed calls that no repetition helps against, with what to do (docs/design/security.md)
 CALLS = {
@@ -19,19 +21,26 @@ CALLS = {
 CALLS_LEAST = 60  # in an hour: a call a minute, so that something calls again and again
 
 
-def stored_lacks(
+def history_conditions(
     samples: Sequence[ResourceSample], refusals: Iterable[RefusalCount], floor_bytes: int, now: float
-) -> Iterator[Lack]:
+) -> Iterator[Condition]:
     """All of it; `samples` are the oldest first."""
     if (forecast := disk_forecast(samples, floor_bytes)) is not None:
         yield forecast
     for it in refusals:
         if it.code in CALLS and it.count >= CALLS_LEAST and now - HOUR_S * it.hour < 2 * HOUR_S:
-            text = f"it refused {it.count} calls from other nodes within an hour: {CALLS[it.code]}"
-            yield Lack(kind="network", text=text, value=it.count)
+            text = f"it refused {it.count} calls from other nodes within an hour"
+            yield Condition(
+                type=ConditionType.NETWORK_DEGRADED,
+                severity=Severity.INFO,
+                message=text,
+                remedy=CALLS[it.code],
+                subject=it.code,
+                value=it.count,
+            )
 
 
-def disk_forecast(samples: Sequence[ResourceSample], floor_bytes: int) -> Lack | None:
+def disk_forecast(samples: Sequence[ResourceSample], floor_bytes: int) -> Condition | None:
     """The lack of disk to come, if it comes soon; `samples` are the oldest first, `floor_bytes` must stay free."""
     if len(samples) < 4 or samples[-1].at - samples[0].at < LEAST_S:
         return None
@@ -48,4 +57,10 @@ def disk_forecast(samples: Sequence[ResourceSample], floor_bytes: int) -> Lack |
         f"the disk has {free_bytes / GB:.0f} GB free and is losing {3600 * per_s / GB:.1f} GB per hour: jobs will "
         f"run out of space in {hours:.0f} h"
     )
-    return Lack(kind="disk", text=text, value=free_bytes)
+    return Condition(
+        type=ConditionType.DISK_FILLING,
+        severity=Severity.WARNING if hours < URGENT_H else Severity.INFO,
+        message=text,
+        remedy="free some space",
+        value=free_bytes,
+    )

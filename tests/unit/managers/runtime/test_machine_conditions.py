@@ -5,9 +5,13 @@ from pathlib import Path
 import pynvml
 import pytest
 
+from managers.cluster.machine_records import LackRow
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.gpu_probe import Gpu, GpuProbe
 from managers.runtime.hardware import hardware
-from managers.runtime.machine_lacks import Lack, MachineLacks, slowdowns
+from managers.runtime.machine_conditions import StartTimes, slowdowns
+from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable
 from ringrift_core.slowdown import HEAT_FILE, MEASURE_S, Slowdown, SlowdownMeter
 from tests.cgroup_files import machine
 from tests.unit.managers.fake_nvml import FakeCard, FakeNvml
@@ -24,12 +28,14 @@ class Clock:
 
 
 def test_a_lack_lasts_until_it_is_gone_once():
-    lacks, heat, disk = MachineLacks(), Lack(kind="heat", text="91"), Lack(kind="disk", text="full")
-    lacks.with_durations([heat], 10.0)
-    found = lacks.with_durations([heat.model_copy(update={"text": "93"}), disk], 25.0)
-    assert [(it.kind, it.text, it.for_s) for it in found] == [("heat", "93", 15.0), ("disk", "full", 0.0)]
-    assert lacks.with_durations([], 30.0) == ()
-    assert lacks.with_durations([heat], 40.0)[0].for_s == 0.0
+    times, disk = StartTimes(), unschedulable(DISK_PRESSURE, "full")
+    heat = Condition(type=ConditionType.OVERHEATING, message="91")
+    times.stamp([heat], 10.0)
+    conditions = times.stamp([heat.model_copy(update={"message": "93"}), disk], 25.0)
+    rows = [LackRow.encode(condition, 25.0) for condition in conditions]
+    assert [(row.kind, row.text, row.for_s) for row in rows] == [("heat", "93", 15.0), ("disk", "full", 0.0)]
+    assert times.stamp([], 30.0) == ()
+    assert times.stamp([heat], 40.0)[0].since == 40.0
 
 
 @pytest.mark.parametrize("new", [True, False])
@@ -39,8 +45,8 @@ def test_only_a_gpu_that_heat_slows_down_is_too_hot(new: bool):
     gpus = GpuProbe(Clock(), nvml=FakeNvml(*cards, FakeCard(uuid="GPU-2"))).look().devices
     assert [(it.celsius, it.slowed_by_heat) for it in gpus] == [(91, False), (91, True), (None, None)]
     (lack,) = slowdowns(Slowdown(), gpus)
-    assert (lack.kind, lack.value) == ("heat", 91)
-    assert lack.text.startswith("GPU 1 is at 91 °C and is being throttled")
+    assert (lack.type, lack.value) == ("Overheating", 91)
+    assert lack.summary.startswith("GPU 1 is at 91 °C and is being throttled")
 
 
 @pytest.mark.parametrize(
@@ -72,7 +78,7 @@ def test_a_quota_is_measured_by_the_time_that_it_stopped_jobs(
     clock.now += 1
     found = meter.measure()
     assert (found.quota_cores, found.stopped_share) == (4.0, pytest.approx(share))
-    texts = [it.text for it in slowdowns(found, ())]
+    texts = [it.summary for it in slowdowns(found, ())]
     expected = (
         "its CPU quota of 4 cores throttled its jobs for 25% of the time: raise the quota, or set node.cores to 3"
     )
@@ -111,4 +117,4 @@ def test_a_machine_is_named_by_its_processor(tmp_path: Path, name: str, shown: s
 
 def test_a_gpu_without_a_temperature_is_hot_all_the_same():
     (lack,) = slowdowns(Slowdown(), [Gpu(0, slowed_by_heat=True)])
-    assert lack.text.startswith("GPU 0 is overheating and is being throttled")
+    assert lack.summary.startswith("GPU 0 is overheating and is being throttled")

@@ -1,4 +1,4 @@
-"""GpuLacks: notices GPUs that are missing, that cannot be used, or that are idle although they have jobs.
+"""GpuMonitor: notices GPUs that are missing, that cannot be used, or that are idle although they have jobs.
 
 Each message gives the cause, its figure and the remedy.
 """
@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.gpu_probe import Gpu, Gpus
 from managers.runtime.known_gpus import KnownGpus, missing_text
-from managers.runtime.machine_lacks import Lack
 
 PERIOD_S = 300.0  # over which the load of a GPU is averaged: games and training runs begin and end within minutes
 IDLE_SHARE = 0.3  # of the time in which a GPU with jobs computes: below it, most of the GPU is wasted
-KIND = "gpu"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class _Period:
     before: float | None = None  # percent
 
 
-class GpuLacks:
+class GpuMonitor:
     """Looks at the GPUs of this machine again and again."""
 
     def __init__(
@@ -53,23 +53,27 @@ class GpuLacks:
         self._clock = clock
         self._periods: dict[int, _Period] = {}
 
-    def find(self, gpus: Gpus, use: GpuUse = NO_USE) -> Iterator[Lack]:
+    def find(self, gpus: Gpus, use: GpuUse = NO_USE) -> Iterator[Condition]:
         """What is wrong now."""
         if gpus.trouble:
-            yield Lack(kind=KIND, text=gpus.trouble)
+            yield Condition(type=ConditionType.GPU_DEGRADED, message=gpus.trouble)
             return
         broken = [gpu for gpu in gpus.devices if gpu.trouble]
         for gpu in broken:
             text = f"GPU {gpu.index} cannot be used ({gpu.trouble}); check dmesg and restart the machine"
-            yield Lack(kind=KIND, text=text, value=gpu.index)
+            yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=gpu.index)
         if self._known is not None and not broken:
             gone = self._known.missing(gpus.devices, self._clock())
             if gone:
-                yield Lack(kind=KIND, text=missing_text(gone), value=len(gone))
+                yield Condition(type=ConditionType.GPU_DEGRADED, message=missing_text(gone), value=len(gone))
         loads = {gpu.index: self._load(gpu, use.jobs.get(gpu.index, 0)) for gpu in gpus.devices}
         idle = {index: load for index, load in loads.items() if load is not None and load < 100 * IDLE_SHARE}
         if idle:
-            yield Lack(kind=KIND, text=idle_text(idle, use, len(loads)), value=min(idle.values()) / 100)
+            yield Condition(
+                type=ConditionType.GPU_DEGRADED,
+                message=idle_text(idle, use, len(loads)),
+                value=min(idle.values()) / 100,
+            )
 
     def _load(self, gpu: Gpu, jobs: int) -> float | None:
         """How busy a GPU was in the last whole period, in percent; None if it had no job, or its load is unknown."""

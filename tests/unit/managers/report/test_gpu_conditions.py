@@ -2,9 +2,8 @@
 
 import pytest
 
-from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus
-from managers.report.gpu_findings import IDLE_S, gpu_findings
-from managers.runtime.machine_lacks import Lack
+from managers.cluster.machine_records import GpuRow, LackRow, MachineReport, NodeGpus
+from managers.report.gpu_conditions import IDLE_S, gpu_conditions
 from managers.state.commands import Drain
 from tests.commanded import A, Commanded, selfplay, training
 
@@ -19,7 +18,9 @@ def gpu(index: int = 0, *jobs: str, free_bytes: int | None = 70 * GIB, trouble: 
 
 
 def found(cluster: Commanded, *devices: GpuRow, astray: str = "") -> list[str]:
-    return [it.text for it in gpu_findings(cluster.state, cluster.now, {"a": NodeGpus(devices=devices, astray=astray)})]
+    return [
+        it.message for it in gpu_conditions(cluster.state, cluster.now, {"a": NodeGpus(devices=devices, astray=astray)})
+    ]
 
 
 @pytest.fixture
@@ -83,6 +84,6 @@ def test_a_draining_node_may_idle_and_a_job_that_is_astray_is_told_at_once(clust
 
 
 def test_what_a_node_has_noticed_of_its_gpus_is_passed_on(cluster: Commanded):
-    lacks = (Lack(kind="heat", text="hot"), Lack(kind="gpu", text="the driver was upgraded; restart"))
-    rows = gpu_findings(cluster.state, cluster.now, {}, {"a": MachineReport(lacks=lacks)})
-    assert [it.text for it in rows] == ["a: the driver was upgraded; restart"]
+    lacks = (LackRow(kind="heat", text="hot"), LackRow(kind="gpu", text="the driver was upgraded; restart"))
+    rows = gpu_conditions(cluster.state, cluster.now, {}, {"a": MachineReport(lacks=lacks)})
+    assert [it.message for it in rows] == ["a: the driver was upgraded; restart"]

@@ -1,7 +1,7 @@
 """Finds problems with the GPUs of a cluster that a person should fix; pure.
 
 These are a GPU that idles while work waits for it, a job that is not running on the GPU it was granted, and
-what the nodes themselves have noticed (managers/runtime/gpu_lacks.py).
+what the nodes themselves have noticed (managers/runtime/gpu_monitor.py).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from managers.cluster.machine_records import GpuRow, MachineReport, NodeGpus
 from managers.deciders.gpu_slots import uses_gpu
 from managers.jobs.gpu_memory import needed_bytes
-from managers.runtime.finding import Finding
-from managers.runtime.gpu_lacks import KIND
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import is_child
@@ -19,14 +19,13 @@ IDLE_S = 60.0  # how long work may wait while a GPU is idle before that is repor
 GB = 1e9
 
 
-def gpu_findings(
+def gpu_conditions(
     state: ClusterState, now: float, gpus: Mapping[str, NodeGpus], machines: Mapping[str, MachineReport] | None = None
-) -> Iterator[Finding]:
-    """The findings about the GPUs that this node knows; `gpus` and `machines` are by node."""
+) -> Iterator[Condition]:
+    """The conditions about the GPUs that this node knows; `gpus` and `machines` are by node."""
     for node, machine in (machines or {}).items():
-        for lack in machine.lacks:
-            if lack.kind == KIND:
-                yield Finding(KIND, f"{node}: {lack.text}", node=node)
+        for index, row in enumerate(row for row in machine.lacks if row.kind == "gpu"):
+            yield _degraded(node, f"device {index}", f"{node}: {row.text}")
     jobs = [job for job in state.jobs.active.values() if uses_gpu(job.task)]
     waiting = (job for job in jobs if job.status is JobStatus.QUEUED and not is_child(job.task))  # for any GPU
     queued = next((job for job in waiting if waits_s(job, now) >= IDLE_S), None)
@@ -36,13 +35,18 @@ def gpu_findings(
             running.setdefault(job.node, []).append(job)
     for node, known in gpus.items():
         if known.astray:
-            yield Finding(KIND, f"{node}: {known.astray}", node=node)
+            yield _degraded(node, "placement", f"{node}: {known.astray}")
         member = state.members.get(node)
         if state.halt is None and member is not None and member.cores and not member.draining:
             idle = [device for device in known.devices if not device.jobs and not device.trouble]
             text = _idle(node, idle, on_cores(running.get(node, ()), known), queued)
             if text:
-                yield Finding(KIND, text, node=node)
+                yield _degraded(node, "idle", text)
+
+
+def _degraded(node: str, subject: str, message: str) -> Condition:
+    remedy = "run `ringrift-p2p doctor --gpu` on the machine for details"
+    return Condition(type=ConditionType.GPU_DEGRADED, message=message, remedy=remedy, node=node, subject=subject)
 
 
 def gpu_words(gpu: GpuRow) -> str:
@@ -68,7 +72,7 @@ def waits_s(job: Job, now: float) -> float:
 
 
 def _idle(node: str, idle: list[GpuRow], beside: Job | None, queued: Job | None) -> str:
-    """The text of a finding about a node's idle GPUs; "" when no work waits for them."""
+    """The text of a condition about a node's idle GPUs; "" when no work waits for them."""
     job = beside or queued
     if job is None or not idle:
         return ""

@@ -1,0 +1,300 @@
+"""Derives conditions from a status; pure.
+
+A status is a snapshot, so it cannot tell a restart or a retry from an outage. Such conditions are informational here:
+`/advice` shows them at once, and the outage monitor or a duty raises the alarm if they last.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from managers.deciders.decision import INSUFFICIENT_MEMORY
+from managers.deciders.signal_computer import CANDIDATES_STUCK
+from managers.events.outcomes import short
+from managers.report.condition_rows import parse_findings
+from managers.report.status_records import ChampionStatus, GameStatus, Status
+from managers.report.words import ago, capital, ended, lasting, listed, number, sentence, since
+from managers.runtime.condition import Condition, Severity, merge_conditions
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.health import WELL
+from managers.runtime.unschedulable import INTENDED, SILENT, resolve_reason
+from managers.state.members import CLOCK_SESSION_MIN
+from managers.state.schema import FINALIZE_HINT
+
+RECENT_S = 6 * 3600.0  # in which something should have got stronger
+LEARNING = frozenset({"selfplay", "training", "gauntlet", "promotion"})  # without these a game learns nothing new
+REASONS_MAX = 3  # that one line gives for several similar problems
+SEE_MACHINES = "Fix the cause on the machine, or remove it (`ringrift-p2p nodes`)."
+SEE_JOBS = "See `ringrift-p2p jobs` for details."
+PLATEAU_REMEDY = "Add machines, or train a larger net."
+
+
+def diagnose(status: Status) -> tuple[Condition, ...]:
+    """The conditions that follow from the other fields of a status."""
+    checks = (
+        *(_halt, _majority, _failure, _machines, _rejected_candidates, _champions, _standstill, _without_games),
+        *(_stuck_work, _waste, _missing_games, _held, _services, _upgrade),
+    )
+    return tuple(condition for check in checks for condition in check(status))
+
+
+def list_conditions(status: Status) -> list[Condition]:
+    """All conditions of a status of any release, the most severe first."""
+    reported = status.conditions or parse_findings(status.findings, status.node_id)
+    return merge_conditions((*reported, *diagnose(status)))
+
+
+def active_games(status: Status) -> tuple[GameStatus, ...]:
+    """The games that are expected to improve."""
+    return tuple(game for game in status.games if not game.paused)
+
+
+def answering_voters(status: Status) -> int:
+    """How many voters answer, as far as this node knows."""
+    return len(set(status.voters) - set(status.missing_voters))
+
+
+def has_majority(status: Status) -> bool:
+    """Whether more than half of the voters answer; a cluster of one has no voters and needs none."""
+    return not status.voters or 2 * answering_voters(status) > len(status.voters)
+
+
+def running_since(status: Status) -> float:
+    """When the oldest session of the nodes that are alive began: since then the cluster has worked."""
+    sessions = [it.session / 1000 for it in status.peers if it.alive and it.session >= CLOCK_SESSION_MIN]
+    return min([status.at - status.uptime_s, *sessions])
+
+
+def named(champion: ChampionStatus) -> str:
+    """A champion by its version, or by its digest if it has none."""
+    return f"v{champion.version}" if champion.version else short(champion.sha256)
+
+
+def idle_machines(status: Status) -> dict[str, str]:
+    """Machines that get no jobs, and why, unless their owners want it so."""
+    return {condition.node: condition.detail for condition in _unschedulable(status)}
+
+
+def has_workers(status: Status) -> bool:
+    """Whether any machine with cores for jobs takes some; a status has those in trouble first, and not all others."""
+    if status.self.cores and not status.self.unfit:
+        return True
+    alive = [it for it in status.peers if it.alive]
+    return len(alive) < status.alive_peer_count or any(it.cores and not it.unfit and not it.draining for it in alive)
+
+
+def join_reasons(texts: Sequence[str]) -> str:
+    """The first few of several reasons."""
+    more = f"; and {len(texts) - REASONS_MAX} more" if len(texts) > REASONS_MAX else ""
+    return ended("; ".join(text.rstrip(".") for text in texts[:REASONS_MAX]) + more)
+
+
+# ---- the whole cluster, or this node ----
+
+
+def _halt(status: Status) -> Iterator[Condition]:
+    if (halt := status.halt) is not None:
+        yield Condition(
+            type=ConditionType.HALTED,
+            message=f"{halt.by} halted everything {ago(halt.at, status.at)}: {ended(halt.reason)}",
+            remedy="No jobs will run until someone resumes them.",
+            since=halt.at,
+        )
+
+
+def _majority(status: Status) -> Iterator[Condition]:
+    if not has_majority(status):
+        missing = listed(sorted(set(status.missing_voters) & set(status.voters)))
+        yield Condition(
+            type=ConditionType.QUORUM_LOST,
+            severity=Severity.INFO,
+            message=f"No majority: {answering_voters(status)} of {len(status.voters)} voters responding.",
+            detail="Selfplay continues, but no net can be promoted.",
+            remedy=f"Restart {missing}, or fix the connection to this node.",
+        )
+
+
+def _failure(status: Status) -> Iterator[Condition]:
+    if status.health.reasons and has_majority(status):
+        yield Condition(
+            type=ConditionType.NODE_FAILING,
+            severity=Severity.CRITICAL,
+            message=f"{status.node_id} is failing.",
+            detail=sentence("; ".join(status.health.reasons)),
+            remedy="Run `ringrift-p2p doctor` on that machine.",
+            node=status.node_id,
+        )
+
+
+def _unschedulable(status: Status) -> Iterator[Condition]:
+    rows = [(peer.node_id, peer.unfit_reason, peer.unfit, peer.alive) for peer in status.peers if not peer.draining]
+    for node, sent_reason, text, is_alive in (
+        *rows,
+        (status.node_id, status.self.unfit_reason, status.self.unfit, True),
+    ):
+        if (text or not is_alive) and (reason := resolve_reason(sent_reason, text)) not in INTENDED:
+            yield Condition(
+                type=ConditionType.NODE_UNSCHEDULABLE,
+                reason=reason if is_alive else SILENT,
+                severity=Severity.WARNING if is_alive else Severity.INFO,
+                message=f"{node} is not accepting jobs.",
+                detail=text or "silent",
+                remedy=SEE_MACHINES,
+                node=node,
+            )
+
+
+def _machines(status: Status) -> Iterator[Condition]:
+    yield from _unschedulable(status)
+    if not has_workers(status) and (reasons := _idle_reasons(status)):
+        yield Condition(
+            type=ConditionType.NO_COMPUTE,
+            severity=Severity.INFO,
+            message="No machine is accepting jobs.",
+            detail=reasons,
+            remedy=SEE_MACHINES,
+        )
+
+
+def _idle_reasons(status: Status) -> str:
+    return join_reasons([f"{node}: {why}" for node, why in idle_machines(status).items()])
+
+
+def _services(status: Status) -> Iterator[Condition]:
+    for name, daemon in status.daemons.items():
+        if not daemon.critical and (daemon.state not in WELL or daemon.stalled):
+            yield Condition(
+                type=ConditionType.SERVICE_DOWN,
+                message=f"{name} of {status.node_id} is down.",
+                detail=daemon.last_error or ("it is stalled" if daemon.stalled else daemon.state),
+                remedy=f"Run `ringrift daemons {name} restart` on that machine.",
+                node=status.node_id,
+                subject=name,
+            )
+
+
+def _waste(status: Status) -> Iterator[Condition]:
+    if (efficiency := status.gpu_efficiency) is not None and efficiency.needs_attention:
+        yield Condition(
+            type=ConditionType.GPU_TIME_WASTED, message=efficiency.text, detail=efficiency.why, remedy=efficiency.remedy
+        )
+
+
+def _upgrade(status: Status) -> Iterator[Condition]:
+    if status.can_finalize:
+        message, _, remedy = FINALIZE_HINT.partition(". ")
+        yield Condition(
+            type=ConditionType.UPGRADE_PENDING, severity=Severity.INFO, message=f"{message}.", remedy=remedy
+        )
+
+
+# ---- games ----
+
+
+def _active_s(status: Status, game: GameStatus) -> float:
+    """For how long a game has been trained without a pause."""
+    return 0.0 if status.halt is not None else status.at - max(running_since(status), game.resumed_at or 0.0)
+
+
+def _rejected_candidates(status: Status) -> Iterator[Condition]:
+    for game in active_games(status):
+        if game.stuck >= CANDIDATES_STUCK:
+            verdict = game.candidates[0].reason if game.candidates else ""
+            latest = f". The latest: {verdict}" if verdict else ""
+            yield Condition(
+                type=ConditionType.CANDIDATES_REJECTED,
+                message=f"{game.game} is not improving.",
+                detail=f"{number(game.stuck)} candidates in a row did not pass{latest}",
+                remedy=PLATEAU_REMEDY,
+                game=game.game,
+            )
+
+
+def _champions(status: Status) -> Iterator[Condition]:
+    for game in status.games:
+        if (champion := game.champion) is None:
+            continue
+        if game.regression:
+            yield Condition(
+                type=ConditionType.CHAMPION_REGRESSED,
+                severity=Severity.CRITICAL,
+                message=f"The champion of {game.game}, {named(champion)}, is weaker than the one before it.",
+                detail="The rating difference is larger than the margin of error.",
+                remedy="Roll it back.",
+                game=game.game,
+            )
+        if champion.kind == "rollback" and status.at - champion.since < RECENT_S and not game.paused:
+            when = ago(champion.since, status.at)
+            yield Condition(
+                type=ConditionType.CHAMPION_ROLLED_BACK,
+                message=f"The champion of {game.game} was rolled back {when}: {named(champion)} is champion again.",
+                detail=sentence(champion.reason),
+                remedy="Review the nets in the dashboard's Models view.",
+                game=game.game,
+                since=champion.since,
+            )
+
+
+def _standstill(status: Status) -> Iterator[Condition]:
+    games = active_games(status)
+    latest = max((game.champion.since for game in games if game.champion is not None), default=status.at)
+    stalled = [game for game in games if _active_s(status, game) >= RECENT_S]
+    if status.at - latest >= RECENT_S and stalled:
+        when, names = since(latest, status.at), listed([game.game for game in stalled])
+        message = f"{names} has not improved {when}." if len(stalled) == 1 else f"No net has improved {when}: {names}."
+        remedy = "Fix any other condition first; otherwise add machines, or train a larger net."
+        yield Condition(type=ConditionType.NO_IMPROVEMENT, message=message, remedy=remedy)
+
+
+def _without_games(status: Status) -> Iterator[Condition]:
+    for game in active_games(status) if status.running else ():
+        age_s = 3600 * (game.freshness_h or 0.0)
+        if game.nets and age_s > RECENT_S and _active_s(status, game) >= RECENT_S:
+            yield Condition(
+                type=ConditionType.NO_NEW_GAMES,
+                severity=Severity.INFO,
+                message=f"{game.game} has no new games.",
+                detail=f"its newest games are {lasting(age_s)} old",
+                remedy=SEE_JOBS,
+                game=game.game,
+            )
+
+
+def _stuck_work(status: Status) -> Iterator[Condition]:
+    for wait in status.waits:
+        if wait.is_trouble:
+            idle = _idle_reasons(status) if wait.lacks_memory else ""  # one of them may have enough
+            yield Condition(
+                type=ConditionType.WORK_STUCK,
+                reason=INSUFFICIENT_MEMORY if wait.lacks_memory else "",
+                severity=Severity.INFO if wait.what in {*LEARNING, "data"} else Severity.WARNING,
+                message=f"{capital(wait.what)} of {wait.game} is stuck.",
+                detail=wait.why,
+                remedy=f"Machines without jobs: {idle}" if idle else SEE_JOBS,
+                game=wait.game,
+                subject=wait.what,
+            )
+
+
+def _missing_games(status: Status) -> Iterator[Condition]:
+    for missing in status.missing:
+        games, nodes = f"{missing.games:,} games of {missing.game} ({missing.shards:,} shards)", missing.nodes
+        yield Condition(
+            type=ConditionType.GAMES_UNAVAILABLE,
+            severity=Severity.INFO,  # the alarm is NodeDown
+            message=f"{games} are only on machines that are offline.",
+            remedy=f"They were last seen on {listed(nodes)}: restart {'it' if len(nodes) == 1 else 'them'}.",
+            game=missing.game,
+            subject=" ".join(nodes),
+            value=missing.games,
+        )
+
+
+def _held(status: Status) -> Iterator[Condition]:
+    for game in status.games:
+        if game.held:
+            yield Condition(
+                type=ConditionType.ROLLBACKS_PAUSED,
+                message=f"Automatic rollbacks of {game.game} are paused until someone reviews them.",
+                detail=sentence(game.held),
+                remedy="Promote a net or roll back by hand.",
+                game=game.game,
+            )

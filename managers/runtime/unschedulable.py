@@ -1,0 +1,38 @@
+"""The reasons of the condition NodeUnschedulable.
+
+Releases up to 0.3 send only the message and recognize the reason by its first words, so those words are fixed.
+"""
+
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
+
+PAUSED = "Paused"
+PREEMPTED = "Preempted"
+DUPLICATE_KEY = "DuplicateKey"
+PROTOCOL_TOO_OLD = "ProtocolTooOld"
+RULES_DIFFER = "RulesDiffer"
+DISK_PRESSURE = "DiskPressure"
+MEMORY_PRESSURE = "MemoryPressure"
+SILENT = "Silent"
+INTENDED = frozenset({PAUSED, PREEMPTED})  # by the owner of the machine
+
+PREFIXES = {
+    PAUSED: "paused for its owner",
+    PREEMPTED: "its machine is being taken away",
+    DUPLICATE_KEY: "two processes run with its key",
+    PROTOCOL_TOO_OLD: "speaks protocol ",
+    RULES_DIFFER: "plays by other rules ",
+    DISK_PRESSURE: "disk: ",
+    MEMORY_PRESSURE: "memory: ",
+}
+
+
+def unschedulable(reason: str, suffix: str = "", remedy: str = "", value: float | None = None) -> Condition:
+    """Why a node gets no jobs; the message is the reason's fixed words, followed by `suffix`."""
+    message = PREFIXES.get(reason, "") + suffix
+    return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message, remedy=remedy, value=value)
+
+
+def resolve_reason(reason: str, message: str) -> str:
+    """The reason that a node sent or, for an earlier release, the one in its message; "" if there is none."""
+    return reason or next((name for name, prefix in PREFIXES.items() if message.startswith(prefix)), "")
