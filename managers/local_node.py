@@ -132,6 +132,10 @@ class LocalNode:
         """Whether this node is the leader and may decide."""
         return self.leadership.leads
 
+    def is_cut_off(self) -> bool:
+        """Whether this node cannot write to the replicated state now, as without a leader or a quorum."""
+        return bool(self.consensus.write_problem)
+
     def proposer(self, name: str) -> Proposer:
         """The proposer with this client name; made once and then shared, except those for attempts of jobs."""
         proposer = self._proposers.get(name) or Proposer(self.consensus, self._client(name), self.clock)

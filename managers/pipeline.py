@@ -17,6 +17,7 @@ from types import TracebackType
 from typing import Protocol, Self
 
 from config.schema import Settings
+from managers.cluster.learning_duties import LearningDuties, LearningSnapshot
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.own_record import join_of
 from managers.cluster.size import SMALL_MAX
@@ -34,7 +35,7 @@ from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.deciders.training_device import has_usable_gpu
 from managers.deciders.training_groups import decide_helpers
 from managers.deciders.voter_policy import VoterPolicy, better_leader, waits_for
-from managers.jobs.data_counter import DataCounter
+from managers.jobs.data_counter import COUNTING, DataCounter
 from managers.jobs.distillation import Distillation
 from managers.jobs.gpu_use import gpu_use_of
 from managers.jobs.own_selfplay import OwnSelfplay
@@ -67,6 +68,7 @@ MEASURE_S = 4.0  # between two measurements of the machine: one for each heartbe
 STEP_TIMEOUT_S = 120.0  # for one pass; disks are slow at times
 ROLLBACK_S = 5.0  # between two evaluations of the canary games; each costs some milliseconds
 CHECK_S = 30.0  # between two checks of the canonical files against the champions' digests
+MONITOR_S = 5.0  # between two updates of the learning duties; each visits all jobs
 CLEAN_S = 300.0  # between two clean-ups of job folders, and of unfinished files
 
 # A node's duty: the services that it runs without being asked
@@ -153,6 +155,13 @@ class Pipeline:
         desk = node.leader_proposer("PROMOTION_DESK")
         self.promotion = ManualPromotion(consensus, desk, self.intake, node.installer, self.promotions, clock)
         self.rollback = ManualRollback(settings, consensus, node.proposer("requests"), node.installer, clock)
+
+        # monitoring of outcomes
+        self._counting = node.duties.register(
+            COUNTING, lambda: files.counter.deadline_s, is_pending=self._is_counting, is_blocked=node.is_cut_off
+        )
+        self._learning = LearningDuties(node.duties)
+        node.duties.add_observer(self._monitor_learning)
 
         self.supervisor = node.supervise(self._services())
         self._stack, self._work = AsyncExitStack(), asyncio.TaskGroup()
@@ -344,8 +353,12 @@ class Pipeline:
         decision = await asyncio.to_thread(decide, state, now) if in_thread else decide(state, now)
         await self._carry_out(name, self.node.leader_proposer(name), decision)
 
-    async def _carry_out(self, name: str, proposer: Proposer, decision: Decision) -> None:
-        """Propose the commands of a decision; stops when the log cannot be written: the next pass decides again."""
+    async def _carry_out(self, name: str, proposer: Proposer, decision: Decision) -> str:
+        """Propose the commands of a decision, and return why one was not applied, or "".
+
+        Stops when the log cannot be written: the next pass decides again.
+        """
+        problem = ""
         self.node.status.waits[name] = decision.waits
         step = TOGETHER_MAX if self.node.leads else 1
         for first in range(0, len(decision.bodies), step):
@@ -354,11 +367,13 @@ class Pipeline:
                 answers = await proposer.propose_together(bodies)
             except StorageError as error:
                 self._note_write_problem(str(error))
-                return
+                return str(error)
             self._note_write_problem("")
             for body, answer in zip(bodies, answers, strict=True):
                 if not answer.accepted:
                     logger.info("%s: %s was refused: %s", name, body.kind, answer.reason)
+                    problem = answer.reason
+        return problem
 
     def _dispatch(self, state: ClusterState, now: float) -> Decision:
         dispatcher, unfit = self.deciders.dispatcher, self.node.unfit
@@ -414,8 +429,31 @@ class Pipeline:
         rests = time.monotonic() - self._worked_at >= REST_S
         if not (self.files.counter.is_due and self._is_due("data", REST_S - PASS_S / 2 if rests else 0.0)):
             return
-        decision = await asyncio.to_thread(self.files.counter.decide, self.node.state)
-        await self._carry_out("DATA_COUNTER", self.node.proposer("DATA_COUNTER"), decision)
+        with self._counting.attempt():
+            decision = await asyncio.to_thread(self.files.counter.decide, self.node.state)
+            refusal = await self._carry_out("DATA_COUNTER", self.node.proposer("DATA_COUNTER"), decision)
+            if error := self.files.counter.error or refusal:
+                self._counting.record_failure(error)
+
+    def _is_counting(self) -> bool:
+        return "DATA_COUNTER" in self.duty and self.files.counter.counts_own_games(self.node.state)
+
+    def _monitor_learning(self) -> None:
+        node, state = self.node, self.node.state
+        if self.duty != EVERYTHING or not (node.leads or node.name in state.voters):
+            self._learning.update(None)
+        elif self._is_due("learning duties", MONITOR_S):
+            unfit = node.unfit
+            has_cores = any(member.cores and name not in unfit for name, member in state.members.items())
+            snapshot = LearningSnapshot(
+                without_lost(state, self.files.lost),
+                node.settings,
+                node.clock(),
+                node.membership.job_progress(state),
+                can_run_jobs=has_cores and not node.is_cut_off(),
+                promotion_waits=node.status.waits.get("AUTO_PROMOTION", ()) if node.leads else None,
+            )
+            self._learning.update(snapshot)
 
     async def _watch_resources(self) -> None:
         node, machine = self.node, self.node.machine

@@ -10,6 +10,8 @@ from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode, NodeRun
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.runtime.circuit_breaker import CircuitBreaker
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
@@ -37,6 +39,7 @@ class StandIn:
         self._cluster, self.name, self.session = cluster, name, session
         self.silent: dict[str, str] = {}
         self.local = self
+        self.duties = DutyRegistry(ConditionRegistry(self.clock), self.clock, name)
         vars(self).update(more)
 
     @property

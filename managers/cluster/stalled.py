@@ -89,7 +89,7 @@ class StalledJobs:
             attempt.text, attempt.advanced_at = progress.progress, at
             attempt.pause_max_s = max(attempt.pause_max_s, paused_s)
             return ""
-        limit_s = self._stall_s * (GAMES_FACTOR if _plays_games(job, progress) else 1) * 2 ** self._stalls[job.id]
+        limit_s = self._stall_s * (GAMES_FACTOR if plays_games(job, progress) else 1) * 2 ** self._stalls[job.id]
         if paused_s <= max(limit_s, PAUSE_FACTOR * attempt.pause_max_s) or not is_guest:
             return ""
         self._stalls[job.id] += 1
@@ -104,7 +104,7 @@ class StalledJobs:
         }
 
 
-def _plays_games(job: Job, progress: JobProgress | None) -> bool:
+def plays_games(job: Job, progress: JobProgress | None) -> bool:
     """Whether progress is counted in games; a training run in which two sizes compete begins and ends with matches."""
     if job.kind not in {"training", "rival"}:
         return True

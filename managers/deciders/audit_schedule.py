@@ -173,6 +173,13 @@ class AuditSchedule:
             history.case, history.chart = None, Cusum()
         return ""
 
+    def postpone(self, pause_s: float) -> None:
+        """Extend all deadlines by a time in which the leader was asleep."""
+        for history in self._guests.values():
+            history.checked_at += pause_s
+            if history.case is not None:
+                history.case.opened_at += pause_s
+
     def overdue(self, now: float) -> dict[str, str]:
         """Return the guests that have played for OVERDUE_S without a verdict or leave too little to check, and why."""
         reasons = dict[str, str]()

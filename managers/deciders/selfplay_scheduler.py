@@ -13,7 +13,7 @@ from math import ceil
 
 from config.schema import Settings
 from managers.deciders.curriculum import curriculum_weight
-from managers.deciders.decision import pause_after_failures, waiting
+from managers.deciders.decision import failure_streak, pause_after_failures, waiting
 from managers.deciders.game_assignment import Assignment, assign_games
 from managers.deciders.gpu_slots import gpu_slots
 from managers.deciders.learning_pace import LearningPace
@@ -169,9 +169,17 @@ class SelfplayScheduler:
         return (
             selfplay.bootstrap == "heuristic"
             and learner.current is None
-            and learner.total.games >= max(1, selfplay.bootstrap_games)
+            and learner.untrained.games >= max(1, selfplay.bootstrap_games)
             and self._training.lack_of_rows(state, game, now) is None
+            and not self._may_lack_games(state, game, now)
         )
+
+    def _may_lack_games(self, state: ClusterState, game: str, now: float) -> bool:
+        """Whether training is pausing after a failure that may be due to lost games, which schema 1 cannot record."""
+        if state.schema_version >= 2:
+            return False
+        streak = failure_streak(state, game, "training")
+        return streak.cause is None and streak.pause_left_s(now, self._settings.safety.max_consecutive_failures) > 0
 
     def model_of(self, state: ClusterState, game: str) -> str:
         """The player of a configuration's selfplay: its current net; before there is one, "heuristic" or "random"."""

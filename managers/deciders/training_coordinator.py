@@ -74,7 +74,7 @@ class TrainingCoordinator:
         net. So its first run takes the cores that are idle meanwhile, those of the node that has the most.
         """
         selfplay, learner = self._settings.selfplay, state.learner(game)
-        played = selfplay.bootstrap == "heuristic" and learner.total.games >= selfplay.bootstrap_games
+        played = selfplay.bootstrap == "heuristic" and learner.untrained.games >= selfplay.bootstrap_games
         if not played or learner.current is not None or self._settings.active_games != (game,):
             return 1
         running = state.jobs.by_node()
@@ -146,9 +146,10 @@ class TrainingCoordinator:
     ) -> TrainingTask:
         """A training run from a parent, which may grow to a size, or of a new net."""
         training, total = self._settings.training, learner.total
+        rows = max(0, total.rows - learner.lost_rows) if parent is None else total.rows
         steps = steps_of_run(
-            rows_total=total.rows,
-            window=window_rows(total.rows),
+            rows_total=rows,
+            window=window_rows(rows),
             samples_before=0 if parent is None else parent.samples_total,
             batch=run.batch,
             passes=training.passes,

@@ -53,6 +53,7 @@ class Counted:
 
     total: ShardTotals  # of those that were ever announced
     pending: int  # shards that are not announced yet
+    is_complete: bool = True  # False: further announced shards enter the index with the next count
 
 
 class ShardTable:
@@ -123,7 +124,7 @@ class ShardTable:
         self.announce(here if is_alone else ())
         announced = self.announced
         found = self._index.scan(place, INDEXED_MAX, here & announced)
-        counted = Counted(found.of(ConfigKey.parse(game)), len(here - announced))
+        counted = Counted(found.of(ConfigKey.parse(game)), len(here - announced), found.whole)
         self._counted[game] = (refs, announced, is_alone) if found.whole else None, counted
         return counted
 

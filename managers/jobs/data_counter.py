@@ -1,8 +1,8 @@
 """DataCounter: reports to the state how many games and rows this node has ever produced, and deletes abandoned files.
 
 The counts come from the table of shards, which remembers deleted shards; the state keeps the largest counts that it
-got. When the table has fewer (its index was lost, or shards were quarantined), nothing is reported until it has more
-than the state. In a cluster a shard counts once it is announced, that is, stored on two nodes, so its games outlive the
+got. When the table has fewer (its index was lost, or shards were quarantined), new games are added to the state's
+count. In a cluster a shard counts once it is announced, that is, stored on two nodes, so its games outlive the
 node that produced them. Shards that were fetched from other nodes never count here, except those of guests: a node that
 has read them counts them on behalf of the guest (p2p/exchange/shard_source.py). Audited guests count for themselves.
 """
@@ -13,6 +13,8 @@ from contextlib import suppress
 
 from managers.deciders.decision import Decision, waiting
 from managers.files.shard_table import ShardTable
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutySpec
 from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import SEED_BITS, seed_of
 from managers.state.cluster_state import ClusterState
@@ -30,6 +32,13 @@ PAUSE_S = 45.0
 COUNTS_PER_S_MAX = 2.0  # from here on the pauses grow again
 UNPACED_MAX = 5  # members; up to this size every count is reported at once
 INCOMING_AGE_S = 86_400.0  # without a change, before an unfinished download is deleted
+DEADLINE_S = 300.0  # for a count, in addition to the pauses of three attempts
+COUNTING = DutySpec(
+    "counting",
+    ConditionType.COUNTING_STALLED,
+    "Counting games",
+    "New games do not start a training run. Check this node's disk and the permissions of its data folder.",
+)
 
 
 def count_pause_s(state: ClusterState, node: str) -> float:
@@ -54,6 +63,13 @@ class DataCounter:
         self._folder = folder
         self.shards = shards
         self._next_at = 0.0  # when this node may report again, in monotonic seconds
+        self._unindexed: dict[str, DataCount] = {}  # by game: counted earlier, but no longer in the shard index
+        self.deadline_s = DEADLINE_S
+        self.error = ""  # why the latest call of `decide` could not count some game
+
+    def counts_own_games(self, state: ClusterState) -> bool:
+        """False for a guest whose games other nodes count."""
+        return not state.is_known_guest(self._node) or self._may_count(self._node)
 
     @property
     def is_due(self) -> bool:
@@ -68,10 +84,11 @@ class DataCounter:
         """The counts that have grown beyond the state's, and waits for games that cannot be counted yet; if due."""
         if not self.is_due:
             return Decision()
+        self.error = ""
         is_audited = self._may_count(self._node)
         learners = [state.learner(str(key)) for key in CONFIG_KEYS]  # the leader chooses what this node plays
         is_alone = is_audited or len(state.members) <= 1  # its games wait for no copy
-        own = sum((self._decide(it, is_alone=is_alone) for it in learners), Decision())
+        own = sum((self._decide(state, learner, is_alone=is_alone) for learner in learners), Decision())
         least_s = 0.0 if is_audited else GUEST_S
         if not state.is_known_guest(self._node):
             own += Decision(tuple(body for learner in learners for body in self._guests_of(state, learner)))
@@ -79,6 +96,7 @@ class DataCounter:
         if own.bodies:
             pause_s = len(own.bodies) * count_pause_s(state, self._node)
             self._next_at = time.monotonic() + max(least_s, pause_s)
+            self.deadline_s = max(self.deadline_s, DEADLINE_S + 3 * pause_s)
         return own
 
     def _guests_of(self, state: ClusterState, learner: Learner) -> Iterator[CountData]:
@@ -87,27 +105,31 @@ class DataCounter:
             if guest in state.members and count.games > learner.data.get(guest, DataCount()).games:
                 yield CountData(game=learner.game, node=guest, count=count)
 
-    def _decide(self, learner: Learner, *, is_alone: bool) -> Decision:
+    def _decide(self, state: ClusterState, learner: Learner, *, is_alone: bool) -> Decision:
         folder, node = self._folder.shards(learner.game), self._node
         if not folder.exists():
             return Decision()
         try:
             counted = self.shards.count(learner.game, is_alone=is_alone)
         except (StorageError, OSError) as error:
-            why = f"cannot count new games: {error}"
+            self.error, why = str(error), f"cannot count new games: {error}"
             return Decision(waits=(waiting(learner.game, "data", why, is_stuck=True),))
         if counted is None:
+            self.error = f"{folder} is still being scanned"
             return Decision()
         total, pending = counted.total, counted.pending
         newest = 0.0 if total.newest_at is None else total.newest_at.timestamp()
         count = DataCount(games=total.games, rows=total.rows, evaluations=total.evaluations, newest_at=newest)
         known = learner.data.get(node, DataCount())
+        indexed, count = count, _add_counts(count, self._unindexed.get(learner.game, DataCount()))
         if count.games < known.games and pending:
             why = f"{pending} shards will be counted once another node has verified a copy"
             return Decision(waits=(waiting(learner.game, "data", why),))
         if count.games < known.games:
+            if counted.is_complete and self.counts_own_games(state):
+                self._unindexed[learner.game] = _add_counts(known, indexed, sign=-1)
             why = (
-                f"the shard index has {count.games} games, but {known.games} were counted before: new games will "
+                f"the shard index has {indexed.games} games, but {known.games} were counted before: new games will "
                 "be added to the earlier count"
             )
             return Decision(waits=(waiting(learner.game, "data", why),))
@@ -134,3 +156,12 @@ class DataCounter:
                         path.unlink(missing_ok=True)
                         count += 1
         return count
+
+
+def _add_counts(count: DataCount, other: DataCount, sign: int = 1) -> DataCount:
+    return DataCount(
+        games=max(0, count.games + sign * other.games),
+        rows=max(0, count.rows + sign * other.rows),
+        evaluations=max(0, count.evaluations + sign * other.evaluations),
+        newest_at=count.newest_at,
+    )

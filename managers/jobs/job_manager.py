@@ -26,6 +26,7 @@ from managers.jobs.job_meter import JobMeter
 from managers.jobs.job_outcome import outcome_of
 from managers.jobs.job_progress import JobGauge
 from managers.jobs.job_spec import group_options, shard_options, spec_of
+from managers.jobs.lost_games import GamesLostError
 from managers.jobs.memory_share import memory_share
 from managers.jobs.next_nets import GivenNet, NextNets, given_net, lead_to
 from managers.jobs.play_process import recorded_bytes_max
@@ -36,6 +37,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Complete, Enqueue, Fail, Qualify, Release, Start
 from managers.state.jobs import Job, JobCause, JobStatus, ReportedCause
+from managers.state.learners import DataCount
 from managers.state.line import one_line
 from managers.state.ports import (
     NO_INPUTS,
@@ -372,6 +374,9 @@ class JobManager:
                 if not await self._fetch_inputs(running, inputs):
                     return
                 running.child = child = await self._start(running)
+            except GamesLostError as error:
+                await self._propose_failure(proposer, job, str(error), available=error.available)
+                return
             except (LaunchError, StorageError) as error:
                 cause: ReportedCause | None = JobCause.OUT_OF_MEMORY if isinstance(error, LaunchMemoryError) else None
                 await self._handle_machine_failure(proposer, job, str(error), cause)
@@ -570,13 +575,14 @@ class JobManager:
         await proposer.propose(Release(job=job.id, fence=job.fence, reason=reason, cause=cause))
 
     async def _propose_failure(
-        self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None = None, *, retry: bool = True
-    ) -> None:
+        self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None = None, *, retry: bool = True,
+        available: DataCount | None = None,
+    ) -> None:  # fmt: skip
         logger.warning("job %s failed: %s", job.id, reason)
         doubled_s = self.host.settings.jobs.backoff_seconds * 2 ** min(job.attempts, BACKOFF_DOUBLINGS_MAX)
-        wait_s = min(doubled_s, BACKOFF_MAX_S)
+        wait_s = min(doubled_s, BACKOFF_MAX_S) if retry else None
         await proposer.propose(
-            Fail(job=job.id, fence=job.fence, reason=reason, cause=cause, retry_after_s=wait_s if retry else None)
+            Fail(job=job.id, fence=job.fence, reason=reason, cause=cause, retry_after_s=wait_s, available=available)
         )
 
     async def _give_back(self, running: ActiveJob, proposer: Proposer) -> None:

@@ -6,6 +6,7 @@ from managers.rental.limits import ALIVE, money_lasts_s
 
 KEEP_S = 3600.0  # how long a provider keeps a machine without a renewal
 EARLY_S = 300.0  # by which it may end later than the money
+DESTROY_S = 120.0  # in which a destroyed machine normally leaves its provider's list
 
 
 def to_destroy(ledger: Ledger, now: float, again_s: float) -> list[Rental]:
@@ -13,6 +14,18 @@ def to_destroy(ledger: Ledger, now: float, again_s: float) -> list[Rental]:
     ending = (it for it in ledger.rentals.values() if it.phase is Phase.ENDING and it.machine_id)
     due = (rental for rental in ending if now - rental.called_at >= again_s)
     return sorted(due, key=lambda rental: (bool(rental.called_at and rental.absent_at), rental.called_at))
+
+
+def find_upkeep_error(ledger: Ledger, now: float) -> str:
+    """Why machines may be costing money unsupervised or in vain; "" if they are not."""
+    for provider in sorted({rental.provider for rental in ledger.rentals.values()}):
+        if error := ledger.account(provider).trouble:
+            return f"cannot list the machines at {provider}: {error}"
+    ending = (rental for rental in ledger.rentals.values() if rental.phase is Phase.ENDING and rental.is_billed)
+    ended_before = now - DESTROY_S - 2 * ledger.listing_s
+    late = sorted(rental.name for rental in ending if rental.machine_id and rental.since < ended_before)
+    others = f" and {len(late) - 1} more" if len(late) > 1 else ""
+    return f"could not destroy {late[0]}{others}" if late else ""
 
 
 def to_drain(ledger: Ledger) -> list[Rental]:

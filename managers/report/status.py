@@ -59,6 +59,7 @@ from managers.report.status_records import (
 )
 from managers.runtime.condition import Condition, ConditionKey, merge_conditions, select_conditions
 from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutyStatus
 from managers.runtime.health import Health
 from managers.runtime.resource_watch import Resources
 from managers.runtime.service import ServiceStatus
@@ -142,6 +143,7 @@ class Sight:
     gpu_efficiency: GpuEfficiency | None = None
     condition_since: Mapping[ConditionKey, float | None] = field(default_factory=dict)  # of the registry's conditions
     resumed_at: Mapping[str, float] = field(default_factory=dict)  # by game
+    duties: tuple[DutyStatus, ...] = ()
 
 
 def work_of(pipeline: Pipeline) -> Mapping[str, JobActivity]:
@@ -227,6 +229,7 @@ def _status_without_conditions(sight: Sight) -> Status:
         jobs_total=len(state.jobs.active),
         work_queue=_queue(state),
         gpu_efficiency=None if sight.gpu_efficiency is None else describe_efficiency(sight.gpu_efficiency),
+        duties=sight.duties,
         promotion_status=promotion_status(state, sight.settings, sight.games, sight.promotions),
         model_distribution=distributions(state, sight.nets),
         daemons={it.name: daemon_row(it) for it in sight.services[:DAEMONS_MAX]},

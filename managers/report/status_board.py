@@ -240,6 +240,7 @@ class StatusBoard:
             notes=self._notes,
             missing=pipeline.files.counter.shards.missing,
             gpu_efficiency=self._measure_efficiency(known_nodes, silent),
+            duties=self._node.duties.statuses,
         )
 
     def _measure_efficiency(self, known_nodes: Seen, silent: Mapping[str, str]) -> GpuEfficiency | None:

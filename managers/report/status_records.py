@@ -17,6 +17,7 @@ from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Ticket
 from managers.report.condition_rows import CauseRow, FindingRow, WaitRow
 from managers.runtime.condition import Condition
+from managers.runtime.duty import DutyStatus
 from managers.runtime.health import Health
 from managers.state.line import Line
 from managers.state.members import Halt
@@ -313,6 +314,7 @@ class Status(StateRecord):
     jobs_total: int
     work_queue: WorkQueue
     gpu_efficiency: GpuEfficiencyStatus | None = None  # only on the leader, and if machines were rented recently
+    duties: tuple[DutyStatus, ...] = ()  # the recurring work that this node monitors
     promotion_status: PromotionStatus
     model_distribution: dict[str, Distribution]  # by digest of a champion
     daemons: dict[str, DaemonRow]

@@ -11,6 +11,16 @@ class ConditionType(StrEnum):
     """What a condition is about. A name states the abnormal case, as `DiskPressure` does in Kubernetes."""
 
     # recurring duties
+    SELFPLAY_STALLED = "SelfplayStalled"
+    COUNTING_STALLED = "CountingStalled"
+    REPLICATION_STALLED = "ReplicationStalled"
+    VERIFICATION_STALLED = "VerificationStalled"
+    TRAINING_STALLED = "TrainingStalled"
+    EVALUATION_STALLED = "EvaluationStalled"
+    PROMOTION_STALLED = "PromotionStalled"
+    DISTRIBUTION_STALLED = "DistributionStalled"
+    CLEANUP_STALLED = "CleanupStalled"
+    RENTAL_STALLED = "RentalStalled"
     BACKUP_STALLED = "BackupStalled"
     FOLLOWING_STALLED = "FollowingStalled"
 

@@ -5,6 +5,7 @@ starts. A deadline counts only the time in which work was pending and this proce
 """
 
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Literal
 
@@ -14,8 +15,11 @@ from managers.runtime.condition import Condition, ConditionRegistry, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.line import Line
 from managers.state.record import StateRecord
+from ringrift_core.errors import RingriftError
 
 POLL_GAP_MAX_S = 10.0  # polls are a second apart; the rest of a longer gap is sleep or a clock step
+
+DutyState = Literal["idle", "ok", "failing", "overdue"]  # idle: no work is pending
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +32,7 @@ class DutySpec:
     remedy: str
     severity: Severity = Severity.WARNING
     failures_max: int | None = None  # this many failures in a row are reported before the deadline
+    is_cluster_wide: bool = False  # its condition names no node
 
 
 class DutyStatus(StateRecord):
@@ -37,7 +42,8 @@ class DutyStatus(StateRecord):
 
     name: str
     game: str = ""
-    state: Literal["idle", "ok", "failing", "overdue"]  # idle: no work is pending
+    title: str = ""
+    state: DutyState
     last_success_at: float | None = None  # unix seconds; None: this process knows of no success
     deadline_s: float  # how long pending work may go without success or progress
     waiting_s: float = 0.0  # how much of the deadline has passed
@@ -53,11 +59,12 @@ class Duty:
         game: str,
         deadline_s: Callable[[], float],
         is_pending: Callable[[], bool],
+        is_blocked: Callable[[], bool],
         clock: Callable[[], float],
     ) -> None:
         self.spec, self.game = spec, game
-        self._deadline_s, self._is_pending, self._clock = deadline_s, is_pending, clock
-        self._state: Literal["idle", "ok", "failing", "overdue"] = "idle"
+        self._deadline_s, self._is_pending, self._is_blocked, self._clock = deadline_s, is_pending, is_blocked, clock
+        self._state: DutyState = "idle"
         self._last_success_at: float | None = None
         self._waiting_s = 0.0
         self._failures = 0
@@ -81,13 +88,25 @@ class Duty:
         self._failures += 1
         self._error, self._remedy = error, remedy
 
+    @contextmanager
+    def attempt(self) -> Iterator[None]:
+        """Record the block as a success, unless it raises or records a failure."""
+        failures = self._failures
+        try:
+            yield
+        except (RingriftError, OSError) as error:  # other exceptions leave the duty to become overdue
+            self.record_failure(str(error) or type(error).__name__)
+            raise
+        if self._failures <= failures:
+            self.record_success()
+
     def advance(self, elapsed_s: float) -> None:
         """Let time pass and update the state; for the registry."""
         if not self._is_pending():
             self._reset()
             self._state = "idle"
             return
-        self._waiting_s += elapsed_s
+        self._waiting_s += 0.0 if self._is_blocked() else elapsed_s
         is_overdue = self._waiting_s >= self._deadline_s()
         failed_too_often = self.spec.failures_max is not None and self._failures >= self.spec.failures_max
         if self._failures and (is_overdue or failed_too_often or self._state == "failing"):
@@ -96,11 +115,17 @@ class Duty:
             self._state = "overdue" if is_overdue else "ok"
 
     @property
+    def is_reported(self) -> bool:
+        """Whether the duty is failing or overdue."""
+        return self._state in {"failing", "overdue"}
+
+    @property
     def status(self) -> DutyStatus:
         """The duty as of the latest poll."""
         return DutyStatus(
             name=self.spec.name,
             game=self.game,
+            title=self.spec.title.format(game=self.game),
             state=self._state,
             last_success_at=self._last_success_at,
             deadline_s=self._deadline_s(),
@@ -110,7 +135,7 @@ class Duty:
 
     def build_condition(self, node: str) -> Condition | None:
         """The condition of a failing or overdue duty, else None."""
-        if self._state in {"idle", "ok"}:
+        if not self.is_reported:
             return None
         title = self.spec.title.format(game=self.game)
         if self._state == "failing":
@@ -123,7 +148,7 @@ class Duty:
             severity=self.spec.severity,
             message=message,
             remedy=self._remedy or self.spec.remedy,
-            node=node,
+            node="" if self.spec.is_cluster_wide else node,
             game=self.game,
             subject=self.spec.name,
         )
@@ -140,6 +165,7 @@ class DutyRegistry:
         """`clock` returns unix seconds; `node` is the name of this process in its cluster, if it has one."""
         self._clock, self._node = clock, node
         self._duties: dict[tuple[str, str], Duty] = {}
+        self._observers: list[Callable[[], None]] = []
         self._polled_at: float | None = None
         conditions.add_source(self._poll)
 
@@ -149,16 +175,26 @@ class DutyRegistry:
         deadline_s: float | Callable[[], float],
         *,
         is_pending: Callable[[], bool] = lambda: True,
+        is_blocked: Callable[[], bool] = lambda: False,
         game: str = "",
     ) -> Duty:
         """Start to monitor a duty, in place of any with the same name and game.
 
         `is_pending` tells whether there is work; while it is false, nothing is reported and failures are forgotten.
-        Both callables run at every poll, so they must be quick and do no I/O.
+        `is_blocked` stops the clock while the work waits for something that is monitored elsewhere, such as a quorum.
+        The callables run at every poll, so they must be quick and do no I/O.
         """
         get_deadline_s = deadline_s if callable(deadline_s) else lambda: deadline_s
-        duty = self._duties[spec.name, game] = Duty(spec, game, get_deadline_s, is_pending, self._clock)
+        duty = self._duties[spec.name, game] = Duty(spec, game, get_deadline_s, is_pending, is_blocked, self._clock)
         return duty
+
+    def unregister(self, duty: Duty) -> None:
+        """Stop monitoring a duty."""
+        del self._duties[duty.spec.name, duty.game]
+
+    def add_observer(self, observer: Callable[[], None]) -> None:
+        """Call a function before each poll, to record outcomes that no single piece of work sees; it must be quick."""
+        self._observers.append(observer)
 
     @property
     def statuses(self) -> tuple[DutyStatus, ...]:
@@ -169,6 +205,8 @@ class DutyRegistry:
         now = self._clock()
         elapsed_s = 0.0 if self._polled_at is None else min(max(0.0, now - self._polled_at), POLL_GAP_MAX_S)
         self._polled_at = now
+        for observer in self._observers:
+            observer()
         for duty in self._duties.values():
             duty.advance(elapsed_s)
             if (condition := duty.build_condition(self._node)) is not None:

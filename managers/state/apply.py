@@ -206,7 +206,13 @@ def _trained(change: WorkingState, learner: Learner, job: Job, task: TrainingTas
         raise CommandRefused(RefusalCode.DUPLICATE_NET, net=outcome.candidate[:16])
     learner = learn.add_candidate(learner, outcome, parent=task.parent, job=job.id, at=change.now)
     learner = learner.model_copy(
-        update={"trained_rows": task.rows_made, "trained_games": task.games_made, "trained_at": change.now}
+        update={
+            "trained_rows": task.rows_made,
+            "trained_games": task.games_made,
+            "trained_at": change.now,
+            "lost_rows": 0,
+            "lost_games": 0,
+        }
     )
     if task.gate is None:  # no gauntlet will make it the current net, from which the next training starts
         learner = learner.model_copy(update={"current": outcome.candidate})
@@ -228,9 +234,11 @@ def _fail(change: WorkingState, body: asked.Fail) -> None:
     if isinstance(job.task, CanaryTask):
         learner = change.state.learner(job.game)
         change.learner(learn.add_canary_games(learner, job.task, job.node, failed=True, at=change.now))
-    jobs = queue.fail(
-        change.state.jobs, body.job, body.fence, body.reason, change.now, cause=body.cause, retry_at=retry_at
-    )
+    cause = JobCause.GAMES_LOST if body.available is not None and job.kind == "training" else body.cause
+    jobs = queue.fail(change.state.jobs, body.job, body.fence, body.reason, change.now, cause=cause, retry_at=retry_at)
+    # Only after the last attempt: the nodes that hold the games may just be restarting.
+    if body.available is not None and isinstance(job.task, TrainingTask) and job.id not in jobs.active:
+        change.learner(learn.record_lost_games(change.state.learner(job.game), job.task, body.available))
     change.update(jobs=jobs)
     _ended(change, body.job, TransitionKind.JOB_RETRIED, job.node)
 

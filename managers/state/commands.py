@@ -91,6 +91,7 @@ class Fail(StateRecord):
     reason: Text
     retry_after_s: Annotated[float, Field(ge=0, le=1e6)] | None = 5.0
     cause: ReportedCause | None = since(2, None)
+    available: DataCount | None = since(2, None)  # of a training that lacks counted games: all that it can read
 
 
 class Release(StateRecord):

@@ -55,6 +55,7 @@ class JobCause(StrEnum):
     NODE_RESTARTED = "node_restarted"
     NODE_LEFT = "node_left"
     SLOW_GROUP = "slow_group"
+    GAMES_LOST = "games_lost"
 
 
 # A command may name these; only the state finds that a node is lost

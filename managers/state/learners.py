@@ -36,6 +36,7 @@ from managers.state.tasks import (
     GauntletOutcome,
     GauntletTask,
     TrainingOutcome,
+    TrainingTask,
 )
 from ringrift_core.evaluation.odds import share_of_elo
 from ringrift_core.game.config_key import ConfigKey
@@ -159,6 +160,8 @@ class Learner(StateRecord):
     trained_rows: Count = 0  # rows that existed when the latest completed training was queued
     trained_games: Count = 0
     trained_at: Time | None = None
+    lost_rows: Count = since(2, 0)  # counted since then, but deleted or lost with their machines
+    lost_games: Count = since(2, 0)
     baselines: tuple[Baseline, ...] = ()
     seen: tuple[SeenBlocks, ...] = ()  # canary blocks of this reign
     job_games: tuple[JobGames, ...] = ()  # of this reign
@@ -211,13 +214,14 @@ class Learner(StateRecord):
 
     @property
     def untrained(self) -> DataCount:
-        """The games and rows that have come since the latest completed training was queued.
+        """The games and rows that have come since the latest completed training was queued, and are not lost.
 
         All of them if more were there then than now: the training counted what `total` leaves out.
         """
         total = self.total
         games, rows = total.games - self.trained_games, total.rows - self.trained_rows
-        return DataCount(games=total.games if games < 0 else games, rows=total.rows if rows < 0 else rows)
+        games, rows = total.games if games < 0 else games, total.rows if rows < 0 else rows
+        return DataCount(games=max(0, games - self.lost_games), rows=max(0, rows - self.lost_rows))
 
     def version_of(self, sha256: str) -> int | None:
         """The version number by which people know a net; None if the state does not have it."""
@@ -252,6 +256,14 @@ def count_data(learner: Learner, node: str, count: DataCount) -> Learner:
     if grown == known:
         raise CommandRefused(RefusalCode.COUNTS_NOT_GROWN)
     return learner.model_copy(update={"data": {**learner.data, node: grown}})
+
+
+def record_lost_games(learner: Learner, task: TrainingTask, available: DataCount) -> Learner:
+    """Write off the new games that a run was queued for, except those that are `available`."""
+    total = learner.total
+    games = min(task.games_made, total.games) - learner.trained_games - available.games
+    rows = min(task.rows_made, total.rows) - learner.trained_rows - available.rows
+    return learner.model_copy(update={"lost_games": max(0, games), "lost_rows": max(0, rows)})
 
 
 def add_candidate(learner: Learner, made: TrainingOutcome, *, parent: str | None, job: str, at: float) -> Learner:

@@ -88,6 +88,7 @@ JOB_CAUSES: Mapping[JobCause | None, str] = {
     JobCause.NODE_RESTARTED: "the node was restarted",
     JobCause.NODE_LEFT: "the node has left",
     JobCause.SLOW_GROUP: "the group was training more slowly than one machine",
+    JobCause.GAMES_LOST: "the games to train on were deleted or lost",
 }
 
 

@@ -22,6 +22,7 @@ from managers.runtime.health import WELL
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
 from p2p.api.condition_metric import condition_metric
+from p2p.api.duty_metrics import collect_duty_metrics
 from p2p.api.request_metrics import NOTHING, RequestCounts
 
 GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 3, 4))
@@ -57,6 +58,7 @@ class NodeCollector:
         yield from self._of_machines()
         yield from self._gpu_efficiency()
         yield from self._of_the_node()
+        yield from collect_duty_metrics(self._status.duties)
         yield from self._of_http()
         yield condition_metric(self._status.conditions)
 

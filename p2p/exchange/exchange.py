@@ -14,6 +14,7 @@ from p2p.exchange.audits.guest_handover import GuestHandover
 from p2p.exchange.audits.guest_replicator import GuestReplicator
 from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.blob_api import blob_handlers
+from p2p.exchange.distribution_duty import DistributionDuty
 from p2p.exchange.download_installer import Admit
 from p2p.exchange.handover import Handover
 from p2p.exchange.job_inputs import ExchangeInputs
@@ -54,6 +55,7 @@ class Exchange(NodeFiles):
         self.new_shards = NewShards(self)
         self.merger = ShardMerger(self, source, self.reader)
         self.models = ModelKeeper(self)
+        node.duties.add_observer(DistributionDuty(node, self.awaited).observe)
         self.parts = PartKeeper(self)
         self.handover = Handover(self, GuestHandover(self, self.guest_shards, self.replicator))
         self.runs = RunCopies(self)

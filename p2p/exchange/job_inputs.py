@@ -3,7 +3,7 @@
 A job cannot start without its nets. A training that started elsewhere continues from its last copied state
 (run_mover.py) and gets the shards of its window; if one of them is lost it starts over. A new training gets the shards
 that it will choose (`ringrift_core/training/shard_choice.py`); one that no node can send is left out with a line in the
-log, and the training takes another.
+log, and the training takes another. With too few games it does not start (`managers/jobs/lost_games.py`).
 """
 
 import asyncio
@@ -14,9 +14,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from managers.cluster.size import is_large
+from managers.files.ref import Ref
+from managers.files.shard_table import shard_path
 from managers.jobs.distillation import NAME as DISTILLATION
 from managers.jobs.job_manager import OWN
+from managers.jobs.lost_games import GamesLostError, count_required_rows
 from managers.state.jobs import Job
+from managers.state.learners import DataCount
 from managers.state.ports import LaunchError
 from managers.state.tasks import HelperTask, TrainingTask, nets_of, process_task
 from p2p.exchange.audits.guest_shards import GuestShards
@@ -58,8 +62,11 @@ class ExchangeInputs:
                 elif isinstance(task := process_task(job.task), TrainingTask):
                     if job.kind == "training" and not job.id.startswith(OWN):  # only these runs are copied
                         await self._runs.bring(job)
-                    if not (await self._continues(job) or is_alone):
+                    if await self._continues(job):
+                        return
+                    if not is_alone:
                         await self._choose_shards(task, await self._find_holders(job))
+                    await self._require_games(job, task)
         except TimeoutError:
             raise LaunchError(f"{job.id}: its input files did not arrive within {READY_S:g} s") from None
         except (FetchError, StorageError) as error:
@@ -139,6 +146,22 @@ class ExchangeInputs:
         wanted = [it.sha256 for it in chosen if it.sha256 not in mine]
         for lack in await self._fetch_shards(task.game, wanted, places):
             logger.warning("skipping a shard and continuing training: %s", lack)
+
+    async def _require_games(self, job: Job, task: TrainingTask) -> None:
+        """Raise GamesLostError if too few of the games that a new run was queued for are here."""
+        if required_rows := count_required_rows(self._node.state, job):
+            refs = await self._files.table.refs(at_once=True)
+            available = await asyncio.to_thread(self._count_available, task, refs)
+            if available.rows < required_rows:
+                raise GamesLostError(available)
+
+    def _count_available(self, task: TrainingTask, refs: Iterable[Ref]) -> DataCount:
+        def exists(ref: Ref) -> bool:  # the table notices only that a manifest is deleted
+            return shard_path(self._node.folder, ref.game, ref.stem).exists()
+
+        choice = ShardChoice.of(task)
+        chosen = choice.choose(choice.in_order([ref for ref in refs if ref.game == task.game]), exists)
+        return DataCount(games=sum(ref.games for ref in chosen), rows=sum(ref.rows for ref in chosen))
 
     async def _refresh(self, nodes: Collection[str]) -> None:
         """Ask other nodes what they hold; a slow one does not delay a training: its last manifest is used."""

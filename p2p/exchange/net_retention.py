@@ -7,14 +7,14 @@ net_eviction.py chooses the nets.
 import asyncio
 import logging
 from contextlib import suppress
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic
 from p2p.exchange.net_eviction import choose_evicted_nets
 from p2p.exchange.partial_file import SUFFIX
-from p2p.exchange.retention import GB, SPARE_GB, lacking_bytes
+from p2p.exchange.retention import DEADLINE_S, GAME_RETENTION, GB, SPARE_GB, lacking_bytes
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.training.run_folder import CANDIDATE, STATE
@@ -24,6 +24,7 @@ PASS_S = 600.0
 ENDED_RUNS_BYTES = 500_000_000  # of weights in the folders of ended trainings; one huge run leaves 1 GB
 LAST_RESORT_GB = 1.0  # above `node.disk_floor_gb`; by then old games and all other nets are deleted
 STALLED_S = 600.0  # without a new chunk, after which a download may be deleted
+NET_RETENTION = replace(GAME_RETENTION, name="net_retention", title="Deleting old nets")
 
 logger = logging.getLogger(__name__)
 
@@ -34,8 +35,12 @@ class NetRetention:
     def __init__(self, node: LocalNode) -> None:
         self._node = node
         self._registry = ModelRegistry(node.folder.models)
-        delete = partial(asyncio.to_thread, self.delete_unneeded)
-        self.service = periodic("NET_RETENTION", POLL_S, delete, timeout_s=PASS_S)
+        self._duty = node.duties.register(NET_RETENTION, DEADLINE_S)
+        self.service = periodic("NET_RETENTION", POLL_S, self._run_pass, timeout_s=PASS_S)
+
+    async def _run_pass(self) -> None:
+        with self._duty.attempt():
+            await asyncio.to_thread(self.delete_unneeded)
 
     def delete_unneeded(self) -> int:
         """Delete the oldest nets beyond the quota, and more if the disk is nearly full; return how many."""

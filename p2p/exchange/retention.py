@@ -13,6 +13,8 @@ from collections.abc import Collection, Iterable, Mapping
 from managers.files.guest_shard_rules import window_start
 from managers.files.ref import Ref
 from managers.local_node import LocalNode
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic
 from p2p.exchange.node_files import NodeFiles
 from ringrift_core.training.window_size import window_rows
@@ -23,6 +25,13 @@ GB = 1_000_000_000
 SPARE_GB = 3.0  # more than `node.disk_floor_gb`, below which the node would stop working
 FREED_GB = 2.0  # beyond that, so that not every look deletes a few files
 WINDOWS = 2.0  # times the rows of the present window, which grows
+DEADLINE_S = 1800.0
+GAME_RETENTION = DutySpec(
+    "game_retention",
+    ConditionType.CLEANUP_STALLED,
+    "Deleting old games",
+    "The disk may fill up. Check it, and the permissions of this node's data folder.",
+)
 
 logger = logging.getLogger(__name__)
 
@@ -32,10 +41,15 @@ class Retention:
 
     def __init__(self, files: NodeFiles) -> None:
         self._files, self._node = files, files.node
+        self._duty = self._node.duties.register(GAME_RETENTION, DEADLINE_S)
         self.service = periodic("SHARD_RETENTION", LOOK_S, self.delete_old, timeout_s=LOOK_TIMEOUT_S)
 
     async def delete_old(self) -> None:
         """Delete old games if the disk has too little space."""
+        with self._duty.attempt():
+            await self._delete_old()
+
+    async def _delete_old(self) -> None:
         lacking = await asyncio.to_thread(lacking_bytes, self._node)
         if self._files.policy.is_audited(self._node.name):
             await self._evict(lacking)
@@ -57,6 +71,8 @@ class Retention:
         if chosen:
             freed = await asyncio.to_thread(self._files.table.delete, chosen)
             logger.info("SHARD_RETENTION: the disk is nearly full; deleted %.1f GB of old games", freed / GB)
+            if not freed:
+                self._duty.record_failure("the disk is nearly full, and no old shard could be deleted")
 
     async def _evict(self, lacking: int) -> None:
         table, state = self._files.table, self._node.state

@@ -12,6 +12,8 @@ from collections.abc import Collection, Iterable, Iterator
 
 from managers.cluster.size import is_large
 from managers.files.ref import Ref
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic
 from p2p.exchange.audits.guest_shards import GuestShards
 from p2p.exchange.download import FetchError
@@ -31,6 +33,14 @@ SOON_S = 1.0
 SOON_PASSES = 120
 PASS_MAX_S = 600.0  # for one pass, its fetches included
 REFUSED_PASSES = 12  # passes before a shard that could not be fetched is tried again
+DEADLINE_PASSES = 3 * REFUSED_PASSES  # without a copy, but at least PASS_MAX_S
+REPLICATION = DutySpec(
+    "replication",
+    ConditionType.REPLICATION_STALLED,
+    "Replication of games",
+    "Games count only once two nodes have them. Check that the nodes can reach each other and have free disk space "
+    "(exchange.shards_gb); see SHARD_SYNC in logs/coordination.log.",
+)
 
 logger = logging.getLogger(__name__)
 
@@ -49,6 +59,13 @@ class ShardKeeper:
         self._settled: tuple[object, ...] | None = None  # what a pass saw that found nothing to do
         self.passes = PassTracker()
         interval_s, wake = self._node.settings.exchange.interval_seconds, self.passes.wake
+        self._uncopied = frozenset[str]()  # own shards that were waiting for a copy at the last pass
+        self._outbound_inputs: object = None  # from which they were computed
+        self._is_outbound_stalled = False  # none of those of the pass before had been copied
+        self._fetch_errors: dict[str, str] = {}  # of shards that are still wanted, by digest
+        self._duty = self._node.duties.register(
+            REPLICATION, max(PASS_MAX_S, DEADLINE_PASSES * interval_s), is_blocked=self._node.is_cut_off
+        )
         self.service = periodic(
             "SHARD_SYNC", interval_s, self._look, timeout_s=PASS_MAX_S, wake=wake, min_interval_s=0.2
         )
@@ -56,7 +73,24 @@ class ShardKeeper:
     async def fetch_missing(self) -> int:
         """Compare manifests with the other nodes and fetch shards, once; return how many came."""
         self.passes.begin()
-        return self.passes.end(await self._fetch_missing())
+        with self._duty.attempt():
+            fetched = await self._fetch_missing()
+            await self._check_outbound()
+            if self._fetch_errors and not fetched:
+                self._duty.record_failure(next(iter(self._fetch_errors.values())))
+        return self.passes.end(fetched)
+
+    async def _check_outbound(self) -> None:
+        """Record a failure if no waiting shard of this node was copied since the last pass."""
+        if self._node.state.is_known_guest(self._node.name):  # its games wait for verification, which is rate-limited
+            return
+        before, refs, announced = self._uncopied, await self._table.refs(), self._table.announced
+        if (refs, announced) != self._outbound_inputs:
+            self._outbound_inputs = refs, announced
+            self._uncopied = frozenset(ref.stem for ref in refs if ref.own and not ref.parts) - announced
+        self._is_outbound_stalled = bool(before) and before <= self._uncopied
+        if self._is_outbound_stalled:
+            self._duty.record_failure(f"no other node has copied {len(self._uncopied)} of this node's shards")
 
     async def _fetch_missing(self) -> int:
         alive = self._files.alive().without_audited
@@ -83,8 +117,12 @@ class ShardKeeper:
             if not (node in withdrawn or is_audited(node) or is_audited(alive.me))
         }
         self._table.missing = await asyncio.to_thread(missing_of, silent, there, self._replaced)
-        wanted = [ref for ref in self._wanted(mine, holders, alive) if not self._is_paused(ref.sha256)]
+        wanted, errors = self._wanted(mine, holders, alive), self._fetch_errors
+        wanted_digests = {ref.sha256 for ref in wanted}
+        wanted = [ref for ref in wanted if not self._is_paused(ref.sha256)]
         fetch, drop = self._affordable(mine, wanted, holders, alive)
+        retried = wanted_digests & {*self._paused, *(ref.sha256 for ref in fetch)}
+        self._fetch_errors = {sha256: error for sha256, error in errors.items() if sha256 in retried}
         if drop and not self._node.jobs.trainings:
             await asyncio.to_thread(self._table.delete, drop)
         elif drop:
@@ -182,7 +220,13 @@ class ShardKeeper:
             self._paused[ref.sha256] = REFUSED_PASSES
             self.passes.note(str(error))
             logger.warning("SHARD_SYNC: %s", error)
+            is_guests_fault = all(map(self._node.state.is_guest, nodes_of(holders.get(ref.sha256, ()))))
+            if not (isinstance(error, FetchError) and is_guests_fault):
+                self._fetch_errors[ref.sha256] = str(error)
             return False
+        self._fetch_errors.pop(ref.sha256, None)
+        if not self._is_outbound_stalled:
+            self._duty.record_progress()
         return True
 
     def _is_paused(self, sha256: str) -> bool:

@@ -16,6 +16,8 @@ from datetime import UTC, datetime
 from math import inf
 
 from managers.files.ref import Ref
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import local_path
@@ -35,6 +37,12 @@ NEW_PART = 20  # with many shards a merge, which reads all their manifests, wait
 MERGE_S = 3600.0  # for all shards of a configuration
 READ_MAX = 100  # merged shards that are compared with their parts in one pass
 FALSE_MAX = 10_000  # merged shards that are remembered because they lack games
+MERGING = DutySpec(
+    "merging",
+    ConditionType.CLEANUP_STALLED,
+    "Merging shards",
+    "Small files are piling up. Check this node's disk, and run `ringrift shards check` on its shards.",
+)
 
 logger = logging.getLogger(__name__)
 
@@ -48,10 +56,15 @@ class ShardMerger:
         self._reader = reader
         self._replaced_at: dict[str, float] = {}  # when this node has first seen that a shard is in a merged one
         self._left: dict[str, int] = {}  # old shards that the last merge could not use, by configuration
+        self._duty = self._node.duties.register(MERGING, MERGE_S + 2 * LOOK_S)
         self.service = periodic("SHARD_MERGER", LOOK_S, self.merge_old, timeout_s=2 * MERGE_S)
 
     async def merge_old(self) -> None:
         """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""
+        with self._duty.attempt():
+            await self._merge_old()
+
+    async def _merge_old(self) -> None:
         if self._files.policy.is_audited(self._node.name):  # its shards are packed when written, and soon deleted
             return
         mine = await self._files.table.refs()
@@ -65,8 +78,9 @@ class ShardMerger:
             newest = max((ref.at for ref in own), default=0)
             due = [ref for ref in own if not ref.parts and is_due(ref.rows, ref.at, newest, before)]
             count = sum(ref.stem not in there for ref in due)
-            if count >= self._left.get(game, 0) + max(PARTS_MAX, len(own) // NEW_PART):
-                self._left[game] = count - PARTS_MAX * await self._merge(game, before)
+            has_enough = count >= self._left.get(game, 0) + max(PARTS_MAX, len(own) // NEW_PART)
+            if has_enough and (written := await self._merge(game, before)) is not None:
+                self._left[game] = count - PARTS_MAX * written
         now = self._node.clock()
         self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in there}
         useless = {it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_training(it.game)}
@@ -105,8 +119,8 @@ class ShardMerger:
             )
         return found
 
-    async def _merge(self, game: str, before: float) -> int:
-        """Merge the shards of a configuration that were made before a time; returns how many merged ones there are."""
+    async def _merge(self, game: str, before: float) -> int | None:
+        """Merge a game's shards from before a time; return the number of merged shards, or None after a failure."""
         process = await asyncio.create_subprocess_exec(
             *COMMAND, str(self._node.folder.shards(game)), datetime.fromtimestamp(before, UTC).isoformat(),
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
@@ -118,6 +132,8 @@ class ShardMerger:
             if process.returncode is None:
                 process.kill()
         if process.returncode:
-            logger.warning("SHARD_MERGER: %s: %s", game, errors.decode(errors="replace").strip()[-500:])
-            return 0
+            output = errors.decode(errors="replace").strip() or f"exit code {process.returncode}"
+            logger.warning("SHARD_MERGER: %s: %s", game, output[-500:])
+            self._duty.record_failure(output.splitlines()[-1])
+            return None
         return int(out)

@@ -17,11 +17,15 @@ from pydantic import ValidationError
 from config.rental import MachineRequest, RentalSettings
 from managers.local_node import LocalNode
 from managers.rental.costs import BudgetForm, Costs, costs_of, is_proven_empty, ordered
+from managers.rental.duties import find_upkeep_error
 from managers.rental.ledger import Ledger
 from managers.rental.life_cycle import RoleGrant, taken_over
 from managers.rental.provider import MachineOrder, Provider
 from managers.rental.traffic import READING_S
 from managers.rental.view_builder import Observations
+from managers.runtime.condition import Severity
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutySpec
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ClusterRole
@@ -44,6 +48,13 @@ ROLE_S = 20.0  # between two looks at the role, and two copies of the ledger
 STEP_S = 900.0  # for one pass: providers are slow when they are in trouble
 LEDGER = "/cluster/rental"
 COPY_S = 10.0
+RENTAL = DutySpec(
+    "rental",
+    ConditionType.RENTAL_STALLED,
+    "Managing rented machines",
+    "They still cost money. Check the API key and the provider's status, or destroy them in the provider's console.",
+    Severity.CRITICAL,
+)
 
 logger = logging.getLogger(__name__)
 Action = Callable[[], Awaitable[None]]
@@ -76,6 +87,9 @@ class Renting:
         self._wakes = set[asyncio.Event]()  # of the services, for orders of people
         self.renter: Renter | None = None  # while this node has the role
         self.package: Package | None = None  # that rented machines download from this node
+        self._duty = node.duties.register(
+            RENTAL, STEP_S, is_pending=lambda: bool(self.ledger.rentals) and self.other is None
+        )
 
     async def __aenter__(self) -> Self:
         if self._keys:
@@ -131,8 +145,14 @@ class Renting:
             await self.renter.check()
 
     async def _look(self) -> None:
-        if self.renter is not None:
-            await self.renter.manage_machines()
+        if (renter := self.renter) is not None:
+            with self._duty.attempt():
+                charged_at = renter.ledger.charged_at
+                await renter.manage_machines()
+                if renter.ledger.charged_at == charged_at:
+                    self._duty.record_failure("this node could not renew its renter role")
+                elif error := find_upkeep_error(renter.ledger, self._node.clock()):
+                    self._duty.record_failure(error)
 
     async def _drain(self) -> None:
         if self.renter is not None:

@@ -13,6 +13,8 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from config.sections import ExchangeSettings
 from managers.files.guest_shard_rules import RequestedSelfplay
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import CountData
@@ -123,6 +125,8 @@ class Local:
         self.name, self.settings, self.folder = node.settings.node.node_id, node.settings, node.folder
         self.live_settings = LiveSettings(node.settings, self)
         self.clock = lambda: NOON.timestamp() + world.elapsed_s
+        self.conditions = ConditionRegistry(self.clock)
+        self.duties, self.is_cut_off = DutyRegistry(self.conditions, self.clock, self.name), lambda: False
         self.membership = SimpleNamespace(files_of=lambda _node: "")
         self.machine = SimpleNamespace(unfit="", gpus=tuple)
         self.events = SimpleNamespace(publish_copied=lambda _game, _games: None)

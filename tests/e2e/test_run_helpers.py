@@ -11,6 +11,8 @@ import pytest
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_groups import decide_helpers
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Cancel, HaltAll, TakeRole
 from managers.state.ports import EndCause, LaunchError
 from managers.state.proposer import Proposer
@@ -46,6 +48,7 @@ class Machine(Node):
         self.settings, self.folder, self.clock = self.jobs.host.settings, self.jobs.host.folder, lambda: 0.0
         self.proposer = cache(lambda client: Proposer(self.consensus, f"{name}/1/{client}", self.clock))
         self.membership = SimpleNamespace(files_of=lambda _: "")
+        self.duties, self.is_cut_off = DutyRegistry(ConditionRegistry(self.clock), self.clock), lambda: False
         self.installer = SimpleNamespace(installed={})
 
     @property

@@ -175,9 +175,19 @@ class PlainCluster:
         job["attempts"] += 1
         if body.retry_after_s is None or job["attempts"] == job["attempts_max"]:
             self.end(job, "failed")
+            if body.available is not None and job["task"]["kind"] == "training":
+                self.write_off(job["task"], body.available.model_dump())
         else:
             self.back(job)
             job["not_before"] = self.now + body.retry_after_s
+
+    def write_off(self, task: Plain, available: Plain) -> None:
+        learner = self.learners[task["game"]]
+        for unit in ("games", "rows"):
+            made = min(task[f"{unit}_made"], sum(count[unit] for count in learner["data"].values()))
+            learner[f"lost_{unit}"] = made - learner[f"trained_{unit}"] - available[unit]
+            if learner[f"lost_{unit}"] <= 0:
+                del learner[f"lost_{unit}"]
 
     def release(self, body: asked.Release) -> None:
         self.back(self.held(body.job, body.fence))
@@ -218,6 +228,8 @@ class PlainCluster:
         if champion(learner) is None or task["gate"] is None:
             learner["current"] = made.candidate
         learner.update(trained_rows=task["rows_made"], trained_games=task["games_made"], trained_at=self.now)
+        learner.pop("lost_games", None)
+        learner.pop("lost_rows", None)
         return None if task["gate"] is None else self.next_gauntlet(learner, made.candidate, task["gate"])
 
     # ---- members, roles, halt ----

@@ -284,10 +284,11 @@ class Commands(RuleBasedStateMachine):
         outcome = self.outcome(job, self.dice.one(NETS), self.dice.one(VERDICTS), self.dice.one(STEMS))
         wrong = commanded.canary_outcome() if job.kind == "selfplay" else commanded.selfplay_outcome()
         wait_s = self.dice.one((None, 5.0, 0.0))
+        available = DataCount(games=1, rows=2) if self.state.schema_version >= 2 and fence % 2 else None
         return (
             asked.Complete(job=job.id, fence=fence, outcome=outcome),
             asked.Complete(job=job.id, fence=fence, outcome=outcome if self.dice.often() else wrong),
-            asked.Fail(job=job.id, fence=fence, reason="it broke", retry_after_s=wait_s),
+            asked.Fail(job=job.id, fence=fence, reason="it broke", retry_after_s=wait_s, available=available),
             asked.Release(job=job.id, fence=fence, reason=""),
             asked.Cancel(job=job.id, reason=""),
         )

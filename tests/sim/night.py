@@ -24,6 +24,7 @@ from managers.rental.traffic import GB, TrafficPrice
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, MODERN, Habits, Host, Market
+from tests.sim.duties import SimulatedDuties
 from tests.sim.fleet import NODES, Fleet, kill
 from tests.sim.loop import Loop, Plan
 from tests.sim.machines import SMALL, GpuLearners
@@ -60,6 +61,7 @@ class Night:
 
     scenario: Scenario
     fleet: Fleet
+    duties: SimulatedDuties
     polls: list[tuple[float, int, int, int]] = field(default_factory=list)  # time; rented, working, useful machines
     faulty: dict[str, float] = field(default_factory=dict)  # nodes, and since when in unix seconds
 
@@ -114,7 +116,8 @@ def build_fleet(scenario: Scenario) -> Fleet:
 
 def simulate(scenario: Scenario, stop_s: float = inf) -> Night:
     """Rent until the money or the night is over, or the owner stops it early."""
-    night = Night(scenario, build_fleet(scenario))
+    fleet = build_fleet(scenario)
+    night = Night(scenario, fleet, SimulatedDuties(fleet))
     sim = night.fleet.sim
     sim.every(POLL_S, lambda: _poll(night))
     for number in range(len(FAULTS) if scenario.faults else 0):
@@ -135,6 +138,7 @@ async def _rent(night: Night, seconds: float) -> None:
 def _poll(night: Night) -> None:
     fleet, sim = night.fleet, night.fleet.sim
     fleet.check()
+    night.duties.poll()
     working = len(sim.living.keeping & sim.living.guests)
     useful = min(night.scenario.machines, inf if fleet.renter.useful is None else fleet.renter.useful)
     night.polls.append((sim.t, len(fleet.ours()), working, useful))

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from tests.sim.night import Night
 
 RAMP_MAX = 100  # machines; providers limit the rate of orders, so larger plans have no deadline
+STALLED = "duties reported as failing or overdue"
 RENTED = "minutes until 90 % of the plan is rented"
 REACHED = "paid selfplay that reached a training window, %"
 NET_WAIT = "longest wait of a game for a net, minutes"
@@ -45,7 +46,8 @@ class Figure:
 
 def list_figures(night: "Night") -> list[Figure]:
     """All figures of a night that is over."""
-    return [*_renting(night), *_learning(night), *_resources(night), *_audits(night)]
+    duties = Figure(STALLED, len(night.duties.reported), most=0)
+    return [*_renting(night), *_learning(night), *_resources(night), *_audits(night), duties]
 
 
 def describe(night: "Night") -> Iterator[str]:
@@ -66,6 +68,7 @@ def describe(night: "Night") -> Iterator[str]:
     ):
         yield f"  {title}: {', '.join(f'{name} {amount / unit:.1f}' for name, amount in amounts.most_common())}"
     sizes = Counter(net.arch for learner in sim.state.learners.values() for net in learner.nets.values())
+    yield f"  longest waits of duties, s: {dict(night.duties.waiting_s_max)}; reported: {night.duties.reported}"
     yield f"  nets by size: {dict(sizes)}"
     yield f"  rented and useful machines by hour: {[(poll[1], poll[3]) for poll in night.polls[29::60]]}"
 

@@ -1,6 +1,7 @@
 """Short nights on rented GPUs meet their targets, and miss them with rules that do not scale."""
 
 from managers.deciders import trust
+from managers.deciders.decision import Decision
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.rental import view_builder
 from managers.rental.demand import DemandLimit
@@ -23,6 +24,11 @@ def test_a_night_meets_its_targets():
 def test_games_are_wasted_if_the_owner_must_verify_them_all(monkeypatch):
     monkeypatch.setattr(trust, "is_audited", lambda _state, _node, _least: False)
     assert REACHED in missed(simulate(SHORT))
+
+
+def test_a_night_without_training_reports_that_duty(monkeypatch):
+    monkeypatch.setattr(TrainingCoordinator, "decide", lambda *_: Decision())
+    assert [name for name, _game in simulate(Scenario(2), stop_s=3600).duties.reported] == ["training"]
 
 
 def limit_to_missing_games(state, settings, _efficiency) -> DemandLimit | None:

@@ -10,8 +10,10 @@ from pydantic import ValidationError
 from managers.deciders.audit_schedule import Audit, AuditResult, AuditSchedule
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutySpec
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
+from managers.state.learners import DataCount
 from p2p.exchange.audits.auditor import AUDIT_S, Auditor
 from p2p.exchange.node_files import NodeFiles
 from p2p.net.node_calls import CallError
@@ -19,6 +21,14 @@ from p2p.net.node_calls import CallError
 PASS_S = 5.0
 CALL_S = AUDIT_S + 30
 RESULT_BYTES_MAX = 10_000
+NO_GAMES = DataCount()
+DEADLINE_S = 1500.0  # without any audit that checks games; less than the schedule allows a single guest
+VERIFICATION = DutySpec(
+    "verification",
+    ConditionType.VERIFICATION_STALLED,
+    "Verification of guests' games",
+    "They are used unverified. Check that the guests can be reached, and see the audits in logs/coordination.log.",
+)
 
 logger = logging.getLogger(__name__)
 
@@ -30,19 +40,31 @@ class AuditCoordinator:
         self._files, self._node = files, files.node
         self._auditor = auditor
         self._schedule = AuditSchedule(np.random.default_rng())
+        self._verified_at = 0.0  # the start of the latest audit that checked games
+        self._scheduled_at = self._node.clock()
+        self._duty = self._node.duties.register(VERIFICATION, DEADLINE_S, is_pending=self._has_unverified_games)
         self.service = Service(name="AUDITS", run=self._run, progress_s=12 * PASS_S)
 
     @property
     def conditions(self) -> Iterator[Condition]:
         """That guests play without being verified."""
-        if overdue := self._schedule.overdue(self._node.clock()):
+        if not self._duty.is_reported and (overdue := self._schedule.overdue(self._scheduled_at)):
             guest, others = min(overdue), f" and {len(overdue) - 1} more" if len(overdue) > 1 else ""
             remedy = f"{overdue[guest]}. To stop using them: ringrift-p2p nodes remove {guest} --with-results"
             text = f"the games of {guest}{others} are used without being verified"
             yield Condition(type=ConditionType.GAMES_UNVERIFIED, message=text, remedy=remedy, node=guest)
 
+    def _has_unverified_games(self) -> bool:
+        state = self._node.state
+        return self._node.leads and any(
+            state.learner(job.game).data.get(job.node, NO_GAMES).newest_at > self._verified_at
+            for job in state.jobs.active.values()
+            if job.kind == "selfplay" and job.node is not None and self._files.policy.may_count(job.node)
+        )
+
     def start_due(self, tasks: asyncio.TaskGroup) -> None:
         """Start the audits that are due, as tasks of a group."""
+        self._scheduled_at = self._node.clock()
         alive, audited = frozenset[str](), set[str]()
         if self._node.leads:
             alive = self._files.alive().nodes
@@ -52,6 +74,7 @@ class AuditCoordinator:
 
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
+            self._schedule.postpone(max(0.0, self._node.clock() - self._scheduled_at - 2 * PASS_S))
             self.start_due(tasks)
 
         async with asyncio.TaskGroup() as tasks:
@@ -63,6 +86,11 @@ class AuditCoordinator:
             result = await self._request(audit)
         finally:
             fault = self._schedule.finish(audit, result, self._node.clock())
+        if result.compared.rows or result.invalid:
+            self._verified_at = audit.started_at
+            self._duty.record_success()
+        elif result.error:
+            self._duty.record_failure(result.error)
         level = logging.INFO if audit.request.is_confirmation or result.error else logging.DEBUG
         logger.log(level, "%s has audited %s: %s", audit.auditor, guest, result)
         if fault:

@@ -12,6 +12,8 @@ from math import inf
 from managers.files.guest_shard_rules import is_auditable, window_start
 from managers.files.ref import Ref
 from managers.jobs.data_counter import DataCounter
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic
 from managers.state.learners import DataCount
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
@@ -24,6 +26,13 @@ ATTEMPTS_MAX = 3  # for one shard at one guest
 RETRY_S = 10.0
 ARCHIVE_S = 10.0  # between two shards for the archive, of all guests together
 ARCHIVE_LOAD = 0.8  # of the archive's rate, so that its burst is left for the end
+DEADLINE_S = 1800.0  # longer than a pass whose offers are all slow
+GUEST_REPLICATION = DutySpec(
+    "guest_replication",
+    ConditionType.REPLICATION_STALLED,
+    "Replication of games to another guest",
+    "Its games will be lost with this machine. Check that the other guest can reach it and has free disk space.",
+)
 
 logger = logging.getLogger(__name__)
 
@@ -42,6 +51,12 @@ class GuestReplicator:
         self._is_archive_full = False
         self._wake = asyncio.Event()
         interval_s, timeout_s = self._node.settings.exchange.interval_seconds, (2 * OFFERS_MAX + 1) * OFFER_S
+        self._duty = self._node.duties.register(
+            GUEST_REPLICATION,
+            DEADLINE_S + interval_s,
+            is_pending=lambda: files.policy.may_count(self._node.name),
+            is_blocked=self._node.is_cut_off,
+        )
         self.service = periodic("GUEST_REPLICATION", interval_s, self.replicate, timeout_s=timeout_s, wake=self._wake)
 
     async def hand_over(self) -> list[Ref]:
@@ -71,6 +86,10 @@ class GuestReplicator:
         peer, unarchived = _find_peer(alive), [ref for ref in refs if ref.sha256 not in self._archived]
         if peer is not None and self._node.clock() >= self._retry_at:
             await self._copy(self._find_uncopied(refs, peer, alive)[:OFFERS_MAX], peer)
+        if peer is None or not refs or refs[0].sha256 in self._copied_to:
+            self._duty.record_success()
+        else:
+            self._duty.record_failure(f"{peer} has not copied the newest shard")
         if peer is None and (is_leaving or alive.me in alive.draining) and not self._is_archive_full:
             await self._archive(unarchived[:OFFERS_MAX], len(alive.audited))
         elif self._node.clock() >= self._archive_at:

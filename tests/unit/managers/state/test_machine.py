@@ -20,6 +20,7 @@ from ringrift_core.errors import StorageError
 from tests.commanded import (
     GAME,
     GAME_OF_THREE,
+    OTHER_GAME,
     Commanded,
     canary,
     canary_outcome,
@@ -71,6 +72,9 @@ def full() -> ClusterState:
         job = cluster.queued(canary(b))
         cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(ratings=(rating(b),))))
     cluster.do(asked.CountData(game=GAME, node="n1", count=DataCount(games=5, rows=6, evaluations=7, newest_at=8)))
+    cluster.counted(5, game=OTHER_GAME)
+    job = cluster.queued_training(OTHER_GAME)
+    cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=None, available=DataCount()))
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.HoldRollbacks(game=GAME, reason="two in a day"))
     _queue_everything(cluster, a)

@@ -7,6 +7,7 @@ from config.schema import Settings
 from managers.report.advice import troubles_of
 from managers.report.status import Sight, status_of
 from managers.report.status_records import Status
+from managers.runtime.duty import DutyStatus
 from managers.runtime.resource_watch import Resources
 from managers.runtime.service import ServiceStatus, State
 from managers.state.commands import Drain, Join, Promote
@@ -25,6 +26,9 @@ Labels = frozenset[tuple[str, str]]
 DOCUMENTED = {
     "ringrift_games_synced": ("counter", {"host"}),
     "ringrift_training_runs": ("counter", {"config", "status"}),
+    "ringrift_duty_deadline_seconds": ("gauge", {"duty", "game"}),
+    "ringrift_duty_last_success_timestamp_seconds": ("gauge", {"duty", "game"}),
+    "ringrift_duty_waiting_seconds": ("gauge", {"duty", "game"}),
     "ringrift_elo_rating": ("gauge", {"model", "config"}),
     "ringrift_game_paused": ("gauge", {"config"}),
     "ringrift_best_elo": ("gauge", {"config"}),
@@ -89,6 +93,7 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
     sight = Sight(
         loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0},
         gpu_efficiency=Fleet().run(1)[-1], can_finalize=True,
+        duties=(DutyStatus(name="counting", state="ok", last_success_at=loop.now, deadline_s=300),),
     )  # fmt: skip
     families = list(text_string_to_metric_families(metrics_text(status_of(sight), loop.state, COUNTS).decode()))
     assert {it.name: (it.type, set(it.samples[0].labels)) for it in families} == DOCUMENTED

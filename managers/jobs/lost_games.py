@@ -1,0 +1,32 @@
+"""Detects that the games for a training run were deleted or lost with their machines (docs/design/duties.md). Pure."""
+
+from managers.state.cluster_state import ClusterState
+from managers.state.jobs import Job
+from managers.state.learners import DataCount
+from managers.state.ports import LaunchError
+from managers.state.tasks import TrainingTask
+from ringrift_core.training.shard_choice import ShardChoice
+
+FIRST_RUN_SHARE = 0.9  # of its samples, without which the first run does not start
+LATER_RUN_SHARE = 0.5  # lower, because rented machines come and go, and the next run follows soon
+
+
+class GamesLostError(LaunchError):
+    """A training run can read too few of the games that were counted for it."""
+
+    def __init__(self, available: DataCount) -> None:
+        super().__init__(
+            f"only {available.games:,} of the games to train on can be found; the others were deleted or are on "
+            "unreachable machines, and will be played again"
+        )
+        self.available = available
+
+
+def count_required_rows(state: ClusterState, job: Job) -> int:
+    """The fewest samples with which a job may start; 0 if a loss could not be recorded for it."""
+    task, learner = job.task, state.learner(job.game)
+    if state.schema_version < 2 or not isinstance(task, TrainingTask) or job.id not in state.jobs.active:
+        return 0
+    new_rows = min(task.rows_made, learner.total.rows) - learner.trained_rows - learner.lost_rows
+    share = FIRST_RUN_SHARE if task.parent is None else LATER_RUN_SHARE
+    return max(0, int(share * min(new_rows, ShardChoice.of(task).rows)))

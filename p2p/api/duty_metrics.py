@@ -1,0 +1,23 @@
+"""The Prometheus metrics of duties, for nodes and for `serve`."""
+
+from collections.abc import Iterator, Sequence
+
+from prometheus_client.core import GaugeMetricFamily
+
+from managers.runtime.duty import DutyStatus
+
+GAUGES = (  # name, field, help
+    ("last_success_timestamp_seconds", "last_success_at", "Unix time at which a duty last succeeded."),
+    ("deadline_seconds", "deadline_s", "How long a duty's pending work may go without success or progress."),
+    ("waiting_seconds", "waiting_s", "How much of a duty's deadline has passed."),
+)
+
+
+def collect_duty_metrics(duties: Sequence[DutyStatus]) -> Iterator[GaugeMetricFamily]:
+    """A sample per duty and gauge; a duty that has not succeeded yet has no timestamp."""
+    for name, field, description in GAUGES:
+        family = GaugeMetricFamily(f"ringrift_duty_{name}", description, labels=("duty", "game"))
+        for duty in duties:
+            if (value := getattr(duty, field)) is not None:
+                family.add_metric([duty.name, duty.game], value)
+        yield family

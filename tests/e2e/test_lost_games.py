@@ -1,0 +1,84 @@
+"""Games that were deleted, or lost with their machine, are played again."""
+
+import shutil
+
+import pytest
+
+from config.schema import Settings
+from config.sections import SelfplaySettings, TrainingSettings
+from managers.deciders.decision import PAUSE_S
+from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.jobs.lost_games import GamesLostError
+from managers.state.commands import Fail
+from tests.commanded import A, Commanded
+from tests.e2e.exchange_world import World, run
+from tests.exchange_files import GAME
+
+SETTINGS = Settings(
+    games=(GAME,),
+    selfplay=SelfplaySettings(bootstrap_games=8),
+    training=TrainingSettings(trigger_threshold_games=8, max_age_hours=0, bootstrap_steps=0),
+)
+
+
+async def play(world: World, node: str, numbers: range) -> None:
+    """Two games per number, counted while the node is alone, so that they have no copy."""
+    world.silent = set(world.nodes) - {node}
+    for number in numbers:
+        world[node].make(number, rows=1000)
+    await world.look(node)
+    world.mesh.cluster.follow(world[node].counter.decide(world.mesh.state))
+
+
+def queue_training(cluster: Commanded) -> list:
+    return cluster.follow(TrainingCoordinator(SETTINGS).decide(cluster.state, cluster.later(2 * PAUSE_S)))
+
+
+@pytest.mark.parametrize("has_net", [False, True])
+@pytest.mark.parametrize(("loss", "left"), [("folder", 0), ("arrays", 0), ("most", 2), ("index", 0), ("machine", 0)])
+def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
+    async def test(world: World) -> None:
+        cluster, node = world.mesh.cluster, world["n1"]
+        player = "n2" if loss == "machine" else "n1"
+        if has_net:
+            await play(world, player, range(20, 24))
+            cluster.trained(A, samples=256)
+        await play(world, player, range(4))
+        (job,) = queue_training(cluster)
+        shards, world.silent = node.folder.shards(GAME), {"n2"}
+        for path in {"arrays": shards.glob("*.npz"), "most": sorted(shards.glob("*.json"))[1:]}.get(loss, ()):
+            path.unlink()
+        if loss in {"folder", "index"}:
+            shutil.rmtree(shards)
+        if loss == "index":
+            node.folder.shard_index.unlink()
+            shards.mkdir()
+            node.counter.decide(cluster.state)
+
+        for _ in range(job.attempts_max):
+            assert cluster.learner().untrained.games == 8, "their machine may return"
+            with pytest.raises(GamesLostError) as raised:
+                await node.exchange.inputs.fetch(job)
+            fence, available = cluster.leased(job.id), raised.value.available
+            cluster.do(Fail(job=job.id, fence=fence, reason="", retry_after_s=0, available=available))
+        assert cluster.learner().untrained.games == left
+        assert not queue_training(cluster)
+        assert not list(SelfplayScheduler(SETTINGS).pauses(cluster.state, cluster.now))
+
+        await play(world, "n1", range(10, 14 - left // 2))
+        (again,) = queue_training(cluster)
+        await node.exchange.inputs.fetch(again)
+        assert again.task.steps == job.task.steps
+
+    run(tmp_path, test, ("n1", "n2"))
+
+
+def test_selfplay_resumes_after_a_failed_first_run_before_finalization():
+    cluster = Commanded(schema=1)
+    cluster.join()
+    cluster.counted(8, rows=4000)
+    (job,) = queue_training(cluster)
+    assert list(SelfplayScheduler(SETTINGS).pauses(cluster.state, cluster.now))
+    cluster.failed(job.id)
+    assert not list(SelfplayScheduler(SETTINGS).pauses(cluster.state, cluster.now))

@@ -1,0 +1,39 @@
+"""The duties that a simulated night can show: those of the learning loop, and the upkeep of rented machines.
+
+Simulated jobs report no progress, so they must finish within their deadlines, which is stricter than on real nodes.
+"""
+
+from collections import Counter
+
+from managers.cluster.learning_duties import LearningDuties, LearningSnapshot
+from managers.rental.duties import find_upkeep_error
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duty import POLL_GAP_MAX_S, DutyRegistry
+from p2p.rental.renting import RENTAL, STEP_S
+from tests.sim.fleet import Fleet
+
+
+class SimulatedDuties:
+    """The owner's duties."""
+
+    def __init__(self, fleet: Fleet) -> None:
+        self._fleet, self._now = fleet, fleet.sim.now()
+        self._conditions = ConditionRegistry(lambda: self._now)
+        self._registry = DutyRegistry(self._conditions, lambda: self._now)
+        self._learning, self._rental = LearningDuties(self._registry), self._registry.register(RENTAL, STEP_S)
+        self.reported: dict[tuple[str, str], str] = {}  # messages, by duty and game
+        self.waiting_s_max = Counter[str]()
+
+    def poll(self) -> None:
+        """Catch up with the simulation."""
+        sim = self._fleet.sim
+        waits = sim.waits.get("AUTO_PROMOTION", ())
+        self._learning.update(LearningSnapshot(sim.state, sim.settings, sim.now(), {}, promotion_waits=waits))
+        if not find_upkeep_error(self._fleet.renter.ledger, sim.now()):
+            self._rental.record_success()
+        while self._now < sim.now():
+            self._now += POLL_GAP_MAX_S
+            for condition in self._conditions.refresh():
+                self.reported[condition.subject, condition.game] = condition.message
+        for duty in self._registry.statuses:
+            self.waiting_s_max[duty.name] = max(self.waiting_s_max[duty.name], duty.waiting_s)

@@ -1,0 +1,102 @@
+"""Which states of the learning loop are reported, and which are normal."""
+
+import pytest
+
+from config.schema import Settings
+from managers.cluster.learning_duties import JOB_DEADLINE_S, LearningDuties, LearningSnapshot
+from managers.jobs.job_progress import JobProgress
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duty import DutyRegistry
+from managers.state.commands import Complete, Fail, HaltAll
+from managers.state.learners import DataCount
+from tests.commanded import GAME, A, Commanded, selfplay, training_outcome
+
+LATE_S = JOB_DEADLINE_S + 30
+
+
+class Voter:
+    """A process that monitors a cluster."""
+
+    def __init__(self, cluster):
+        self.cluster, self.settings = cluster, Settings(games=(GAME,))
+        self.conditions = ConditionRegistry(lambda: cluster.now)
+        self.learning = LearningDuties(DutyRegistry(self.conditions, lambda: cluster.now))
+
+    def run(self, seconds=10, progress=None, **more):
+        for _ in range(int(seconds) // 10):
+            now = self.cluster.later(10)
+            self.learning.update(LearningSnapshot(self.cluster.state, self.settings, now, progress or {}, **more))
+            self.conditions.refresh()
+        return {condition.subject: condition.reason for condition in self.conditions.active}
+
+
+@pytest.fixture
+def cluster():
+    cluster = Commanded()
+    cluster.join()
+    return cluster
+
+
+def test_failed_training_is_reported_until_a_run_succeeds(cluster):
+    voter = Voter(cluster)
+    cluster.failed(cluster.queued_training())
+    assert voter.run(4000) == {"training": "Failing"}
+    fence = cluster.running(job := cluster.queued_training())
+    assert voter.run(progress={job: JobProgress(progress="step 1", silent_s=0)}) == {"training": "Failing"}
+    assert Voter(cluster).run() == {"training": "Failing"}, "after a restart or an election"
+    cluster.do(Complete(job=job, fence=fence, outcome=training_outcome(A)))
+    assert not voter.run()
+
+
+def test_long_run_is_overdue_only_when_its_steps_stop(cluster):
+    voter = Voter(cluster)
+    cluster.running(job := cluster.queued_training())
+    for step in range(3):
+        progress = {job: JobProgress(progress=f"step {step}", silent_s=0)}
+        assert not voter.run(JOB_DEADLINE_S - 100, progress)
+    assert voter.run(100, progress) == {"training": "Overdue"}
+
+
+def test_run_that_is_due_but_never_queued_is_overdue(cluster):
+    voter = Voter(cluster)
+    assert not voter.run(LATE_S), "no work"
+    cluster.counted(8000)
+    assert not voter.run(LATE_S, can_run_jobs=False)
+    assert voter.run(LATE_S) == {"training": "Overdue"}
+    cluster.do(HaltAll(by="me", reason=""))
+    assert not voter.run(LATE_S)
+
+
+def test_paused_game_has_no_duties(cluster):
+    voter = Voter(cluster)
+    cluster.failed(cluster.queued_training())
+    assert voter.run()
+    voter.settings = Settings(games=(GAME,), paused_games=(GAME,))
+    assert not voter.run()
+
+
+def test_slow_gauntlet_and_the_run_behind_it_are_normal_while_it_is_active(cluster):
+    voter = Voter(cluster)
+    cluster.running(job := cluster.candidate(A))
+    cluster.queued_training()
+    assert not voter.run(LATE_S, {job: JobProgress(progress="playing its first games", silent_s=1)})
+    assert voter.run(LATE_S, {job: JobProgress(silent_s=200)}) == {"evaluation": "Overdue"}
+
+
+def test_failed_selfplay_is_normal_while_other_machines_play(cluster):
+    cluster.failed(cluster.queued(selfplay()))
+    voter = Voter(cluster)
+    assert voter.run() == {"selfplay": "Failing"}
+    cluster.running_selfplay()
+    assert voter.run() == {"selfplay": "Failing"}
+    cluster.counted(10)
+    cluster.failed(cluster.queued(selfplay()))
+    assert not voter.run()
+
+
+def test_lost_games_are_a_failure_only_the_second_time(cluster):
+    voter = Voter(cluster)
+    for expected in ({}, {"training": "Failing"}):
+        job = cluster.queued_training()
+        cluster.do(Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=None, available=DataCount()))
+        assert voter.run() == expected
