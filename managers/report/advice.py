@@ -58,7 +58,10 @@ STYLES = {  # the ids are released. Types without a style are shown if they need
     ConditionType.SHARED_TRAINING_DEGRADED: RowStyle("helpers {node}"),
     ConditionType.CANDIDATES_REJECTED: RowStyle("stuck", "bad", MODELS, "{count} boards are not improving."),
     ConditionType.CHAMPION_REGRESSED: RowStyle("regression {game}", "bad", MODELS),
-    ConditionType.NO_NEW_GAMES: RowStyle("no games", "bad", JOBS, "{count} boards have no new games."),
+    ConditionType.SELFPLAY_STALLED: RowStyle("waits selfplay", "bad", JOBS),
+    ConditionType.TRAINING_STALLED: RowStyle("waits training", "bad", JOBS),
+    ConditionType.EVALUATION_STALLED: RowStyle("waits gauntlet", "bad", JOBS),
+    ConditionType.PROMOTION_STALLED: RowStyle("waits promotion", "bad", MODELS),
     ConditionType.WORK_STUCK: RowStyle("waits {subject}", "bad", JOBS, "{work} of {games} is stuck."),
     ConditionType.GAMES_UNAVAILABLE: RowStyle("missing {game} {subject}", "warn", MACHINES),
     ConditionType.ROLLBACKS_PAUSED: RowStyle("held {game}", "warn", MODELS),
@@ -120,6 +123,8 @@ def _style(condition: Condition) -> RowStyle:
         return RowStyle(f"{MEMBER_ROW} {condition.type}", "warn", MACHINES)
     if condition.type is ConditionType.WORK_STUCK and condition.subject not in LEARNING:
         return STYLES[condition.type]._replace(level="warn")
+    if condition.type is ConditionType.SELFPLAY_STALLED and condition.reason == "Overdue":
+        return STYLES[condition.type]._replace(id="no games")
     level: Literal["bad", "warn"] = "bad" if condition.severity is Severity.CRITICAL else "warn"
     return STYLES.get(condition.type) or RowStyle(f"danger {condition.type} {{node}}", level)
 
@@ -159,7 +164,9 @@ def _describe_group(style: RowStyle, group: Sequence[Condition]) -> tuple[str, s
     if not style.plural:
         text, detail = _describe_one(first)
         names = (other.node if other.node != first.node else other.game or other.subject for other in group[1:])
-        others = list(dict.fromkeys(filter(None, names)))
+        others = [name for name in dict.fromkeys(names) if name not in {"", first.game}]
+        if first.reason == "Overdue":  # a controller may know what the duty is waiting for
+            detail = sentence(next((other.detail for other in group if other.detail and other.game == first.game), ""))
         return text, f"{detail} Also affected: {listed(others)}." if others else detail
     games = listed([condition.game for condition in group])
     text = style.plural.format(

@@ -11,7 +11,7 @@ from managers.deciders.signal_computer import CANDIDATES_STUCK
 from managers.events.outcomes import short
 from managers.report.condition_rows import parse_findings
 from managers.report.status_records import ChampionStatus, GameStatus, Status
-from managers.report.words import ago, capital, ended, lasting, listed, number, sentence, since
+from managers.report.words import ago, capital, ended, listed, number, sentence, since
 from managers.runtime.condition import Condition, Severity, merge_conditions
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.health import WELL
@@ -30,7 +30,7 @@ PLATEAU_REMEDY = "Add machines, or train a larger net."
 def diagnose(status: Status) -> tuple[Condition, ...]:
     """The conditions that follow from the other fields of a status."""
     checks = (
-        *(_halt, _majority, _failure, _machines, _rejected_candidates, _champions, _standstill, _without_games),
+        *(_halt, _majority, _failure, _machines, _rejected_candidates, _champions, _standstill),
         *(_stuck_work, _waste, _missing_games, _held, _services, _upgrade),
     )
     return tuple(condition for check in checks for condition in check(status))
@@ -242,20 +242,6 @@ def _standstill(status: Status) -> Iterator[Condition]:
         message = f"{names} has not improved {when}." if len(stalled) == 1 else f"No net has improved {when}: {names}."
         remedy = "Fix any other condition first; otherwise add machines, or train a larger net."
         yield Condition(type=ConditionType.NO_IMPROVEMENT, message=message, remedy=remedy)
-
-
-def _without_games(status: Status) -> Iterator[Condition]:
-    for game in active_games(status) if status.running else ():
-        age_s = 3600 * (game.freshness_h or 0.0)
-        if game.nets and age_s > RECENT_S and _active_s(status, game) >= RECENT_S:
-            yield Condition(
-                type=ConditionType.NO_NEW_GAMES,
-                severity=Severity.INFO,
-                message=f"{game.game} has no new games.",
-                detail=f"its newest games are {lasting(age_s)} old",
-                remedy=SEE_JOBS,
-                game=game.game,
-            )
 
 
 def _stuck_work(status: Status) -> Iterator[Condition]:

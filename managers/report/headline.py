@@ -4,8 +4,9 @@ from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Literal
 
+from managers.cluster.learning_duties import DUTY_OF_JOB
 from managers.report.advice_records import AdviceRow, Headline
-from managers.report.diagnosis import LEARNING, RECENT_S, active_games, named
+from managers.report.diagnosis import RECENT_S, active_games, named
 from managers.report.status_records import ChampionStatus, GameStatus, Status
 from managers.report.words import DAY_S, MINUTE_S, between, counted, date, ended, lasting, listed, sentence, since
 from managers.runtime.condition import Condition
@@ -70,10 +71,12 @@ def _stopped(status: Status, troubles: Sequence[AdviceRow]) -> Headline | None:
     A promotion may wait for a file of another node for some seconds, so that is not among it.
     """
     games = {it.game for it in status.games}
+    stuck = {(wait.what, wait.game) for wait in status.waits if wait.is_trouble}
+    stalled = {(condition.type, condition.game) for condition in status.conditions if not condition.forwarded}
     stopped = {
-        f"waits {what}"
-        for what in LEARNING - {"promotion"}
-        if games <= {it.game for it in status.waits if it.is_trouble and it.what == what}
+        f"waits {kind}"
+        for kind, duty in DUTY_OF_JOB.items()
+        if all((kind, game) in stuck or (duty.condition_type, game) in stalled for game in games)
     }
     found = next((it for it in troubles if it.level == "bad" and it.id in {"machines", *stopped}), None)
     found = found or next((row for row in troubles if row.level == "bad" and row.id.startswith("danger ")), None)

@@ -81,7 +81,6 @@ class ConditionType(StrEnum):
     HALTED = "Halted"
     WORK_WAITING = "WorkWaiting"
     WORK_STUCK = "WorkStuck"
-    NO_NEW_GAMES = "NoNewGames"
     GAMES_UNAVAILABLE = "GamesUnavailable"
     NET_UNAVAILABLE = "NetUnavailable"
     CANDIDATES_REJECTED = "CandidatesRejected"

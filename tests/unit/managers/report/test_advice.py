@@ -4,14 +4,16 @@ from managers.deciders.signal_computer import CANDIDATES_STUCK
 from managers.files.shard_table import MissingShards
 from managers.report.advice import ADVICE_MAX, advice, troubles_of
 from managers.report.advice_records import AdviceRow
-from managers.report.condition_rows import FindingRow, WaitRow
+from managers.report.condition_rows import FindingRow, WaitRow, parse_findings
 from managers.report.diagnosis import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
 from managers.report.status_records import DaemonRow, Status
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.health import Health
 from managers.state.members import Halt
 from p2p.api.routes import route_of
 from tests.commanded import GAME
-from tests.prepared_status import HOUR_S, NOW, board, machine, status
+from tests.prepared_status import NOW, board, machine, status
 
 VIEWS = {"overview", "machines", "jobs", "models", "games", "events"}  # of the dashboard
 
@@ -26,9 +28,14 @@ def daemon(state: str = "failed", **more: object) -> DaemonRow:
     return DaemonRow.model_validate({**fields, **more})
 
 
+def stalled(condition_type: ConditionType, game: str) -> Condition:
+    """The condition of an overdue duty."""
+    return Condition(type=condition_type, reason="Overdue", severity="critical", message="No progress.", game=game)
+
+
 def everything() -> Status:
     """A status with every trouble that there is."""
-    return status(
+    troubled = status(
         board(hours=1, games=40, stuck=CANDIDATES_STUCK, held="two rollbacks in a day", selfplay_share=0.3),
         board("square8_2p", 1, regression=True, selfplay_share=0.2),
         board("hex8_3p", 1, nets=3, freshness_h=9.0, selfplay_share=0.5),
@@ -50,6 +57,8 @@ def everything() -> Status:
         ),
         missing=(MissingShards(game=GAME, nodes=("b",), shards=2, games=4, rows=40),),
     )
+    conditions = stalled(ConditionType.SELFPLAY_STALLED, "hex8_3p"), *parse_findings(troubled.findings, "gpu-1")
+    return troubled.model_copy(update={"conditions": conditions})
 
 
 def test_a_cluster_that_works_gets_no_advice():
@@ -165,10 +174,12 @@ def test_a_wait_is_trouble_only_when_it_does_not_end_by_itself():
     assert (line.text, line.why) == ("Training of hex8_2p is stuck.", f"{why}. {SEE_JOBS}")
 
 
-def test_a_board_whose_games_are_old_is_not_played():
-    line = only(status(board(hours=1, nets=2, freshness_h=9.0)))
-    assert (line.text, line.why) == ("hex8_2p has no new games.", f"Its newest games are 9 hours old. {SEE_JOBS}")
-    assert troubles_of(status(board(hours=1, nets=2, freshness_h=9.0), uptime_s=HOUR_S)) == (), "it has just started"
+def test_a_stalled_duty_is_the_headline_and_shares_its_row_with_the_cause():
+    overdue = status(board(hours=1), conditions=(stalled(ConditionType.TRAINING_STALLED, GAME),))
+    assert advice(overdue).headline.id == "stopped waits training"
+    waits = (WaitRow(game=GAME, what="training", why="no machine has enough memory", is_trouble=True),)
+    line = only(overdue.model_copy(update={"waits": waits}))
+    assert (line.id, line.text, line.why) == ("waits training", "No progress.", "No machine has enough memory.")
 
 
 def test_lost_games_are_counted_against_all():

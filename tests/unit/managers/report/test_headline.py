@@ -192,7 +192,7 @@ def test_of_several_sentences_the_first_of_the_list_wins():
 def test_a_paused_game_is_not_expected_to_improve():
     stale = board("hex8_3p", 30, stuck=9, nets=10, freshness_h=30.0)
     paused = stale.model_copy(update={"paused": True})
-    assert {line.id for line in advice(status(stale)).advice} == {"stuck", "no games"}
+    assert {line.id for line in advice(status(stale)).advice} == {"stuck"}
     assert advice(status(paused)).advice == ()
     assert headline(status(paused)).text == "Training is paused for hex8_3p."
     assert "hex8_3p" not in words(status(board(hours=1), paused))
