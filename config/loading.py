@@ -187,7 +187,9 @@ def _refusal(error: ValidationError, entries: Mapping[str, Entry]) -> ConfigErro
     if path not in entries:  # an invalid default: the name of the current folder is not UTF-8
         return ConfigError(f"{path}: {own or first['msg']}")
     value = entries[path].value
-    if value is None or isinstance(value, bool):
+    if path.startswith("notify."):  # the URLs are secrets
+        text = "not valid"
+    elif value is None or isinstance(value, bool):
         text = yaml_text(value)
     else:
         text = for_message(list(value) if isinstance(value, tuple) else value)

@@ -6,6 +6,7 @@ also in a job spec or a policy has the same name, range and default there, unles
 own files.
 """
 
+import re
 from typing import Annotated, Literal, Self, get_args
 from urllib.parse import urlsplit
 
@@ -464,14 +465,37 @@ def as_web_address(value: SecretStr) -> SecretStr:
     return value
 
 
+def as_urls(value: object) -> object:
+    """Split a text before each URL, since a URL may itself contain commas; None becomes an empty tuple."""
+    if isinstance(value, str):
+        return tuple(url for url in re.split(r"(?i)[\s,;]+(?=https?://)", value.strip()) if url)
+    return () if value is None else value
+
+
 class NotifySettings(Section):
     """Messages to another program about troubles and new champions."""
 
     url: Annotated[SecretStr, AfterValidator(as_web_address)] | None = Field(
         default=None,
         description="URL to which the leader posts problems and new champions; treated as a secret; null: none",
-        json_schema_extra={"allowed": "an http:// or https:// URL or null"},
+        json_schema_extra={"allowed": "an http:// or https:// URL or null; for several, notify.urls"},
     )
+    urls: Annotated[tuple[Annotated[SecretStr, AfterValidator(as_web_address)], ...], BeforeValidator(as_urls)] = Field(
+        default=(),
+        max_length=8,
+        description="more URLs that get the same messages; treated as secrets",
+        json_schema_extra={"allowed": "a list of up to 8 http:// or https:// URLs"},
+    )
+
+    @property
+    def receivers(self) -> dict[str, str]:
+        """Each distinct URL, by a name that is safe to show."""
+        named = {"notify.url": self.url} | {f"notify.urls[{index}]": url for index, url in enumerate(self.urls)}
+        receivers: dict[str, str] = {}
+        for name, url in named.items():
+            if url is not None and url.get_secret_value() not in receivers.values():
+                receivers[name] = url.get_secret_value()
+        return receivers
 
 
 class MonitoringSettings(Section):

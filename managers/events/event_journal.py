@@ -3,7 +3,8 @@
 A cursor is (seq, number): the replicated transition that an event stems from, or after which it was published, and its
 index among the events of that seq. As text it is `seq.number`; `seq` alone is the position after all events of that
 seq. The events of transitions are derived again when the log is read back, so cursors survive a restart. Events that
-only this node publishes (its services, the progress of its jobs) do not.
+only this node publishes (its services, the progress of its jobs) do not, except for incidents: those are retained
+when routine events push them out, and incident_history.py saves them.
 
 `after` and `latest` may be called on any thread, the other methods on the event loop's only, except `read_back` before
 the loop uses the journal.
@@ -12,9 +13,9 @@ the loop uses the journal.
 import asyncio
 import logging
 import re
-from bisect import bisect_right
-from collections import deque
-from collections.abc import Collection, Mapping
+from bisect import bisect_left, bisect_right
+from collections import Counter, deque
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
@@ -25,6 +26,7 @@ from pydantic import ValidationError
 from managers.events.event import DataEventType, Event
 from managers.events.event_source import events_of
 from managers.events.event_text import text_of, weight_of
+from managers.events.events import INCIDENT_TYPES
 from managers.events.outcomes import Weight
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.line import Line
@@ -32,6 +34,7 @@ from managers.state.record import StateRecord
 from ringrift_core.errors import RulesError
 
 KEPT_MAX = 4000  # events
+RETAINED_MAX = 3000  # incidents; room for 1,000 nodes that go down and come back
 HOLES_MAX = 64  # remembered gaps between events; the latest are kept
 LAST = 10**8  # number of a cursor after all events of its seq; after a snapshot, later events of the node follow it
 CURSOR = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,9}))?")
@@ -109,12 +112,13 @@ class JournalPage:
 
 
 class EventJournal:
-    """The latest `kept_max` events of a node."""
+    """The latest `kept_max` events of a node, and its incidents."""
 
     def __init__(self, kept_max: int = KEPT_MAX) -> None:
         self._kept_max = kept_max
         self._entries: deque[Entry] = deque()
-        self._forgotten = BEGINNING  # no event up to this cursor is kept
+        self.retained: tuple[Entry, ...] = ()  # in the order of their cursors
+        self._forgotten = BEGINNING  # up to this cursor, only retained events are kept
         self._seq = 0
         self._holes: tuple[tuple[int, int], ...] = ()  # pairs of seqs: no events are known in between
         self._changed = asyncio.Event()  # set, and replaced, with every event
@@ -158,10 +162,40 @@ class EventJournal:
         seq, number = self.end
         cursor = (seq, number + 1) if seq == self._seq else (self._seq, 0)
         self._entries.append(Entry(cursor, event))
-        if len(self._entries) > self._kept_max:
+        while len(self._entries) > self._kept_max:
             self._forgotten = self._entries.popleft().cursor
         self._changed.set()
         self._changed = asyncio.Event()
+
+    def retain_last(self) -> None:
+        """Keep the latest event beyond `kept_max`.
+
+        At the limit the most frequent kind loses its older half, so a flapping condition does not erase a rare one.
+        """
+        self.retained = (*self.retained, self._entries[-1])
+        if len(self.retained) > RETAINED_MAX:
+            ((kind, count),) = Counter(map(_incident_kind, self.retained)).most_common(1)
+            cutoff = [entry.cursor for entry in self.retained if _incident_kind(entry) == kind][count // 2]
+            self.retained = tuple(
+                entry for entry in self.retained if entry.cursor > cutoff or _incident_kind(entry) != kind
+            )
+
+    def restore(self, saved: Iterable[Entry]) -> None:
+        """Retain the entries of an earlier run, in their order; each keeps its cursor if that is possible."""
+        entries = {entry.cursor: entry for entry in self._entries}
+        retained = {entry.event.event_id: entry for entry in self.retained}
+        previous = BEGINNING
+        for entry in saved:
+            if entry.event.event_id in retained:
+                continue
+            # The state may be behind that of the earlier run until a quorum commits the rest of the log
+            cursor = max(previous, entry.cursor if entry.cursor[0] <= self._seq else self.end)
+            while cursor in entries or cursor == previous:
+                cursor = (cursor[0], cursor[1] + 1)
+            entries[cursor] = retained[entry.event.event_id] = Entry(cursor, entry.event)
+            previous = cursor
+        self._entries = deque(entries[cursor] for cursor in sorted(entries) if cursor > self._forgotten)
+        self.retained = tuple(sorted(retained.values(), key=attrgetter("cursor")))
 
     def keep_latest(self, node: str, count: int) -> None:
         """Drop all but the latest events that programs have published in another node."""
@@ -175,17 +209,19 @@ class EventJournal:
         `gap` is also set for a cursor ahead of this node, such as one from another data folder, and for one inside a
         jump. Readers before a jump get its EVENTS_MISSED event, whatever they want.
         """
-        if cursor is None:
-            cursor = self._forgotten
+        entries, retained, forgotten = tuple(self._entries), self.retained, self._forgotten
+        is_complete = cursor is None or (bool(wanted.types) and INCIDENT_TYPES.issuperset(wanted.types))
+        cursor = cursor or BEGINNING
         if cursor[0] > self._seq:
             return JournalPage((), self.end, gap=True)
-        entries = tuple(self._entries)
+        older = bisect_left(retained, entries[0].cursor, key=attrgetter("cursor")) if entries else len(retained)
+        entries = retained[:older] + entries
         later = entries[bisect_right(entries, cursor, key=attrgetter("cursor")) :]
         always = DataEventType.EVENTS_MISSED
         found = tuple(islice((it for it in later if wanted.accepts(it.event) or it.event.type is always), limit))
-        reached = found[-1].cursor if len(found) == limit else later[-1].cursor if later else cursor
+        reached = found[-1].cursor if len(found) == limit else max(later[-1].cursor if later else cursor, forgotten)
         missed = any(before < cursor[0] < after for before, after in self._holes)
-        return JournalPage(found, max(reached, self._forgotten), gap=cursor < self._forgotten or missed)
+        return JournalPage(found, reached, gap=not is_complete and (cursor < forgotten or missed))
 
     def latest(self, count: int) -> tuple[Entry, ...]:
         """The last events, oldest first."""
@@ -198,6 +234,10 @@ class EventJournal:
             async with asyncio.timeout(timeout_s):
                 while self.end <= cursor:
                     await self._changed.wait()
+
+
+def _incident_kind(entry: Entry) -> str:
+    return getattr(entry.event, "condition", entry.event.type)
 
 
 def cursor_text(cursor: Cursor) -> str:

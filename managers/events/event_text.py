@@ -1,5 +1,6 @@
 """Describes an event in one sentence, and rates how much it matters to people; pure."""
 
+import math
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any
@@ -7,17 +8,20 @@ from typing import Any
 from managers.events.event import DataEventType as Type
 from managers.events.event import Event
 from managers.events.events import (
+    ConditionEvent,
     DaemonEvent,
     DaemonStatusChanged,
     EvaluationCompleted,
     EvaluationProgress,
     ModelPromoted,
+    NodeRestarted,
     TrainingEvent,
     TrainingProgress,
     WorkFailed,
     WorkLost,
 )
 from managers.events.outcomes import Weight, short
+from managers.runtime.condition import Severity
 
 OUTCOMES = frozenset(
     {
@@ -27,12 +31,15 @@ OUTCOMES = frozenset(
         Type.SETTINGS_CHANGED,
         Type.LOOP_RESUMED,
         Type.UPGRADE_FINALIZED,
+        Type.LEADER_CHANGED,
+        Type.CONDITION_CLEARED,
     }
 )
 TROUBLES = frozenset(
     {
         *(Type.WORK_FAILED, Type.WORK_LOST, Type.TRAINING_FAILED, Type.MODEL_ROLLED_BACK, Type.REGRESSION_DETECTED),
         *(Type.CANONICAL_DAMAGED, Type.DISK_SPACE_LOW, Type.MEMORY_PRESSURE, Type.STATE_REPLACED),
+        *(Type.CONDITION_RAISED, Type.NODE_RESTARTED),
     }
 )
 OF_NODES = frozenset(
@@ -40,6 +47,7 @@ OF_NODES = frozenset(
         *(Type.TRAINING_PROGRESS, Type.EVALUATION_PROGRESS, Type.CURRICULUM_REBALANCED, Type.DATA_SYNC_COMPLETED),
         *(Type.DAEMON_STARTED, Type.DAEMON_STOPPED, Type.DAEMON_STATUS_CHANGED, Type.EVENTS_MISSED),
         *(Type.CANONICAL_DAMAGED, Type.DISK_SPACE_LOW, Type.MEMORY_PRESSURE, Type.STATE_REPLACED),
+        Type.NODE_RESTARTED,
     }
 )  # what a node says of itself; all others are facts of the replicated state, unless a program has published them
 GB = 1e9
@@ -47,6 +55,8 @@ GB = 1e9
 
 def weight_of(event: Event) -> Weight:
     """Whether an event is a result, a problem, or a step on the way."""
+    if isinstance(event, ConditionEvent) and event.severity == Severity.INFO:
+        return "outcome"
     if event.type in OUTCOMES or (isinstance(event, EvaluationCompleted) and event.passed):
         return "outcome"  # of a gauntlet that was lost MODEL_PROMOTION_FAILED is the outcome
     if event.type in TROUBLES or (isinstance(event, DaemonStatusChanged) and _is_down(event)):
@@ -58,6 +68,7 @@ def text_of(event: Event) -> str:
     """The sentence about an event; it names the node of a program that claims what only others can know."""
     text, publisher = _TEXTS[event.type](event), event.event_id.rpartition("/")[0].partition("/")[0]
     of_itself = event.type in OF_NODES and getattr(event, "node_id", None) in {None, publisher}
+    of_itself |= isinstance(event, ConditionEvent) and text.removeprefix("Resolved: ").startswith(f"{publisher}: ")
     return text if event.seq is not None or not publisher or of_itself else f"{publisher} reports: {text}"
 
 
@@ -103,6 +114,11 @@ def _playing(event: EvaluationProgress) -> str:
     won = "" if event.win_rate is None else f", {_percent(event.win_rate)} won"
     games = f"{event.games_played or 0} games against {event.opponent or 'its opponents'}"
     return f"{event.config_key}: testing a candidate, {games}{won}."
+
+
+def _describe_restart(event: NodeRestarted) -> str:
+    duration = "" if event.down_seconds is None else f" for up to {math.ceil(event.down_seconds / 60) or 1:,} min"
+    return f"{event.node_id} is back after being down{duration}. It had not been shut down cleanly."
 
 
 def _percent(share: float) -> str:
@@ -155,6 +171,10 @@ _TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
             f"{it.config_key}: {it.node_id} has copied {it.games_copied} games from other nodes."
         ),
         Type.EVENTS_MISSED: lambda it: f"{it.node_id} missed events {it.first_seq} to {it.last_seq}.",
+        Type.CONDITION_RAISED: lambda event: event.summary,
+        Type.CONDITION_CLEARED: lambda event: event.summary,
+        Type.LEADER_CHANGED: lambda event: f"{event.node_id} is the new leader, replacing {event.previous}.",
+        Type.NODE_RESTARTED: _describe_restart,
         Type.STATE_REPLACED: lambda it: f"{it.node_id}: {it.reason}.",
     }
 )

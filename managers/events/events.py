@@ -22,6 +22,7 @@ from managers.events.event import (
     Share,
     refusal,
 )
+from managers.runtime.condition import Condition
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.record import Digest, GameName, Label
 
@@ -389,6 +390,68 @@ class StateReplaced(Event):
     reason: Reason
 
 
+class ConditionEvent(Event):
+    """A change of one condition; `condition` is its type, and `summary` describes the change."""
+
+    condition: Label
+    severity: Label
+    summary: Reason
+    reason: Reason | None = None
+    message: Reason | None = None
+    detail: Reason | None = None
+    remedy: Reason | None = None
+    node_id: Reason | None = None
+    config_key: Reason | None = None
+    subject: Reason | None = None
+    since: Seconds | None = None
+
+    @staticmethod
+    def build_payload(condition: Condition) -> dict[str, object]:
+        """The fields that come from a condition."""
+        values = condition.model_dump(mode="json")
+        return {field: values[name] or None for field, name in _CONDITION_FIELDS.items()}
+
+    def to_condition(self) -> Condition:
+        """The condition that the event is about."""
+        values = {name: value for field, name in _CONDITION_FIELDS.items() if (value := getattr(self, field))}
+        return Condition.model_validate({"message": "", **values})
+
+
+_CONDITION_FIELDS = {"condition": "type", "node_id": "node", "config_key": "game"} | {
+    name: name for name in ("severity", "reason", "message", "detail", "remedy", "subject", "since")
+}
+
+
+class ConditionRaised(ConditionEvent):
+    """A condition, such as NodeDown, began or changed its severity."""
+
+    type = DataEventType.CONDITION_RAISED
+
+
+class ConditionCleared(ConditionEvent):
+    """A condition ended; `outcome` is resolved, removed (its node left the cluster) or handed_over (to the leader)."""
+
+    type = DataEventType.CONDITION_CLEARED
+    outcome: Label = "resolved"
+
+
+class LeaderChanged(Event):
+    """Another node became the leader."""
+
+    type = DataEventType.LEADER_CHANGED
+    node_id: Label
+    previous: Label
+
+
+class NodeRestarted(Event):
+    """A node started after a crash, a kill or a power cut; `down_seconds` may be up to a minute too high."""
+
+    type = DataEventType.NODE_RESTARTED
+    node_id: Label
+    down_seconds: Seconds | None = None
+
+
+INCIDENT_TYPES = frozenset(kind.type for kind in (ConditionRaised, ConditionCleared, LeaderChanged, NodeRestarted))
 EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
     {
         kind.type: kind
@@ -400,7 +463,7 @@ EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
             SettingsChanged,
             *(CurriculumRebalanced, LoopHalted, LoopResumed, DaemonStarted, DaemonStopped, DaemonStatusChanged),
             *(DiskSpaceLow, MemoryPressure, CanonicalDamaged, DataSyncCompleted, EventsMissed, StateReplaced),
-            UpgradeFinalized,
+            *(UpgradeFinalized, ConditionRaised, ConditionCleared, LeaderChanged, NodeRestarted),
         )
     }
 )

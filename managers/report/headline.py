@@ -22,11 +22,6 @@ def headline_of(status: Status, troubles: Sequence[AdviceRow]) -> Headline:
     return next(it for it in found if it is not None)
 
 
-def rank_of(headline: Headline) -> int:
-    """The place of a headline's rule in the list: those before it were not true."""
-    return list(RULES).index(headline.id.partition(" ")[0])
-
-
 def rated(champion: ChampionStatus) -> str:
     """The Elo of a champion with its 95 % margin."""
     margin = "" if champion.elo_margin is None else f" ± {champion.elo_margin:.0f}"

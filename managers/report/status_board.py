@@ -20,7 +20,6 @@ from managers.cluster.sightings import Seen
 from managers.cluster.size import is_large
 from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.pipeline import Pipeline
-from managers.report.advice import troubles_of
 from managers.report.curves import Sample, Sampler
 from managers.report.resume_times import ResumeTimes
 from managers.report.status import Sight, build_status, work_of
@@ -30,7 +29,6 @@ from managers.runtime.health import Health, degrades, health_of
 from managers.runtime.service import ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.line import one_line
 
 SETTLED_S = 120.0  # after the start; until then other nodes may join, and make their copies of the state
 HEALTH_CONDITIONS_MAX = 12  # other nodes read at most 64 KiB of `/health`
@@ -79,7 +77,6 @@ class StatusBoard:
         self._meter = OutputMeter()
         self._efficiency = EfficiencyMeter()
         self._recent: deque[OutcomeLine] = deque(maxlen=OUTCOMES_MAX)
-        self._concerns: Mapping[str, str] = {}
         self._notes: tuple[str, ...] = ()
         self.addresses: tuple[str, ...] = ()  # where the node listens
         self._ailing: tuple[str, ...] = ()
@@ -154,7 +151,7 @@ class StatusBoard:
         self._notes = (*self._notes, text)
 
     async def refresh(self, older_than_s: float = 0.0) -> None:
-        """Rebuild the status in a thread if it is old, and emit outcomes for troubles that began or ended."""
+        """Rebuild the status in a thread if it is old."""
         async with self._making:
             began = self._monotonic()
             if began - self._made_at < older_than_s:
@@ -164,7 +161,6 @@ class StatusBoard:
             self.status, self.content, self._derived = await loop.run_in_executor(self._maker, _made, sight)
             self._made_at = began
             self._node.conditions.refresh()
-            self._compare(self.status)
             for game in self.status.games:
                 self._samplers[game.game].record(self.status.at, game, self.status.jobs)
 
@@ -263,23 +259,13 @@ class StatusBoard:
 
     def _applied(self, _before: ClusterState, after: ClusterState, result: Result) -> None:
         for outcome in outcomes_of(after, result):
-            self._happened(outcome)
+            self.add_outcome(outcome)
 
-    def _happened(self, outcome: OutcomeLine) -> None:
+    def add_outcome(self, outcome: OutcomeLine) -> None:
+        """Show a line in the terminal, the log and the status."""
         if outcome.weight != "step":
             self._recent.append(outcome)
         self._on_outcome(outcome)
-
-    def _compare(self, status: Status) -> None:
-        """Emit an outcome for each trouble that began or ended; a trouble whose text changes is the same one."""
-        found = (it for it in troubles_of(status) if it.id != "halted")  # the halt itself is an outcome already
-        now = {it.id: one_line(f"{it.text} {it.why}") for it in found}
-        for name in now.keys() - self._concerns.keys():
-            self._happened(OutcomeLine(at=status.at, event="trouble", weight="trouble", text=now[name]))
-        for name in self._concerns.keys() - now.keys():
-            over = f"Resolved: {self._concerns[name]}"
-            self._happened(OutcomeLine(at=status.at, event="recovered", weight="outcome", text=over))
-        self._concerns = now
 
 
 def ailing_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[str, ...]:

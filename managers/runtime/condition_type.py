@@ -24,11 +24,12 @@ class ConditionType(StrEnum):
     BACKUP_STALLED = "BackupStalled"
     FOLLOWING_STALLED = "FollowingStalled"
 
-    # membership and consensus
+    # outages, and their reporting
     NODE_DOWN = "NodeDown"
     QUORUM_AT_RISK = "QuorumAtRisk"
     QUORUM_LOST = "QuorumLost"
     NO_COMPUTE = "NoCompute"
+    NOTIFICATION_FAILING = "NotificationFailing"
 
     # backups and storage
 
@@ -101,3 +102,8 @@ class ConditionType(StrEnum):
     @classmethod
     def _missing_(cls, value: object) -> "ConditionType | None":
         return cls.UNKNOWN if isinstance(value, str) else None
+
+
+OUTAGE_TYPES = frozenset(
+    {ConditionType.NODE_DOWN, ConditionType.QUORUM_AT_RISK, ConditionType.QUORUM_LOST, ConditionType.NO_COMPUTE}
+)

@@ -33,6 +33,9 @@ MIGRATIONS = (  # statements that lead from each version to the next; one that w
            retry_at REAL) WITHOUT ROWID""",
     ),
 )
+# Not a migration: earlier releases ignore this table, but would refuse a new version after a rollback
+RECORDS_TABLE = """CREATE TABLE IF NOT EXISTS records (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL,
+    value TEXT NOT NULL, UNIQUE (kind, name))"""
 NAME, DAMAGED = "state of a node", "stop the node and move the file aside: the node will create a new one"
 EPOCH = "cluster_epoch"  # a name in node_meta; its value never decreases
 MINUTE_S, HOUR_S = 60, 3600
@@ -162,6 +165,12 @@ class NodeStore:
         """The stored states of the circuit breakers."""
         return tuple(BreakerRow(*row) for row in self._rows("SELECT target, failures, reason, retry_at FROM breakers"))
 
+    def records(self, kind: str) -> dict[str, str]:
+        """The records of one kind by name, in the order in which they were written."""
+        if not self._rows("SELECT 1 FROM sqlite_master WHERE name = 'records'"):
+            return {}
+        return dict(self._rows("SELECT name, value FROM records WHERE kind = ? ORDER BY id", kind))
+
     def close(self) -> None:
         """Close the file. Idempotent."""
         connection, self._connection = self._connection, None
@@ -284,6 +293,19 @@ def put_breakers(rows: Iterable[BreakerRow]) -> StoreAction:
     def act(connection: sqlite3.Connection) -> None:
         connection.execute("DELETE FROM breakers")
         connection.executemany("INSERT INTO breakers VALUES (?, ?, ?, ?)", values)
+
+    return act
+
+
+def put_records(kind: str, records: Mapping[str, str | None]) -> StoreAction:
+    """Return a database action that stores records by name; None deletes one. The caller bounds their number."""
+
+    def act(connection: sqlite3.Connection) -> None:
+        connection.execute(RECORDS_TABLE)
+        for name, value in records.items():
+            connection.execute("DELETE FROM records WHERE kind = ? AND name = ?", (kind, name))
+            if value is not None:
+                connection.execute("INSERT INTO records VALUES (NULL, ?, ?, ?)", (kind, name, value))
 
     return act
 

@@ -33,6 +33,7 @@ from managers.runtime.node_store import (
     add_refusals,
     put_breakers,
     put_facts,
+    put_records,
     put_sample,
 )
 from managers.state.ports import BusyError
@@ -134,6 +135,14 @@ class StateManager:
     async def breakers(self) -> tuple[BreakerRow, ...]:
         """The stored circuits."""
         return await self._read(NodeStore.breakers)
+
+    async def save_records(self, kind: str, records: Mapping[str, str | None]) -> None:
+        """Store records of one kind by name; None deletes one."""
+        await self._write(put_records(kind, records))
+
+    async def load_records(self, kind: str) -> dict[str, str]:
+        """The records of one kind by name, the oldest first."""
+        return await self._read(lambda store: store.records(kind))
 
     async def __aenter__(self) -> Self:
         loop = asyncio.get_running_loop()

@@ -46,6 +46,7 @@ from p2p.membership.state_check import StateDigests
 from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, SupportedSchema, UpgradeStatus
 from p2p.membership.voter_report import VoterReport, VotersAnswer
 from p2p.net.principals import ADMINS, EVERYBODY, FETCHERS, NODES, READERS, VIEWERS, WATCHERS, Principal
+from p2p.notify.records import LOGS_BYTES_MAX, DeliveryReport, NotificationLogs
 from ringrift_core.play import records as play
 from ringrift_core.serving import records as serving
 
@@ -337,6 +338,8 @@ ROUTES = (
          settings_records.GameRequest, settings_records.ConfigResult),
     post("/admin/halt", "stop all jobs and start no new ones", forms.HaltForm, answers.OrderAnswer),
     post("/admin/resume", "allow jobs again after a halt", forms.EmptyForm, answers.OrderAnswer),
+    post("/admin/notify/test", "post a test message to this node's notification URLs", forms.EmptyForm, DeliveryReport,
+         forwarded=False),
     get("/upgrade", "the cluster's state schema, and which members support the newest one", UpgradeStatus),
     post("/admin/upgrade/finalize", "switch to the newest state schema, which cannot be undone; 409 names the members "
          "that are too old or offline", FinalizeRequest, FinalizeResponse),
@@ -374,6 +377,8 @@ ROUTES = (
     get("/cluster/gossip", "a WebSocket for gossip with a member (docs/design/gossip.md)", None, NODES, GOSSIP),
     Route("POST", "/cluster/event", NODES, "forward an event that a program published on any node", None,
           SharedEvent, body_bytes_max=EVENT_BYTES_MAX),
+    without_guests(Route("POST", "/cluster/notifications", NODES, "exchange the logs of sent notifications",
+                         NotificationLogs, NotificationLogs, body_bytes_max=LOGS_BYTES_MAX)),
     Route("POST", "/cluster/games/{sha256}", NODES, "fetch and continue the unfinished selfplay games of "
     "a calling node that is about to lose its machine", None),
     Route("POST", "/cluster/shards", NODES, "copy a shard that the calling spot machine has just written", None,

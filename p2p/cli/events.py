@@ -1,7 +1,8 @@
-"""`ringrift-p2p events`: prints past events and, with --follow, new ones."""
+"""`ringrift-p2p events`: prints past events and, with --follow, new ones; `incidents` prints only incidents."""
 
 import json
 import time
+from contextlib import suppress
 from typing import Annotated
 from urllib.parse import urlencode
 
@@ -41,12 +42,27 @@ def events(
         return
 
 
-def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bool, follow: bool) -> None:
-    """Ask page by page: a page that is not full is the last one for now."""
+def incidents(
+    follow: Annotated[bool, typer.Option("--follow", help="Keep printing new incidents until Ctrl-C.")] = False,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
+) -> None:
+    """Print the incident history of a node: outages, leader changes and other problems, oldest first."""
+    from managers.events.events import INCIDENT_TYPES
+
+    with suppress(KeyboardInterrupt):
+        count = _print(choose_node(url, data_dir), None, sorted(INCIDENT_TYPES), as_json=as_json, follow=follow)
+        if not count and not as_json:
+            typer.echo("No incidents have been recorded.")
+
+
+def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bool, follow: bool) -> int:
+    """Print the events page by page, and return their number."""
     from p2p.api.answers import EventsAnswer
     from p2p.cli.node_view import event_line
 
-    cursor, away_s = since, 0.0
+    cursor, away_s, count = since, 0.0, 0
     while True:
         try:
             content = answer(node, question(cursor, types))
@@ -66,10 +82,11 @@ def _print(node: NodeTarget, since: str | None, types: list[str], *, as_json: bo
             )
         for line in map(json.dumps, json.loads(content)["events"]) if as_json else map(event_line, page.events):
             typer.echo(line)
+        count += len(page.events)
         before, cursor = cursor, page.next
         if not page.events or cursor == before:
             if not follow:
-                return
+                return count
             time.sleep(PAUSE_S)
 
 

@@ -7,13 +7,14 @@ import typer
 
 from p2p.cli.config import config as config_commands
 from p2p.cli.doctor import doctor
-from p2p.cli.events import events
+from p2p.cli.events import events, incidents
 from p2p.cli.exit_codes import run_and_exit
 from p2p.cli.guard import PASS_ON, guard
 from p2p.cli.imports import quick_imports
 from p2p.cli.jobs import jobs
 from p2p.cli.node_questions import models, status
 from p2p.cli.nodes import nodes
+from p2p.cli.notify import notify
 from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, VersionOption
 from p2p.cli.probe import probe
 from p2p.cli.rent import rent
@@ -30,12 +31,13 @@ app = typer.Typer(
     add_completion=False,
     pretty_exceptions_enable=False,
 )
-for command in (up, status, probe, events, models, doctor, rent):
+for command in (up, status, probe, events, incidents, models, doctor, rent):
     app.command()(command)
 app.command(context_settings=PASS_ON)(guard)
 app.add_typer(config_commands, name="config")
 app.add_typer(jobs, name="jobs")
 app.add_typer(nodes, name="nodes")
+app.add_typer(notify, name="notify")
 app.add_typer(tokens, name="tokens")
 app.add_typer(upgrade, name="upgrade")
 app.add_typer(voters, name="voters")

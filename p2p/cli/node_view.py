@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
 from managers.events.event_journal import EventRow
+from managers.events.events import INCIDENT_TYPES
 from managers.report.milestones import span
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, Status
@@ -166,6 +167,8 @@ def daemons_table(daemons: Mapping[str, DaemonRow]) -> Table:
 def event_line(event: EventRow) -> str:
     """Format an event as a line, with its time in this machine's time zone."""
     time = _at(event.timestamp).strftime("%Y-%m-%d %H:%M:%S")
+    if event.type in INCIDENT_TYPES:
+        return f"{event.seq} {time} {event.type} {event.text}"
     payload = value_text(dict(event.payload)) if event.payload else ""
     words = payload if len(payload) <= PAYLOAD_CHARS_MAX else f"{payload[: PAYLOAD_CHARS_MAX - 1]}…"
     return one_line(f"{event.seq} {time} {event.type} {event.source} {words}", WORDS_CHARS_MAX)

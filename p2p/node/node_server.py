@@ -43,6 +43,7 @@ from p2p.api.node_api import table_handlers
 from p2p.api.node_champions import NodeChampions
 from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import NodeTable, nodes_handlers
+from p2p.api.notify_api import notify_handlers
 from p2p.api.order_translation import OrderTranslation
 from p2p.api.play_api import PlayApi
 from p2p.api.probes import probe_handlers
@@ -74,10 +75,10 @@ from p2p.net.member_keys import MemberKeys
 from p2p.net.schema_fence import SchemaFence
 from p2p.node.cluster_link import wall
 from p2p.node.http_watch import HttpWatch
+from p2p.node.incident_monitor import IncidentMonitor
 from p2p.node.local_services import local_services
 from p2p.node.orchestrator import Node
 from p2p.node.screen import NodeScreen
-from p2p.node.webhook import Webhook
 from p2p.rental.costs_api import costs_handlers
 
 REFRESH_S = 5.0  # between two updates of the status that nobody asks for
@@ -96,6 +97,7 @@ class NodeServer:
         self.node, self._access, self._screen = node, access, screen
         self._local = local = node.local
         self.board = StatusBoard(node.pipeline, node, self._on_outcome, time.monotonic)
+        self.incidents = IncidentMonitor(node, self.board, self._url)
         self._facade = NodeFacade(node.pipeline, self.board, provenance)
         self._tokens = ClusterTokens(access.credentials, local.name, local, wall)
         self._forwarder = Forwarder(local, node.voters, node.link.calls.tls, access.credentials, self._tokens)
@@ -116,6 +118,7 @@ class NodeServer:
                 members=lambda: link.state.names_in_use,
             )  # fmt: skip
             async with (
+                self.incidents.recording(),
                 self._forwarder,
                 node.renting,
                 listening(parts, ports, self._note, must_listen=must_listen) as found,
@@ -174,6 +177,7 @@ class NodeServer:
             **distribution_handlers(facade),
             **training_handlers(facade),
             **SettingsApi(facade, node.settings_sync).handlers,
+            **notify_handlers(self.incidents.notifier),
             **token_handlers(facade),
             **advice_handlers(facade, self._forwarder.wrap, machines.rows),
             **PlayApi(facade, self.play, games).handlers,
@@ -223,12 +227,11 @@ class NodeServer:
             self.play.service,
             self.moves.service,
             *node.services,
+            *self.incidents.services,
             AdminToken(local, node.voters, self._tokens).service,
         ]
         if local.settings.node.peers:
             services.append(Service(name="PEERS", run=self._watch_peers, progress_s=10 * REFRESH_TIMEOUT_S))
-        if (hook := local.settings.notify.url) is not None:
-            services.append(Webhook(hook.get_secret_value(), self.board, self._url).service)
         return services
 
     def _get_unready_reason(self) -> str:

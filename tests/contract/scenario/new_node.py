@@ -38,6 +38,9 @@ def routes(user):
     if user.has("0.3.0"):
         user.get("/health/")
     if user.has("0.4.0"):
+        user.post("/admin/notify/test", values="deliveries")
+        user.run(f"ringrift-p2p notify test {NODE}")
+        user.run("ringrift-p2p incidents --url $url")
         user.get("/livez", values="status")
         user.get("/readyz", values="status")
         user.run("ringrift-p2p probe --url $url")

@@ -21,3 +21,17 @@ def test_a_url_is_kept_and_not_shown():
 def test_what_is_no_web_address_is_refused_with_an_example(text: str):
     with pytest.raises(ConfigError, match=r"notify\.url is .*; use a URL such as https://"):
         load(overrides={"notify.url": text}, environment={})
+
+
+@pytest.mark.parametrize("urls", [(URL, f"{URL}?to=a,b"), f"{URL}, {URL}?to=a,b"])
+def test_each_of_several_urls_is_used_once_and_not_shown(urls):
+    loaded = load(overrides={"notify.url": URL, "notify.urls": urls}, environment={})
+    assert loaded.settings.notify.receivers == {"notify.url": URL, "notify.urls[1]": f"{URL}?to=a,b"}
+    assert "a-secret" not in loaded.explain("notify") + loaded.settings.model_dump_json()
+
+
+@pytest.mark.parametrize("path", ["notify.url", "notify.urls"])
+def test_an_invalid_list_is_refused_without_quoting_it(path):
+    with pytest.raises(ConfigError, match=r"notify\.urls") as error:
+        load(overrides={path: (URL, "nonsense")}, environment={})
+    assert "hooks.example" not in str(error.value)

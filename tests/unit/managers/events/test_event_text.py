@@ -15,7 +15,7 @@ from tests.commanded import GAME, digest
 
 VALUES: dict[str, object] = {
     "config_key": GAME, "severity": "minor", "trigger": "manual", "passed": True, "weights": {GAME: 1.0},
-    "elo_drop": 40.0,
+    "elo_drop": 40.0, "summary": "a is down.",
 }  # fmt: skip
 
 

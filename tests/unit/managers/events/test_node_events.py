@@ -7,6 +7,7 @@ import pytest
 
 from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
+from managers.events.events import INCIDENT_TYPES
 from managers.events.node_events import PROGRESS_S, NodeEvents
 from managers.events.service_events import ServiceEvents
 from managers.promotion.model_installer import file_condition
@@ -252,7 +253,8 @@ def of_services() -> set[DataEventType]:
 def test_every_event_has_one_emitter():
     sources: list[Callable[[], set[DataEventType]]] = [of_transitions, of_a_node, of_services]
     found = [name for source in sources for name in source()]
-    assert sorted(found) == sorted(DataEventType)
+    # Incidents need a whole node: tests/e2e/test_incidents.py checks that each type is emitted
+    assert sorted([*found, *INCIDENT_TYPES]) == sorted(DataEventType)
 
 
 def test_the_events_of_every_transition_are_published():

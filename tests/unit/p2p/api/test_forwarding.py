@@ -295,5 +295,11 @@ def test_a_leader_that_answers_nothing_is_given_up_when_it_is_known_to_lead_no_m
 def test_all_orders_but_those_about_one_node_are_handed_on():
     orders = [it for it in ROUTES if it.method == "POST" and it.pattern.startswith("/admin/")]
     kept = [it.pattern for it in orders if not it.forwarded]
-    assert kept == ["/admin/rollback/{game}/baseline", "/admin/sync", "/admin/budget", "/admin/daemons/{name}/{action}"]
+    assert kept == [
+        "/admin/rollback/{game}/baseline",
+        "/admin/sync",
+        "/admin/notify/test",
+        "/admin/budget",
+        "/admin/daemons/{name}/{action}",
+    ]
     assert not any(it.forwarded for it in ROUTES if not it.pattern.startswith("/admin/"))

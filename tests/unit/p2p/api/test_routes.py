@@ -46,7 +46,7 @@ WATCHERS = (
     "/admin/tokens", "/admin/sync", "/admin/state",
 )  # fmt: skip
 ADMINS = (
-    "/admin/config", "/admin/config/undo", "/admin/config/games",
+    "/admin/config", "/admin/config/undo", "/admin/config/games", "/admin/notify/test",
     "/admin/promote", "/admin/distribute-model", "/admin/rollback", "/admin/halt", "/admin/resume", "/admin/sync",
     "/admin/daemons/sync/restart", "/events", "/admin/rollback/hex8_2p/baseline", "/admin/tokens",
     "/admin/nodes/n/drain", "/admin/nodes/n/pause", "/admin/nodes/n/resume", "/admin/nodes/n/remove",
@@ -72,6 +72,7 @@ PATHS = (
     }
     | {("GET", path): {V, W} for path in ("/cluster/relay", "/cluster/relay/n")}
     | {("POST", "/cluster/pause"): {V}, ("GET", "/cluster/gossip"): {V, W}, ("POST", "/cluster/event"): {V, W}}
+    | {("POST", "/cluster/notifications"): {V, W}}
     | {("POST", f"/cluster/games/{'a' * 64}"): {V, W}, ("POST", "/cluster/shards"): {V, W}}
     | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "audit-policy")}
     | {("POST", f"/cluster/{what}"): {V, W} for what in ("handover", "audits")}

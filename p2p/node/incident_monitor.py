@@ -1,0 +1,173 @@
+"""IncidentMonitor: turns a node's conditions into its incident history, its terminal lines and its notifications."""
+
+import asyncio
+import logging
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, suppress
+
+from pydantic import BaseModel, ValidationError
+
+from managers.cluster.reachability import Reachability
+from managers.events.events import ConditionCleared, ConditionRaised, LeaderChanged, NodeRestarted
+from managers.events.incident_history import IncidentHistory
+from managers.events.outcomes import OutcomeLine
+from managers.report.incidents import IncidentChange, IncidentTracker, Observer, group_changes
+from managers.report.outages import Connectivity, OutageDetector
+from managers.report.status_board import StatusBoard
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import OUTAGE_TYPES, ConditionType
+from managers.runtime.every import periodic
+from managers.runtime.service import Service
+from managers.runtime.unschedulable import INTENDED, resolve_reason
+from managers.state.members import LEADER
+from p2p.node.cluster_sender import ClusterSender
+from p2p.node.orchestrator import Node
+from p2p.notify.notifier import Notifier
+from p2p.notify.records import NotificationLogs
+from ringrift_core.errors import RingriftError
+
+POLL_S = 1.0
+POLL_TIMEOUT_S = 90.0  # longer than two writes to the database may take
+FINAL_SAVE_S = 5.0
+KIND, NAME = "monitor/1", "state"  # of the record in the node's database
+
+logger = logging.getLogger(__name__)
+
+
+class _SavedState(BaseModel):
+    is_running: bool = False  # still set at the next start after a crash
+    leader: str = ""
+    notified: NotificationLogs = NotificationLogs(logs={})
+
+
+class IncidentMonitor:
+    """The incidents of one node. Run `services` inside `recording`."""
+
+    def __init__(self, node: Node, board: StatusBoard, link: Callable[[], str]) -> None:
+        """`link` returns the URL at which people reach this node, or ""."""
+        self._local = local = node.local
+        self._voters, self._board, self._store = node.voters, board, node.link.basics.kept
+        self._is_guest = node.link.basics.is_guest
+        self._reachability = Reachability(local.name, local.membership)
+        self._detector, self._tracker = OutageDetector(), IncidentTracker()
+        self._outages: list[Condition] = []
+        self._paused: set[str] = set()
+        self._history = IncidentHistory(local.router, self._store)
+        self._saved, self._leader, self._save_error = _SavedState(), "", ""
+        sender = ClusterSender(local, node.link.calls, board, self._detector, link)
+        self.notifier = Notifier(local.live_settings.local.notify.receivers, sender, self._tracker, local.clock)
+        local.conditions.add_source(self._conditions)
+
+    @property
+    def services(self) -> list[Service]:
+        """Saving is a service of its own, so that a hanging disk delays no notification."""
+        return [
+            periodic("INCIDENTS", POLL_S, self._poll, timeout_s=POLL_TIMEOUT_S),
+            periodic("INCIDENT_HISTORY", POLL_S, self._save, timeout_s=POLL_TIMEOUT_S),
+            *([self.notifier.service] if self._local.settings.notify.receivers else []),
+        ]
+
+    @asynccontextmanager
+    async def recording(self) -> AsyncIterator[None]:
+        """Continue where the previous run ended, and note a clean shutdown afterwards; StorageError."""
+        self._tracker.open = await self._history.restore()
+        try:
+            self._saved = _SavedState.model_validate_json((await self._store.load_records(KIND)).get(NAME, "{}"))
+        except ValidationError as error:
+            logger.warning("the notification log is unreadable, so notifications may be repeated: %s", error)
+        self._leader = self._saved.leader
+        self.notifier.merge(self._saved.notified)
+        if self._saved.is_running:
+            samples = await self._store.samples()
+            down_s = max(0.0, self._local.clock() - samples[-1].at) if samples else None
+            self._history.record(NodeRestarted, {"node_id": self._local.name, "down_seconds": down_s})
+        try:
+            yield
+        finally:
+            with suppress(TimeoutError):  # the next start then reports an unclean shutdown
+                async with asyncio.timeout(FINAL_SAVE_S):
+                    await self._save(is_running=False)
+
+    def _conditions(self) -> Iterator[Condition]:
+        yield from self._outages
+        yield from self.notifier.conditions()
+        if self._save_error:
+            yield Condition(
+                type=ConditionType.LOCAL_STATE_FAILING,
+                reason="WriteFailed",
+                message=f"The incident history cannot be saved: {self._save_error}",
+                remedy="Check the disk before you restart the node.",
+                node=self._local.name,
+                subject="incident history",
+            )
+
+    async def _poll(self) -> None:
+        local, now = self._local, self._local.clock()
+        if not self._is_guest:  # a guest sees only a part of the cluster
+            self._outages = self._detector.update(now, self._observe())
+        self._record_leader()
+        has_quorum = not self._voters.why_nobody_can_write
+        members, unreachable = local.state.members, self._reachability.unreachable
+        observer = Observer(local.name, local.leads, has_quorum, members, unreachable, local.duties.statuses)
+        changes = self._tracker.update(now, self._collect(), observer)
+        for change in changes:
+            self._record(change)
+        for kind, text in group_changes(filter(_is_shown, changes)):
+            if kind == "raised":
+                self._board.add_outcome(OutcomeLine(at=now, event="trouble", weight="trouble", text=text))
+            else:
+                self._board.add_outcome(OutcomeLine(at=now, event="recovered", weight="outcome", text=text))
+
+    def _collect(self) -> list[Condition]:
+        """Informational conditions are routine and are left out, except for outages."""
+        conditions = (*self._local.member_conditions, *self._local.conditions.active)
+        problems = (condition for condition in conditions if condition.needs_attention)
+        return [*self._outages, *(condition for condition in problems if condition.type not in OUTAGE_TYPES)]
+
+    def _observe(self) -> Connectivity:
+        local, contact, unfit = self._local, self._reachability, self._local.unfit
+        contact.update(local.state, time.monotonic(), local.settings.jobs.lease_seconds, is_leader=local.leads)
+        self._paused &= contact.unreachable  # a silent node no longer says that it is paused
+        self._paused |= {node for node, why in unfit.items() if resolve_reason("", why) in INTENDED}
+        return Connectivity(
+            local.state,
+            reachable=contact.reachable,
+            unreachable=contact.unreachable,
+            stopped=contact.stopped,
+            paused=self._paused,
+            unschedulable=unfit,
+            disconnected_voters=self._voters.missing,
+        )
+
+    def _record_leader(self) -> None:
+        lease = self._local.state.roles.get(LEADER)
+        # Without a quorum, a node that has just started may still have an old state
+        if lease is not None and lease.node != self._leader and not self._local.consensus.write_problem:
+            if self._leader:
+                self._history.record(LeaderChanged, {"node_id": lease.node, "previous": self._leader})
+            self._leader = lease.node
+
+    def _record(self, incident: IncidentChange) -> None:
+        ((change, text),) = group_changes([incident])
+        payload = {**ConditionRaised.build_payload(incident.condition), "summary": text}
+        if change == "raised":
+            self._history.record(ConditionRaised, payload)
+        else:
+            self._history.record(ConditionCleared, {**payload, "outcome": change})
+
+    async def _save(self, *, is_running: bool = True) -> None:
+        state = _SavedState(is_running=is_running, leader=self._leader, notified=self.notifier.logs)
+        try:
+            await self._history.save()
+            if state != self._saved or not is_running:  # a cancelled write may still have reached the disk
+                await self._store.save_records(KIND, {NAME: state.model_dump_json(exclude_defaults=True)})
+        except RingriftError as error:
+            self._save_error = str(error)
+        else:
+            self._saved, self._save_error = state, ""
+
+
+def _is_shown(incident: IncidentChange) -> bool:
+    """Whether a change gets a line in the terminal; a halt already has one."""
+    return incident.condition.needs_attention and incident.condition.type is not ConditionType.HALTED

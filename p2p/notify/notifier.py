@@ -1,0 +1,196 @@
+"""Notifier: delivers the notifications that are due to every receiver, and retries until they arrive.
+
+Nothing is queued: each attempt is planned from the open incidents, so a receiver that returns gets one current message.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+
+from managers.report.incidents import IncidentTracker, Observer
+from managers.report.notifications import (
+    NOTIFY_AFTER_S,
+    Kind,
+    Notification,
+    NotificationLog,
+    merge_logs,
+    plan_notifications,
+)
+from managers.runtime.condition import Condition, ConditionRegistry
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.every import every
+from managers.runtime.service import Beat, Service
+from p2p.notify.records import Delivery, DeliveryReport, NotificationLogs
+from p2p.notify.webhook import Webhook
+
+POLL_S = 1.0
+GROUP_WAIT_S = 10.0  # for related incidents, and for a node of a higher rank to respond
+RETRY_S = (2.0, 10.0, 30.0, 60.0)  # after each failure in a row; the last one repeats
+FAILING_AFTER = 3  # failures in a row
+PASS_TIMEOUT_S = 300.0  # for one message per game, and two about incidents
+
+logger = logging.getLogger(__name__)
+
+
+class Sender:
+    """A process that notifies on its own, such as `serve`. A node overrides the methods to involve its cluster."""
+
+    def __init__(self, name: str, link: Callable[[], str]) -> None:
+        """`link` returns the URL at which people reach the process, or ""."""
+        self.name, self.link = name, link
+
+    def cluster_id(self) -> str:
+        """The `cluster` field of the payload."""
+        return ""
+
+    def is_first(self) -> bool:
+        """Whether no other process takes precedence."""
+        return True
+
+    def delay_s(self, _condition: Condition, /) -> float | None:
+        """For how long a condition must hold before it is sent; None: it is never sent."""
+        return NOTIFY_AFTER_S
+
+    def announcements(self) -> Iterable[Notification]:
+        """Messages that are not about incidents; each is sent unless the log has its entries."""
+        return ()
+
+    async def synchronize(self, _notifier: "Notifier", /) -> Collection[str]:
+        """Exchange logs with the other senders; returns the digests of the receivers that those take care of."""
+        return ()
+
+
+@dataclass(slots=True)
+class _Receiver:
+    webhook: Webhook
+    log: NotificationLog = field(default_factory=dict)
+    not_before: float = 0.0  # by the event loop's clock
+    has_waited: bool = False
+    failures: int = 0
+    error: str = ""
+    undelivered: str = ""
+
+    def reset(self) -> None:
+        self.has_waited, self.failures, self.undelivered = False, 0, ""
+
+
+class Notifier:
+    """The notifications of one process."""
+
+    def __init__(
+        self, urls: Mapping[str, str], sender: Sender, tracker: IncidentTracker, clock: Callable[[], float]
+    ) -> None:
+        """`urls` are by the name of their setting; `clock` returns unix seconds."""
+        self._receivers = [_Receiver(Webhook(name, url)) for name, url in urls.items()]
+        self._sender, self._tracker, self._clock = sender, tracker, clock
+
+    @property
+    def service(self) -> Service:
+        """The service, under its public name."""
+        return Service(name="NOTIFY", run=self.run, progress_s=PASS_TIMEOUT_S)
+
+    @property
+    def logs(self) -> NotificationLogs:
+        """What each receiver has been sent, as far as this process knows."""
+        return NotificationLogs(logs={receiver.webhook.digest: receiver.log for receiver in self._receivers})
+
+    def merge(self, other: NotificationLogs) -> None:
+        """Learn what another node, or an earlier run, has sent."""
+        for receiver in self._receivers:
+            receiver.log = merge_logs(receiver.log, other.logs.get(receiver.webhook.digest, {}))
+
+    def conditions(self) -> Iterator[Condition]:
+        """One condition for each receiver that keeps failing."""
+        for receiver in self._receivers:
+            if receiver.failures >= FAILING_AFTER:
+                yield Condition(
+                    type=ConditionType.NOTIFICATION_FAILING,
+                    reason="Undeliverable",
+                    message=f"Notifications cannot be delivered: {receiver.webhook.name} {receiver.error}.",
+                    remedy="Check the URL and its receiver. Delivery is retried every minute.",
+                    node=self._sender.name,
+                    subject=receiver.webhook.name,
+                )
+
+    async def send_test(self) -> DeliveryReport:
+        """Post a test message to every receiver, once."""
+        text = f"This is a test notification from RingRift on {self._sender.name}. No action is needed."
+        deliveries = await asyncio.gather(*(self._post(receiver, "test", text) for receiver in self._receivers))
+        return DeliveryReport(node=self._sender.name, deliveries=tuple(deliveries))
+
+    async def run(self, beat: Beat) -> None:
+        """Run until cancelled; a slow receiver does not delay the others."""
+        async with asyncio.TaskGroup() as tasks:
+            for receiver in self._receivers:
+                tasks.create_task(every(POLL_S, partial(self._poll, receiver), timeout_s=PASS_TIMEOUT_S, beat=beat))
+
+    async def _poll(self, receiver: _Receiver) -> None:
+        time = asyncio.get_running_loop().time
+        if time() < receiver.not_before:
+            return
+        if not self._plan(receiver):
+            receiver.reset()
+            return
+        if receiver.webhook.digest in await self._sender.synchronize(self):
+            receiver.reset()
+            receiver.not_before = time() + GROUP_WAIT_S
+            return
+        for notification in self._plan(receiver):
+            if not receiver.has_waited and (notification.kind == "trouble" or not self._sender.is_first()):
+                receiver.has_waited, receiver.not_before = True, time() + GROUP_WAIT_S
+                return
+            if not await self._deliver(receiver, notification):
+                receiver.not_before = time() + RETRY_S[min(receiver.failures, len(RETRY_S)) - 1]
+                return
+            await self._sender.synchronize(self)
+        receiver.reset()
+
+    def _plan(self, receiver: _Receiver) -> list[Notification]:
+        def delay_s(condition: Condition) -> float | None:
+            is_own = condition.type is ConditionType.NOTIFICATION_FAILING and condition.subject == receiver.webhook.name
+            return None if is_own else self._sender.delay_s(condition)
+
+        log = receiver.log
+        due = [message for message in self._sender.announcements() if merge_logs(log, message.entries) != log]
+        due += plan_notifications(self._clock(), self._tracker, log, delay_s)
+        if not due and receiver.undelivered:
+            return [Notification("trouble", f"Delayed, and possibly out of date: {receiver.undelivered}", {})]
+        return due
+
+    async def _deliver(self, receiver: _Receiver, notification: Notification) -> bool:
+        delivery = await self._post(receiver, notification.kind, notification.text)
+        if delivery.delivered:
+            receiver.log = merge_logs(receiver.log, notification.entries)
+            receiver.failures, receiver.undelivered = 0, ""
+            return True
+        if not receiver.failures:
+            logger.warning("%s %s; retrying this message: %s", delivery.receiver, delivery.detail, notification.text)
+            receiver.undelivered = notification.text
+        receiver.failures, receiver.error = receiver.failures + 1, delivery.detail
+        return False
+
+    async def _post(self, receiver: _Receiver, kind: Kind, text: str) -> Delivery:
+        sender = self._sender
+        origin = {"cluster": sender.cluster_id(), "node": sender.name, "link": sender.link()}
+        return await receiver.webhook.post({"at": self._clock(), "kind": kind, "text": text, **origin})
+
+
+def standalone_service(
+    urls: Mapping[str, str], sender: Sender, registry: ConditionRegistry, clock: Callable[[], float]
+) -> Service:
+    """A service that notifies about the conditions of a process that is not a node; the caller refreshes `registry`."""
+    tracker = IncidentTracker()
+    notifier = Notifier(urls, sender, tracker, clock)
+    registry.add_source(notifier.conditions)
+
+    async def track() -> None:
+        tracker.update(clock(), registry.active, Observer(sender.name))
+
+    async def run(beat: Beat) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(notifier.run(beat))
+            tasks.create_task(every(POLL_S, track, timeout_s=PASS_TIMEOUT_S))
+
+    return Service(name="NOTIFY", run=run)

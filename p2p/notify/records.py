@@ -1,0 +1,35 @@
+"""The request and response bodies of the notification routes."""
+
+from typing import Annotated
+
+from pydantic import ConfigDict, Field
+
+from managers.report.notifications import NotificationLog
+from managers.state.line import Line
+from managers.state.record import Name, StateRecord
+
+LOGS_BYTES_MAX = 4 << 20  # a node that is down takes about 150 bytes per receiver
+RECEIVERS_MAX = 32
+
+
+class NotificationLogs(StateRecord):
+    """What has been sent to each of the receivers that a node is configured with, by the digest of its URL."""
+
+    model_config = ConfigDict(extra="ignore")  # later releases may add fields
+
+    logs: Annotated[dict[Name, NotificationLog], Field(max_length=RECEIVERS_MAX)]
+
+
+class Delivery(StateRecord):
+    """The result of posting to one URL."""
+
+    receiver: Line  # the setting that holds the URL, which is a secret
+    delivered: bool
+    detail: Line
+
+
+class DeliveryReport(StateRecord):
+    """The results of a test notification; no deliveries if the node has no URL."""
+
+    node: Line
+    deliveries: tuple[Delivery, ...]

@@ -1,0 +1,43 @@
+"""One attempt to post to a real server; retries are tested in virtual time, in tests/sim/test_notifications.py."""
+
+import asyncio
+
+import pytest
+
+from p2p.notify import webhook
+from tests.webhook_receiver import SECRET, receiving
+
+
+def post(url):
+    delivery = asyncio.run(webhook.Webhook("notify.url", url).post({"text": "hello"}))
+    assert SECRET not in delivery.model_dump_json()
+    return delivery
+
+
+@pytest.mark.parametrize(
+    ("response", "delivered", "detail"),
+    [
+        (b"HTTP/1.0 204 No Content\r\n\r\n", True, "responded with status 204"),
+        (b"HTTP/1.0 500 Error\r\n\r\n", False, "responded with status 500"),
+        (b"HTTP/1.0 307 Moved\r\nLocation: /elsewhere\r\n\r\n", False, "responded with status 307"),
+        (b"220 mail server\r\n\r\n", False, "did not send a valid HTTP response"),
+    ],
+)
+def test_only_a_2xx_status_counts_as_delivered(response, delivered, detail):
+    with receiving(response) as receiver:
+        delivery = post(receiver.url)
+    assert receiver.payloads == [{"text": "hello"}]
+    assert delivery.delivered == delivered
+    assert delivery.detail.startswith(detail)
+
+
+def test_a_hanging_receiver_times_out(monkeypatch):
+    monkeypatch.setattr(webhook, "TIMEOUT_S", 0.1)
+    with receiving(None) as receiver:
+        assert post(receiver.url).detail == "has not responded within 0.1 s"
+
+
+def test_a_closed_port_is_reported():
+    with receiving() as receiver:
+        pass
+    assert post(receiver.url).detail.startswith("cannot be reached")
