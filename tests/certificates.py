@@ -1,4 +1,4 @@
-"""Certificates of tests, signed by themselves."""
+"""Certificates of tests, self-signed or from a CA, and secrets as Kubernetes mounts them."""
 
 import datetime
 import ipaddress
@@ -54,3 +54,34 @@ def mount_secret(folder: Path, files: dict[str, str], mode: int = 0o440) -> None
             (folder / name).symlink_to(f"..data/{name}")
     (folder / "..data_tmp").symlink_to(version.name)
     (folder / "..data_tmp").replace(folder / "..data")
+
+
+class Issued:
+    """A new key with a certificate for loopback that can also sign others; self-signed without an `issuer`."""
+
+    def __init__(self, name: str, issuer: "Issued | None" = None, days: float = 90, begins_days: float = -30) -> None:
+        self.key = ec.generate_private_key(ec.SECP256R1())
+        self.name = x509.Name.from_rfc4514_string(f"CN={name}")
+        issuer, public, now = issuer or self, self.key.public_key(), datetime.datetime.now(datetime.UTC)
+        period = now + datetime.timedelta(begins_days), now + datetime.timedelta(days)
+        certificate = (
+            x509.CertificateBuilder(issuer.name, self.name, public, x509.random_serial_number(), *period)
+            .add_extension(x509.SubjectAlternativeName(map(_alternative, ("127.0.0.1", "localhost"))), critical=False)
+            .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+            .add_extension(x509.KeyUsage(*(bit in {0, 5} for bit in range(9))), critical=True)  # signs data and keys
+            .add_extension(x509.SubjectKeyIdentifier.from_public_key(public), critical=False)
+            .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer.key.public_key()), critical=False)
+            .sign(issuer.key, hashes.SHA256())
+        )
+        pem = serialization.Encoding.PEM
+        self.expires = certificate.not_valid_after_utc
+        self.der = certificate.public_bytes(serialization.Encoding.DER)
+        self.pem = certificate.public_bytes(pem).decode()
+        self.key_pem = self.key.private_bytes(
+            pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+        ).decode()
+
+    def mount(self, folder: Path, *appended: "Issued") -> tuple[Path, Path]:
+        """Create or update a secret with certificate and key, and return their paths."""
+        mount_secret(folder, {"tls.crt": "".join(link.pem for link in (self, *appended)), "tls.key": self.key_pem})
+        return folder / "tls.crt", folder / "tls.key"

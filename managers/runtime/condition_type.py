@@ -34,6 +34,10 @@ class ConditionType(StrEnum):
     # backups and storage
 
     # certificates and tokens
+    CERTIFICATE_EXPIRING = "CertificateExpiring"
+    CERTIFICATE_INVALID = "CertificateInvalid"
+    RELOAD_FAILED = "ReloadFailed"
+    TOKEN_EXPIRING = "TokenExpiring"  # noqa: S105 - not a token
 
     # serving moves
     CHAMPION_CACHE_FAILING = "ChampionCacheFailing"

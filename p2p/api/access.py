@@ -1,23 +1,27 @@
 """Loads from the settings what protects a node's ports: tokens, TLS and accepted host names. Reads files."""
 
 import ssl
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
 
 from config.environment import ConfigError
 from config.node_section import NodeSettings, host_name
+from managers.runtime.condition import Condition
 from p2p.api.guard import Gate
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import ADMIN_VARIABLE, Credentials, load_credentials
 from p2p.net.envelope import Verifier
+from p2p.net.expiry import certificate_conditions
 from p2p.net.key_pins import serve_node_key
 from p2p.net.origin import public_origin
 from p2p.net.peer import normalized_address
 from p2p.net.pin_file import load_pins
 from p2p.net.refusal_log import RefusalLog
+from p2p.net.reloader import Reloader
 from p2p.net.schema_fence import SchemaFence
 from p2p.net.sessions import Sessions
-from p2p.net.tls import client_context, is_loopback, server_context, warning_for
+from p2p.net.tls import is_loopback, warning_for
+from p2p.net.tls_files import TlsFiles
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +34,14 @@ class Access:
     warning: str | None  # to show to the user, if any
     trust: ssl.SSLContext | None = None  # verifies the certificates of other nodes; None: plain HTTP
     public_url: str | None = None
+    reloader: Reloader = field(default_factory=Reloader)  # renews the tokens and both contexts while it runs
+    tls_files: TlsFiles | None = None
+
+    def conditions(self, node: str, now: float) -> Iterator[Condition]:
+        """Files that cannot be reloaded, and certificates that expire."""
+        yield from self.reloader.conditions(node)
+        if self.tls_files is not None:
+            yield from certificate_conditions(self.tls_files.chain, now, node)
 
     def gate(
         self,
@@ -65,7 +77,9 @@ def access_of(node: NodeSettings, environment: Mapping[str, str]) -> Access:
 
     ConfigError for invalid ones, and for a node that other machines can reach but that has no admin token.
     """
-    credentials = load_credentials(node, environment)
+    credentials, reloader = Credentials(), Reloader()
+    token_files = [path for path in (node.admin_token_file, node.cluster_token_file) if path is not None]
+    reloader.watch("token file", token_files, lambda: credentials.replace(load_credentials(node, environment)))
     if credentials.admin is None and not is_loopback(node.host):
         raise ConfigError(
             f"node.host is {node.host}, which other machines can reach, but no admin token is set: set "
@@ -76,15 +90,18 @@ def access_of(node: NodeSettings, environment: Mapping[str, str]) -> Access:
             f"node.public_url is set, so everyone needs a token, but no admin token is set: set {ADMIN_VARIABLE} "
             "(or node.admin_token_file)"
         )
-    tls = trust = None
+    tls: ssl.SSLContext | None = None
+    trust: ssl.SSLContext | None = None
+    files = None
     if node.tls_cert is not None and node.tls_key is not None:
-        tls, trust = server_context(node.tls_cert, node.tls_key), client_context(node.tls_cert)
+        files = TlsFiles(reloader, (node.tls_cert, node.tls_key))
+        tls, trust = files.server, files.client
     elif load_pins(node.data_dir) is not None:
         trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts no CA, so only pins verify other nodes
     if trust is not None:
         tls = serve_node_key(node.data_dir, tls)
     warning = warning_for(node.host, tls=tls is not None, token=credentials.admin is not None)
-    return Access(credentials, tls, names_of(node), warning, trust, node.public_url)
+    return Access(credentials, tls, names_of(node), warning, trust, node.public_url, reloader, files)
 
 
 def names_of(node: NodeSettings) -> frozenset[str]:

@@ -253,8 +253,9 @@ async def _by_envelope(gate: Gate, request: web.Request, route: Route, header: s
 
 async def by_token(gate: Gate, token: str | None) -> Grant:
     """What a token allows; Refused for a missing or unknown token."""
-    principal = None if token is None else gate.credentials.principal_of(token)
-    grant = None if token is None else await gate.cluster.grant_of(token) if principal is None else Grant(principal)
+    if token is not None and (principal := gate.credentials.principal_of(token)) is not None:
+        return Grant(principal, lambda: gate.credentials.principal_of(token) is principal)  # until its file changes
+    grant = None if token is None else await gate.cluster.grant_of(token)
     if grant is None:
         raise _refused("wrong_token", 401, "invalid token: this node does not accept it", CHALLENGE)
     return grant

@@ -18,13 +18,13 @@ tokens = typer.Typer(
 )
 
 ForOption = Annotated[
-    str, typer.Option("--for", metavar="TIME", help="How long the token can be used, such as 90m or 24h.")
+    str, typer.Option("--for", metavar="TIME", help="How long the token can be used, such as 90m or 24h; at most 365d.")
 ]
 UsesOption = Annotated[int, typer.Option(min=1, max=100, help="Number of tokens; each is good for one machine.")]
 LookOption = Annotated[
     bool, typer.Option("--look", help="Create a view-only token, which opens the dashboard of every node.")
 ]
-NewFolderOption = Annotated[Path, typer.Option("--data-dir", help="New data folder for the node.")]
+NewFolderOption = Annotated[Path, typer.Option("--data-dir", help="New data folder, or that of a stopped guest.")]
 
 
 @tokens.command()
@@ -37,7 +37,15 @@ def create(
     as_json: AsGivenOption = False,
 ) -> None:
     """Print a new token, and the name of the node that will join with it. Anyone with the token can use it."""
-    body = {"for_s": seconds_of(for_time), "uses": uses, **({"look": True} if look else {})}  # older nodes know no look
+    from p2p.membership.invitation import FOR_S_MAX, FOR_S_MIN
+
+    for_s = seconds_of(for_time)
+    if not FOR_S_MIN <= for_s <= FOR_S_MAX:
+        raise typer.BadParameter(
+            f"a token can last from {FOR_S_MIN // 60} minute to {FOR_S_MAX / 86_400:g} days, not {for_time}",
+            param_hint="--for",
+        )
+    body = {"for_s": for_s, "uses": uses, **({"look": True} if look else {})}  # older nodes know no look
     _show(answer(choose_node(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
 
 
@@ -65,11 +73,12 @@ def use(
     token: Annotated[str, typer.Argument(metavar="TOKEN", help="The token printed by `ringrift-p2p tokens create`.")],
     data_dir: NewFolderOption = Path(),
 ) -> None:
-    """Prepare a new data folder for a node that joins with a token."""
+    """Prepare a data folder for a node that joins with a token."""
     from p2p.membership.invitation import accept
 
     root = data_dir.absolute()
-    typer.echo(f"this folder is ready for the node {accept(root, token)}; start it: ringrift-p2p --data-dir {root}")
+    node = accept(root, token, datetime.now(UTC).timestamp(), typer.echo)
+    typer.echo(f"this folder is ready for the node {node}; start it: ringrift-p2p --data-dir {root}")
 
 
 def _show(content: bytes, *, as_json: bool) -> None:

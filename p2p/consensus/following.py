@@ -88,6 +88,10 @@ class FollowTiming:
 class NoVoterError(StorageError):
     """No voter has sent the state of the cluster; it may be requested again."""
 
+    def __init__(self, message: str, codes: frozenset[str] = frozenset()) -> None:
+        super().__init__(message)
+        self.codes = codes  # with which voters have refused
+
 
 @dataclass(slots=True)
 class _Reach:
@@ -95,6 +99,7 @@ class _Reach:
 
     since_s: float  # time of the last answer, or of the start, on the loop's clock
     missed: dict[str, str] = field(default_factory=dict)  # why requests have failed since then, by node
+    codes: frozenset[str] = frozenset()  # of those failures
     turn: int = 0  # index of the voter to ask
     voter: str = ""  # that responded last
     behind_s: float | None = None  # since when all voters that answer have an older state
@@ -252,7 +257,7 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
             await leave_group(self._tasks, None)
             if isinstance(error, TimeoutError):
                 missed = "; ".join(f"{node}: {why}" for node, why in self._reach.missed.items()) or "nobody is known"
-                raise NoVoterError(f"no voter is sending the cluster's state: {missed}") from None
+                raise NoVoterError(f"no voter is sending the cluster's state: {missed}", self._reach.codes) from None
             raise
         self._serving = True
         if self._copy is not None:
@@ -332,6 +337,8 @@ class FollowingConsensus(Replica[ClusterState, Result], LedConsensus[ClusterStat
                 await self._replace(voter, answer)
         except (CallError, StorageError, ValueError) as error:
             self._note_failure(voter, str(error))
+            if isinstance(error, CallError) and not self._loaded.is_set():
+                self._reach.codes |= error.codes
             return False
         except TimeoutError:  # by `leave_voter`
             self._note_failure(voter, "it is not responding")

@@ -4,6 +4,7 @@ from typing import Literal
 
 from pydantic import BaseModel, ConfigDict
 
+from managers.runtime.condition import Condition
 from p2p.doctor.finding import CheckResult
 from p2p.net.path_probe import PacketLoss
 
@@ -83,6 +84,7 @@ class LearnerFacts(Fact):
     kernels_kept: bool = False  # whether compiled kernels can be stored there
     kernels_compiled: bool = False
     trouble: str = ""  # why the child process gave no facts
+    timed_out: bool = False
 
 
 class GpuFacts(Fact):
@@ -91,6 +93,7 @@ class GpuFacts(Fact):
     driver: bool = False  # whether there is a driver
     devices: tuple[str, ...] = ()
     trouble: str = ""
+    timed_out: bool = False
     cause: str = ""  # why GPUs cannot be used, or are missing, and what to do; "" if that is not known
 
 
@@ -121,6 +124,8 @@ class ListeningFacts(Fact):
     now: bool = False  # a node with these settings runs, so it has the tokens that it needs
     tls: bool = False
     tls_trouble: str = ""  # why certificate and key cannot be used
+    valid_until: float | None = None  # when the first certificate of the chain expires
+    conditions: tuple[Condition, ...] = ()  # of certificates that are expiring or not valid
 
 
 class RunningFacts(Fact):
@@ -152,6 +157,7 @@ class FolderFacts(Fact):
     faults: tuple[CheckResult, ...] = ()  # what is wrong with nets or their index
     not_installed: tuple[str, ...] = ()  # games whose canonical net is not the champion
     trouble: str = ""  # why the folder could not be examined
+    timed_out: bool = False
 
 
 class PeerFacts(Fact):
@@ -165,6 +171,7 @@ class PeerFacts(Fact):
     cluster: str = ""  # id of its cluster, or of the one it has adopted; "": unknown
     loss: PacketLoss | None = None  # of large packets on the path to it
     settings_conflict: str = ""  # explicit values of a new node here that differ from those in force there
+    timed_out: bool = False  # the requests for its cluster and settings
 
 
 class DoctorFacts(Fact):

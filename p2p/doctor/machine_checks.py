@@ -1,10 +1,13 @@
 """Checks of the machine: clock, disk, cores, memory, open files, versions, kernels, GPUs. Pure functions."""
 
+import sys
+
 from p2p.doctor.facts import (
     ClockFacts,
     CoreFacts,
     DiskFacts,
     FileLimitFacts,
+    FolderFacts,
     GpuFacts,
     LearnerFacts,
     MemoryFacts,
@@ -28,6 +31,13 @@ INSTALL_TORCH = f"pip install 'torch>={TORCH_MIN[0]}.{TORCH_MIN[1]}'"
 REINSTALL = "install RingRift in a new environment with the PyTorch build for this machine (docs/guide/install.md)"
 DRIVER_MIN = {12: 525, 13: 580}  # by major version of CUDA
 GB = 1e9
+RETRY = "the machine or its disk may be busy: run the doctor again later"
+
+
+def report_unchecked(check: str, facts: LearnerFacts | FolderFacts) -> CheckResult:
+    """The result of a check whose child process returned no facts."""
+    advice = RETRY if facts.timed_out else "fix the failure of the python check first"
+    return warn(check, f"could not be checked: the test process {facts.trouble}", advice)
 
 
 def check_clock(facts: ClockFacts) -> CheckResult:
@@ -103,7 +113,7 @@ def check_files(facts: FileLimitFacts) -> CheckResult:
         return fail("open files", text, advice)
     if facts.soft < FILES_WARN:
         return warn("open files", text, advice)
-    return ok("open files", text)
+    return ok("open files", "no limit" if facts.soft == sys.maxsize else f"up to {facts.soft} per process")
 
 
 def check_python(facts: LearnerFacts) -> CheckResult:
@@ -113,6 +123,8 @@ def check_python(facts: LearnerFacts) -> CheckResult:
     advice = "install Python {}.{} to {}.{}".format(*PYTHON_MIN, *PYTHON_MAX)
     if facts.python[:2] < PYTHON_MIN:
         return fail("python", text, advice)
+    if facts.timed_out:
+        return report_unchecked("python", facts)
     if facts.trouble:
         return fail("python", f"{text}; a test process {facts.trouble}", "reinstall RingRift in its own environment")
     if facts.python[:2] > PYTHON_MAX:
@@ -122,6 +134,8 @@ def check_python(facts: LearnerFacts) -> CheckResult:
 
 def check_torch(facts: LearnerFacts) -> CheckResult:
     """Whether torch, which trains the nets, is installed and new enough."""
+    if facts.trouble:
+        return report_unchecked("torch", facts)
     if facts.torch is None:
         text = f"torch cannot be loaded: {facts.torch_trouble or 'it is not installed'}"
         return fail("torch", text, f"install it: {INSTALL_TORCH}; nets cannot be trained without it")
@@ -132,6 +146,8 @@ def check_torch(facts: LearnerFacts) -> CheckResult:
 
 def check_kernels(facts: LearnerFacts) -> CheckResult:
     """Whether numba, which compiles the rules, works, and whether they are compiled already."""
+    if facts.trouble:
+        return report_unchecked("kernels", facts)
     if facts.numba is None:
         text = f"numba cannot be loaded: {facts.numba_trouble or 'it is not installed'}"
         return fail("kernels", text, "reinstall RingRift: games cannot be played without numba")
@@ -149,9 +165,8 @@ def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> CheckResult:
     if gpus.cause:
         return warn("gpu", gpus.cause)
     if gpus.trouble:
-        return warn(
-            "gpu", f"the NVIDIA driver is failing: {gpus.trouble}", "run nvidia-smi; restart the machine if it hangs"
-        )
+        verdict = "the check timed out" if gpus.timed_out else "the NVIDIA driver is failing"
+        return warn("gpu", f"{verdict}: {gpus.trouble}", "run nvidia-smi; restart the machine if it hangs")
     if not gpus.driver:
         return ok("gpu", "no NVIDIA driver: jobs run on CPU cores")
     if not gpus.devices:
@@ -161,6 +176,8 @@ def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> CheckResult:
 
 def _check_torch_build(devices: str, learner: LearnerFacts) -> CheckResult:
     """Whether the installed build of torch fits the GPUs and their driver."""
+    if learner.trouble:
+        return report_unchecked("gpu", learner)
     if learner.unsupported_gpus:
         return warn("gpu", f"torch {learner.torch} has no code for {', '.join(learner.unsupported_gpus)}", REINSTALL)
     if learner.torch is None or learner.cuda:

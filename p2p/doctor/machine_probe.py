@@ -123,7 +123,7 @@ def _asked(command: str) -> GpuFacts:
     try:
         done = subprocess.run(query, capture_output=True, text=True, timeout=DRIVER_S, check=False)  # noqa: S603
     except subprocess.TimeoutExpired:
-        return GpuFacts(driver=True, trouble=f"nvidia-smi has not responded within {DRIVER_S:g} s")
+        return GpuFacts(driver=True, trouble=f"nvidia-smi has not responded within {DRIVER_S:g} s", timed_out=True)
     except (OSError, UnicodeError) as error:
         return GpuFacts(driver=True, trouble=str(error))
     lines = [line.strip() for line in done.stdout.splitlines() if line.strip()]
@@ -150,7 +150,7 @@ def _child(blank: F, arguments: list[str]) -> F:
     try:
         done = subprocess.run(command, capture_output=True, timeout=CHILD_S, check=False)  # noqa: S603
     except subprocess.TimeoutExpired:
-        return blank.model_copy(update={"trouble": f"took more than {CHILD_S:g} s"})
+        return blank.model_copy(update={"trouble": f"timed out after {CHILD_S:g} s", "timed_out": True})
     except OSError as error:
         return blank.model_copy(update={"trouble": f"did not start: {error.strerror}"})
     try:

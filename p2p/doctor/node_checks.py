@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from managers.runtime.condition import Severity, sort_by_severity
 from managers.state.members import remedy_for
 from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
 from p2p.doctor.facts import (
@@ -14,7 +15,8 @@ from p2p.doctor.facts import (
     TokenFacts,
 )
 from p2p.doctor.finding import CheckResult, Level, fail, ok, warn
-from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S
+from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S, RETRY, report_unchecked
+from p2p.net.expiry import format_time
 from p2p.net.private_file import EXPOSED_ADVICE
 from p2p.node.settings_conflicts import IGNORED_ADVICE
 
@@ -97,10 +99,14 @@ def _no_token(kind: str, listening: ListeningFacts) -> CheckResult:
 
 
 def check_tls(facts: ListeningFacts) -> CheckResult:
-    """Whether the TLS certificate and its key can be used."""
+    """Whether the TLS certificate and its key can be used, and for how long."""
     if facts.tls_trouble:
         return fail("tls", facts.tls_trouble, "use a PEM certificate and its matching key")
-    return ok("tls", "certificate and key match" if facts.tls else "none: plain HTTP")
+    if conditions := sort_by_severity(facts.conditions):
+        report = fail if conditions[0].severity is Severity.CRITICAL else warn
+        return report("tls", "; ".join(condition.message for condition in conditions), conditions[0].remedy)
+    until = "" if facts.valid_until is None else f", valid until {format_time(facts.valid_until)}"
+    return ok("tls", f"certificate and key match{until}" if facts.tls else "none: plain HTTP")
 
 
 def check_running(facts: RunningFacts | None) -> CheckResult:
@@ -142,7 +148,7 @@ def check_upgrade(running: RunningFacts | None, folder: FolderFacts) -> list[Che
 def check_log(facts: FolderFacts) -> CheckResult:
     """Whether the replicated state can be read back."""
     if facts.trouble:
-        return fail("log", f"the folder cannot be read: {facts.trouble}", "make the folder readable by this user")
+        return _report_unread("log", facts)
     if facts.log_trouble:
         return fail("log", facts.log_trouble, "restore raft/ from a backup; otherwise saved changes will be lost")
     if facts.damaged:
@@ -157,10 +163,16 @@ def check_log(facts: FolderFacts) -> CheckResult:
     return ok("log", "readable" if facts.records is None else f"readable, {facts.records} records")
 
 
+def _report_unread(check: str, facts: FolderFacts) -> CheckResult:
+    if facts.timed_out:
+        return report_unchecked(check, facts)
+    return fail(check, f"the folder cannot be read: {facts.trouble}", "make the folder readable by this user")
+
+
 def check_models(facts: FolderFacts) -> CheckResult:
     """Whether the files of the nets match their digests, and the champions are installed."""
     if facts.trouble:
-        return fail("models", f"the folder cannot be read: {facts.trouble}", "make the folder readable by this user")
+        return _report_unread("models", facts)
     if facts.faults:
         worst = next((it for it in facts.faults if it.level is Level.FAIL), facts.faults[0])
         more = f", and {len(facts.faults) - 1} more like it" if len(facts.faults) > 1 else ""
@@ -194,6 +206,8 @@ def check_peer(facts: PeerFacts) -> CheckResult:
         return level(name, text, "synchronize both clocks with a time server (chrony, systemd-timesyncd)")
     if facts.health == "failing":
         return warn(name, "responds, but is failing", "see its logs/coordination.log")
+    if facts.timed_out:
+        return warn(name, "responds, but its cluster and settings could not be checked: the request timed out", RETRY)
     return ok(name, f"responds{f', {facts.health}' if facts.health else ''}")
 
 

@@ -5,13 +5,14 @@ import fcntl
 import json
 import os
 import socket
-import ssl
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from pathlib import Path
 
 import psutil
 from pydantic import ValidationError
 
+from config.environment import ConfigError
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.log.log_files import LOCK
@@ -21,9 +22,12 @@ from managers.report.status_records import Status
 from managers.runtime.condition_type import ConditionType
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningFacts, TokenFacts
+from p2p.net.expiry import certificate_conditions
 from p2p.net.node_client import NotRunning, fetch
 from p2p.net.node_socket import read_record
 from p2p.net.private_file import is_exposed, is_repairable
+from p2p.net.reloader import Reloader
+from p2p.net.tls_files import TlsFiles
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import read_bounded
 
@@ -195,16 +199,18 @@ def _token(name: str, path: Path | None, data_dir: Path, environment: Mapping[st
 def listening_found(settings: Settings) -> ListeningFacts:
     """The address that the node would listen on, and whether its certificate can be used."""
     host, cert, key = settings.node.host, settings.node.tls_cert, settings.node.tls_key
-    if cert is None:
+    if cert is None or key is None:
         return ListeningFacts(host=host)
     try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(cert, key, password=lambda: "")
-    except (OSError, ValueError) as error:
-        reason = (
-            error.reason if isinstance(error, ssl.SSLError) else error.strerror if isinstance(error, OSError) else ""
-        )
-        return ListeningFacts(host=host, tls=True, tls_trouble=f"{cert}, {key}: cannot be used ({reason or error})")
-    return ListeningFacts(host=host, tls=True)
+        chain = TlsFiles(Reloader(), (cert, key)).chain
+    except ConfigError as error:
+        return ListeningFacts(host=host, tls=True, tls_trouble=f"cannot be used: {error}")
+    return ListeningFacts(
+        host=host,
+        tls=True,
+        valid_until=min(certificate.not_after for certificate in chain),
+        conditions=tuple(certificate_conditions(chain, datetime.now(UTC).timestamp())),
+    )
 
 
 def _object(content: bytes) -> dict[str, object]:

@@ -61,9 +61,12 @@ async def _all(
                 return facts.model_copy(update={"loss": loss})
             if not facts.health:
                 return facts
-            cluster = await cluster_found(http, address, token)
-            conflict = await compare_settings(http, address, token, explicit) if explicit else ""
-            return facts.model_copy(update={"cluster": cluster, "settings_conflict": conflict})
+            try:
+                facts = facts.model_copy(update={"cluster": await cluster_found(http, address, token)})
+                conflict = await compare_settings(http, address, token, explicit) if explicit else ""
+            except TimeoutError:
+                return facts.model_copy(update={"timed_out": True})
+            return facts.model_copy(update={"settings_conflict": conflict})
 
     async with HttpClient(tls) as http:
         return tuple(await asyncio.gather(*(one(http, address) for address in addresses)))
@@ -108,7 +111,9 @@ async def cluster_found(http: HttpClient, address: str, token: str | None) -> st
     try:
         async with await http.send("GET", address, "/cluster/who", limits=LIMITS, headers=headers) as response:
             card = Card.model_validate_json(await response.content.read(ANSWER_BYTES_MAX))
-    except (TimeoutError, aiohttp.ClientError, OSError, ValidationError):
+    except TimeoutError:
+        raise
+    except (aiohttp.ClientError, OSError, ValidationError):
         return ""
     return card.cluster_id or ("" if card.adopted is None else card.adopted.cluster_id)
 
@@ -122,7 +127,9 @@ async def compare_settings(http: HttpClient, address: str, token: str | None, ex
             while chunk := await response.content.read(ANSWER_BYTES_MAX - len(content)):
                 content += chunk
         in_force = parse_config(content).with_defaults
-    except (TimeoutError, aiohttp.ClientError, OSError, ValidationError):
+    except TimeoutError:
+        raise
+    except (aiohttp.ClientError, OSError, ValidationError):
         return ""
     return one_line(describe_differences(find_ignored(explicit, in_force), in_force, "cluster"))
 

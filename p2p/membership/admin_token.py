@@ -2,7 +2,7 @@
 
 The first leader with an admin token sets it, as soon as there is another node. The state also names its holder:
 a node that has this token, preferably the leader. When the nodes get a new token one by one, the cluster's
-token changes as soon as the holder restarts with it. A node that joins with a different token changes nothing,
+token changes as soon as the holder has loaded it. A node that joins with a different token changes nothing,
 even if it later becomes the leader.
 """
 

@@ -5,7 +5,8 @@ of the cluster. Anyone who has it can use the key for calls like any member, so 
 """
 
 import secrets
-from collections.abc import Iterable, Mapping
+import tempfile
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Annotated
 
@@ -17,19 +18,21 @@ from managers.state.codec import new_guest_name
 from managers.state.commands import Invite
 from managers.state.members import Origin
 from managers.state.record import ClusterId, Name, PublicKey, StateRecord, Text, Time
-from managers.state.tokens import GuestOrigin
+from managers.state.tokens import Expiry, GuestOrigin
 from p2p.membership.adoption import FACT
 from p2p.membership.bootstrap import CONTACTS_MAX, Contact, NodeName
 from p2p.membership.kept import CONTACTS
-from p2p.membership.resting import FOLLOWS_FACT, GUEST_FACT, NAME_FACT, keep_facts
+from p2p.membership.resting import FOLLOWS_FACT, GUEST_FACT, NAME_FACT, facts_of, keep_facts, resting
+from p2p.net.expiry import format_time
 from p2p.net.node_key import FOLDER, KEY_BYTES, NAME, NodeKey, decode_base64url, encode_base64url, encode_key
-from p2p.net.pin_file import save_pins
+from p2p.net.pin_file import PINS_NAME, save_pins
 from p2p.net.private_file import make_private_folder, write_new_private
 from p2p.net.view_token import HEAD as VIEW_HEAD
-from ringrift_core.errors import RingriftError
+from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import prepare_folder
 
 HEAD = "rr1."  # of a token
+FOR_S_MIN = 60
 FOR_S_MAX = 365 * 86_400.0
 USES_MAX = 100
 
@@ -37,7 +40,7 @@ USES_MAX = 100
 class TokenForm(StateRecord):
     """How many tokens to make, for how long they can be used, and whether to look or each for one node to join."""
 
-    for_s: Annotated[float, Field(ge=60, le=FOR_S_MAX)] = 86_400.0
+    for_s: Annotated[float, Field(ge=FOR_S_MIN, le=FOR_S_MAX)] = 86_400.0
     uses: Annotated[int, Field(ge=1, le=USES_MAX)] = 1
     look: bool = False
 
@@ -65,6 +68,7 @@ class Invitation(StateRecord):
     key: Annotated[str, Field(max_length=43)]
     contacts: Annotated[tuple[Contact, ...], Field(max_length=CONTACTS_MAX)]
     pins: Mapping[NodeName, PublicKey] | None = None  # of the contacts, for TLS; left out of tokens without them
+    expires_at: Expiry | None = None
 
 
 def collect_pins(state: ClusterState, contacts: Iterable[Contact]) -> dict[str, str]:
@@ -89,6 +93,8 @@ def invite(
         key=encode_base64url(private),
         contacts=contacts,
         pins=collect_pins(state, contacts) if tls else None,
+        # Releases of state schema 1 refuse the field, and the clock of a machine that has just booted may be wrong.
+        expires_at=None if rented or state.schema_version == 1 else int(until),
     )
     record = Invite(node=name, origin=origin, public_key=NodeKey(private).text, expires_at=int(until))
     return record, HEAD + encode_base64url(content.model_dump_json(exclude_none=True).encode())
@@ -101,8 +107,12 @@ def invitations(state: ClusterState) -> TokensAnswer:
     return TokensAnswer(tokens=tuple(rows))
 
 
-def accept(root: Path, token: str) -> str:
-    """Make a new data folder that of the invited node; returns its name. RingriftError if that is impossible."""
+def accept(root: Path, token: str, now: float = 0.0, note: Callable[[str], None] = lambda _text: None) -> str:
+    """Make a new data folder, or that of a stopped guest, the folder of the invited node; returns its name.
+
+    `note` is told where the files of the previous guest are. RingriftError if the folder cannot be used, or the token
+    is invalid or has expired by `now` (unix seconds).
+    """
     if token.strip().startswith(VIEW_HEAD):
         raise RingriftError(
             "this token only opens the dashboard; create one for a machine with `ringrift-p2p tokens create`"
@@ -114,7 +124,22 @@ def accept(root: Path, token: str) -> str:
         raise RingriftError(
             "this is not a valid token from `ringrift-p2p tokens create`, or part of it is missing"
         ) from None
+    if found.expires_at is not None and found.expires_at <= now:
+        raise RingriftError(
+            f"this token expired on {format_time(found.expires_at)}; ask the cluster's owner for a new token "
+            "(ringrift-p2p tokens create)"
+        )
     folder = NodeFolder(root)
+    if folder.node_state.exists():
+        with resting(root):
+            facts = facts_of(folder)
+            if facts.get(GUEST_FACT):
+                if facts.get(NAME_FACT) == found.node:
+                    raise RingriftError(
+                        f"{root}: this token's node has already used this folder; start it, or ask for a new token if "
+                        "it was removed"
+                    )
+                note(f"the files of {facts.get(NAME_FACT)} were moved to {_archive_guest(folder)}; you can delete them")
     if folder.node_state.exists() or (root / FOLDER / NAME).exists():
         raise RingriftError(f"{root}: a node has already used this folder; choose a new one with --data-dir")
     prepare_folder(root)
@@ -130,3 +155,20 @@ def accept(root: Path, token: str) -> str:
         },
     )  # fmt: skip
     return found.node
+
+
+def _archive_guest(folder: NodeFolder) -> Path:
+    """Move a guest's key and data into a new subfolder: under another name its games would count twice.
+
+    The folder with the node's facts moves last, so that an interrupted call can be repeated.
+    """
+    try:
+        archive = Path(tempfile.mkdtemp(prefix="previous-guest-", dir=folder.root))
+        for path in (folder.log, folder.models, folder.key.with_name(PINS_NAME), folder.key, folder.node_state.parent):
+            if path.exists():
+                path.rename(archive / path.name)
+    except OSError as error:
+        raise StorageError(
+            f"{error.filename}: cannot be moved aside ({error.strerror}); choose a new folder with --data-dir"
+        ) from error
+    return archive

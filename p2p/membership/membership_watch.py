@@ -16,7 +16,7 @@ from managers.runtime.node_store import Json
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from p2p.consensus.following import Calls
-from p2p.membership.resting import NAME_FACT, REMOVED_FACT
+from p2p.membership.resting import GUEST_FACT, NAME_FACT, REMOVED_FACT
 from p2p.membership.voter_view import fetch_status
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import RingriftError
@@ -73,7 +73,17 @@ def removed_text(node: str, data_dir: Path) -> str:
     )
 
 
+def describe_removed_guest(node: str, data_dir: Path) -> str:
+    """The same for a guest, which cannot tell why its cluster does not know it."""
+    return (
+        f"{node} was removed from its cluster: its token expired or was revoked, or the machine was offline for too "
+        "long; ask the cluster's owner for a new token (ringrift-p2p tokens create), then run: ringrift-p2p tokens use "
+        f"TOKEN --data-dir {data_dir}"
+    )
+
+
 def refuse_removed(facts: Mapping[str, Json], data_dir: Path) -> None:
     """Raise a RingriftError if a person has removed the node with these stored facts."""
     if facts.get(REMOVED_FACT):
-        raise RingriftError(removed_text(str(facts.get(NAME_FACT)), data_dir))
+        describe = describe_removed_guest if facts.get(GUEST_FACT) else removed_text
+        raise RingriftError(describe(str(facts.get(NAME_FACT)), data_dir))

@@ -15,16 +15,17 @@ from managers.state.line import one_line
 from p2p.membership.admission import Admitted, JoinForm
 from p2p.membership.bootstrap import Adoption, Card
 from p2p.membership.reach import Proof, ProofForm, Reached, ReachForm
-from p2p.net.credentials import CLUSTER_VARIABLE, Token
+from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
 from p2p.net.key_pins import FindPin, KeyPin, no_pin
 from p2p.net.node_errors import fault_in
-from p2p.net.unreached import code_of, what_happened
+from p2p.net.unreached import TLS_FAULTS, TlsFault, code_of, what_happened
 from ringrift_core.errors import RingriftError
 
 CONNECT_S = 3.0
 ANSWER_S = 5.0  # to a question
 PROVE_S = 3.0  # of that, to one address that is tried
+FAULTS_MAX = 1024  # addresses whose TLS fault is remembered
 JOIN_S = 20.0  # a record has to be brought into the log
 ANSWER_BYTES_MAX = 1 << 20
 
@@ -43,10 +44,12 @@ class PeerError(RingriftError):
 class PeerCalls:
     """Asks peers; `async with` opens and closes the session."""
 
-    def __init__(self, token: Token | None, tls: ssl.SSLContext | None = None, prove_s: float = PROVE_S) -> None:
+    def __init__(
+        self, credentials: Credentials | None, tls: ssl.SSLContext | None = None, prove_s: float = PROVE_S
+    ) -> None:
         """`tls`: peers are asked over https. `prove_s` is the time for a proof."""
         self._http = HttpClient(tls)
-        self._token = token
+        self._credentials = credentials or Credentials()
         self._prove_s = prove_s
 
     async def __aenter__(self) -> Self:
@@ -91,6 +94,7 @@ class PeerCalls:
         pin: KeyPin | None = None,
     ) -> Form:
         content = b"" if body is None else body.model_dump_json().encode()
+        token = self._credentials.cluster
         try:
             answer = await self._http.ask(
                 method,
@@ -99,7 +103,7 @@ class PeerCalls:
                 content,
                 limits=aiohttp.ClientTimeout(total=limit_s, sock_connect=CONNECT_S),
                 bytes_max=ANSWER_BYTES_MAX,
-                headers={} if self._token is None else {"Authorization": f"Bearer {self._token.reveal()}"},
+                headers={} if token is None else {"Authorization": f"Bearer {token.reveal()}"},
                 pin=pin,
             )
         except (aiohttp.ClientError, OSError, ValueError) as error:
@@ -133,9 +137,22 @@ class ProofCalls:
         """`find_pin` takes a public key."""
         self._find_pin = find_pin
         self._tls = tls
+        self._tls_faults: dict[str, TlsFault] = {}  # of the latest attempts, by address
         self._prove_s = prove_s
 
     async def prove(self, address: str, form: ProofForm, public_key: str = "") -> Proof:
         """Ask the node at an address to sign a nonce; PeerError without a valid answer."""
         async with PeerCalls(None, self._tls, self._prove_s) as calls:
-            return await calls.prove(address, form, self._find_pin(public_key))
+            self._tls_faults.pop(address, None)
+            try:
+                return await calls.prove(address, form, self._find_pin(public_key))
+            except PeerError as error:
+                if error.code in TLS_FAULTS:
+                    self._tls_faults[address] = TlsFault(error.code, str(error))
+                if len(self._tls_faults) > FAULTS_MAX:
+                    del self._tls_faults[next(iter(self._tls_faults))]
+                raise
+
+    def find_tls_fault(self, address: str) -> TlsFault | None:
+        """Why the latest proof at an address failed, if TLS was the cause."""
+        return self._tls_faults.get(address)

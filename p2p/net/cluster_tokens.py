@@ -30,12 +30,16 @@ class ClusterTokens:
         wall: Callable[[], float] = lambda: 0.0,
     ) -> None:
         """`credentials` are those of this node; without a `source` it is in no cluster; `wall` gives unix seconds."""
-        self._own = None if credentials is None else credentials.admin
+        self._credentials = credentials or Credentials()
         self._node = node
         self._source = source
         self._wall = wall
         self._digests: dict[bytes, str] = {}  # of this node's token and of the cluster's, by a quick digest
         self._computing = asyncio.Lock()  # one at a time: each takes a core and memory
+
+    @property
+    def _own(self) -> Token | None:
+        return self._credentials.admin
 
     def _state(self) -> ClusterState:
         return ClusterState() if self._source is None else self._source.state
@@ -55,10 +59,14 @@ class ClusterTokens:
         if present is None or self._state().is_guest(self._node) or await self.own_digest() == present.digest:
             return None
         return (
-            Grant(Principal.ADMIN, token=Token(text, SOURCE))
+            Grant(Principal.ADMIN, lambda: self._is_current(present.digest), Token(text, SOURCE))
             if await self._hash_token(text) == present.digest
             else None
         )
+
+    def _is_current(self, digest: str) -> bool:
+        record = self._state().admin_token
+        return record is not None and record.digest == digest
 
     async def takes_orders(self, text: str | None) -> bool:
         """Whether the cluster accepts orders from a caller with this token, or with none."""

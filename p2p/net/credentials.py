@@ -88,6 +88,11 @@ class Credentials:
         self.admin = admin
         self.cluster = cluster  # the one that this node shows to others
 
+    def replace(self, renewed: "Credentials") -> None:
+        """Accept and present the tokens of `renewed` from now on."""
+        self._accepted = renewed._accepted  # noqa: SLF001 - of the same class
+        self.admin, self.cluster = renewed.admin, renewed.cluster
+
     def principal_of(self, text: str) -> Principal | None:
         """The principal that a token proves; None for an unknown token."""
         is_admin = self.admin is not None and self.admin.matches(text)
@@ -120,9 +125,14 @@ def load_credentials(node: NodeSettings, environment: Mapping[str, str]) -> Cred
         repair_mode(path, node.data_dir)
     secret = _load(ADMIN_VARIABLE, "node.admin_token_file", node.admin_token_file, environment)
     admin = None if secret is None else Token(*secret)
-    secret = _load(CLUSTER_VARIABLE, "node.cluster_token_file", node.cluster_token_file, environment)
-    accepted = () if secret is None else tuple(Token(text, secret[1]) for text in secret[0].split(","))
+    accepted = load_cluster_tokens("node.cluster_token_file", node.cluster_token_file, environment)
     return Credentials(admin, next(iter(accepted), None), accepted[1:])
+
+
+def load_cluster_tokens(setting: str, path: Path | None, environment: Mapping[str, str]) -> tuple[Token, ...]:
+    """Load the cluster tokens, of which the first is presented to others; `setting` names the file in a ConfigError."""
+    secret = _load(CLUSTER_VARIABLE, setting, path, environment)
+    return () if secret is None else tuple(Token(text, secret[1]) for text in secret[0].split(","))
 
 
 def _load(variable: str, setting: str, path: Path | None, environment: Mapping[str, str]) -> tuple[str, str] | None:

@@ -44,7 +44,7 @@ from p2p.net.key_pins import FindPin, no_pin
 from p2p.net.lanes import Lane
 from p2p.net.node_errors import fault_in
 from p2p.net.node_key import NodeKey
-from p2p.net.unreached import why_unreached
+from p2p.net.unreached import TlsFault, code_of, why_unreached
 from ringrift_core.errors import RingriftError
 
 CONNECTIONS_PER_NODE_MAX = 6
@@ -142,7 +142,7 @@ class ContentEncoding:
 class NodeCalls:
     """Calls other nodes; `async with` opens and closes the client session."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - optional collaborators, by keyword
         self,
         caller: Caller,
         addresses_of: Callable[[str], Sequence[str]],
@@ -152,12 +152,14 @@ class NodeCalls:
         dialler: Dialler | None = None,
         is_there: IsThere = anywhere,
         find_pin: FindPin = no_pin,
+        find_tls_fault: Callable[[str], TlsFault | None] = lambda _address: None,
         lane: Lane = Lane.CONTROL,
     ) -> None:
         """`addresses_of` gives a node's addresses as HOST:PORT, best first; with `tls`, nodes are called over https.
 
         `dialler` reaches nodes that cannot be dialled; None: they cannot be called. `is_there` returns whether a node
         has proven that it is at an address. `find_pin` takes the name of a node. An instance serves one `lane`.
+        `find_tls_fault` explains a failed proof at an address.
         """
         self._caller = caller
         self._addresses_of = addresses_of
@@ -167,6 +169,7 @@ class NodeCalls:
         self._is_there = is_there
         self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler, lane=lane)
         self._find_pin = find_pin
+        self._find_tls_fault = find_tls_fault
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
         self._met: OrderedDict[str, frozenset[str]] = OrderedDict()  # codes of the error of the latest failed call
         self._failed: OrderedDict[str, None] = OrderedDict()  # nodes, since `take_failed` was called
@@ -329,13 +332,16 @@ class NodeCalls:
             raise Unreachable(node, "its address is not known")
         for address in addresses:
             if not await self._may_call(node, address):
-                reasons.append(f"{address}: {UNPROVEN}")
+                code, reason = self._find_tls_fault(address) or ("", f"{address}: {UNPROVEN}")
+                reasons.append(reason)
+                codes.add(code)
                 failure = Unproven
                 continue
             try:
                 answer = await self._answered(call, address)
             except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
                 reasons += _reason(address, error, reasons)
+                codes.add(code_of(error))
             except (aiohttp.ClientError, OSError) as error:
                 reasons.append(f"{address}: {why_unreached(error)}")
                 if call.method not in QUESTIONS:
@@ -348,7 +354,7 @@ class NodeCalls:
             else:
                 self._remember_way(node, address)
                 return answer
-        raise failure(node, "; ".join(reasons), frozenset(codes))
+        raise failure(node, "; ".join(reasons), frozenset(codes - {""}))
 
     def _ways_to(self, node: str) -> list[str]:
         """The addresses at which a node is called, in this order."""

@@ -13,6 +13,7 @@ from ringrift_core.errors import RingriftError
 
 # The whole message for an unknown path. Callers of all versions recognize another version by it, so it never changes.
 NO_PATH = "there is no such path"
+NOT_YET_VALID, HAS_EXPIRED = 9, 10  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
 OTHER_NAME = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH
 
 
@@ -54,6 +55,10 @@ def fault_in(content: bytes) -> Fault | None:
 def why_no_connection(error: BaseException) -> str:
     """A short reason why a connection failed; messages of the libraries would name their internal calls."""
     if isinstance(error, ssl.SSLCertVerificationError):
+        if error.verify_code == HAS_EXPIRED:
+            return "its certificate has expired, or that of its CA; renew it"
+        if error.verify_code == NOT_YET_VALID:
+            return "its certificate is not valid yet; check the clocks of both machines"
         advice = (
             "use a host name that the certificate is valid for"
             if error.verify_code in OTHER_NAME

@@ -6,12 +6,15 @@ Servers accept TLS 1.2 and newer. The key file must not be encrypted or world-re
 import ipaddress
 import ssl
 import stat
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from config.environment import ConfigError
+from p2p.net.private_file import EXPOSED_ADVICE
 
 EVERYBODY_READS = 0o004
 
@@ -26,9 +29,7 @@ def server_context(cert: Path, key: Path) -> ssl.SSLContext:
         except OSError as error:
             raise ConfigError(f"{name}: {path} cannot be read ({error.strerror})") from error
         if path == key and stat.S_IMODE(mode) & EVERYBODY_READS:
-            raise ConfigError(
-                f"{name}: {path} is world-readable; create a new key, or run chmod 600 on it if nobody has read it"
-            )
+            raise ConfigError(f"{name}: {path} is world-readable; {EXPOSED_ADVICE}")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
@@ -42,6 +43,8 @@ def server_context(cert: Path, key: Path) -> ssl.SSLContext:
         ) from error
     except ValueError as error:
         raise ConfigError(f"node.tls_key: {key} is encrypted; save it without a password") from error
+    except OSError as error:  # replaced since the check above
+        raise ConfigError(f"node.tls_cert, node.tls_key: {cert} or {key} cannot be read ({error.strerror})") from error
     return context
 
 
@@ -56,18 +59,69 @@ def client_context(cert: Path | None = None) -> ssl.SSLContext:
     return context
 
 
+def trusting_context(certificates: Sequence[bytes]) -> ssl.SSLContext:
+    """The context of a client that trusts the system's CAs and these DER certificates."""
+    context = client_context()
+    if certificates:
+        context.load_verify_locations(cadata=b"".join(certificates))
+    return context
+
+
+class RenewableContext(ssl.SSLContext):
+    """Hands each new connection to `current`, which can be replaced while listeners and pools hold this object.
+
+    A context cannot be renewed in place: it never forgets a CA, and a failed load leaves it without a matching key.
+    """
+
+    current: ssl.SSLContext
+
+    def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:  # noqa: ANN401 - passed on
+        """Start a connection of asyncio."""
+        return self._select().wrap_bio(*args, **kwargs)
+
+    def wrap_socket(self, *args: Any, **kwargs: Any) -> ssl.SSLSocket:  # noqa: ANN401 - passed on
+        """Start a blocking connection."""
+        return self._select().wrap_socket(*args, **kwargs)
+
+    def _select(self) -> ssl.SSLContext:
+        context = self.current
+        if context.sni_callback is not self.sni_callback:
+            context.sni_callback = self.sni_callback
+        return context
+
+
 class NodeTrust:
     """Verifies nodes without an address: their certificate is that of this node, which all share, or has their name."""
 
-    def __init__(self, cert: Path) -> None:
-        self.context = client_context(cert)
-        self.context.check_hostname = False
-        self._own = x509.load_pem_x509_certificate(cert.read_bytes()).public_bytes(Encoding.DER)
+    def __init__(self, cert: Path | None = None) -> None:
+        """Without `cert` nobody is trusted until `renew` is called."""
+        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self._own: frozenset[object] = frozenset()
+        if cert is not None:
+            self.renew(client_context(cert), x509.load_pem_x509_certificate(cert.read_bytes()))
+
+    def renew(self, context: ssl.SSLContext, own: x509.Certificate) -> None:
+        """Take over a new client context, and this node's certificate."""
+        context.check_hostname = False
+        self.context, self._own = context, _read_identity(own.public_bytes(Encoding.DER))
 
     def covers(self, connection: ssl.SSLObject, node: str) -> bool:
         """Whether the certificate of a connection, which `context` has verified, is that of a node."""
         names = {str(it[1]).lower() for it in (connection.getpeercert() or {}).get("subjectAltName", ())}
-        return node.lower() in names or connection.getpeercert(binary_form=True) == self._own
+        return node.lower() in names or _read_identity(connection.getpeercert(binary_form=True) or b"") == self._own
+
+
+def _read_identity(der: bytes) -> frozenset[object]:
+    """What stays the same when a certificate is renewed: all its names. Without any, the certificate itself."""
+    try:
+        certificate = x509.load_der_x509_certificate(der)
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        return frozenset({certificate.subject, *names})
+    except (
+        ValueError, x509.InvalidVersion, x509.ExtensionNotFound, x509.DuplicateExtension,
+        x509.UnsupportedGeneralNameType,
+    ):  # fmt: skip
+        return frozenset({der})
 
 
 def warning_for(host: str, *, tls: bool, token: bool) -> str | None:

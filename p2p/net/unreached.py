@@ -1,16 +1,27 @@
 """Says in one phrase why another node is not responding, with advice if a missing TLS setting is the reason."""
 
+import ssl
+from typing import NamedTuple
+
 import aiohttp
 
 from managers.state.line import one_line
 from p2p.net.http_client import TooLargeError
-from p2p.net.node_errors import why_no_connection
+from p2p.net.node_errors import HAS_EXPIRED, why_no_connection
 from p2p.net.plain_http import CODE as TLS_THERE
 
 NO_TLS = "no_tls"  # the other node speaks plain HTTP, this one TLS
 NO_TRUST = "no_trust"  # the certificate of the other node is not trusted
-TLS_FAULTS = frozenset({TLS_THERE, NO_TLS, NO_TRUST})  # error codes; these last until a person changes the settings
+EXPIRED = "certificate_expired"  # that of the other node, or of one of its issuers
+TLS_FAULTS = frozenset({TLS_THERE, NO_TLS, NO_TRUST, EXPIRED})  # error codes; these last until a person acts
 ADVICE = "set --tls-cert and --tls-key on all nodes in the cluster, or on none"
+
+
+class TlsFault(NamedTuple):
+    """Why TLS fails at an address."""
+
+    code: str  # one of TLS_FAULTS
+    message: str
 
 
 def what_happened(error: Exception, timeout_s: float) -> str:
@@ -31,7 +42,9 @@ def why_unreached(error: Exception) -> str:
 
 
 def code_of(error: Exception) -> str:
-    """NO_TLS or NO_TRUST if that is the reason, else ""."""
+    """NO_TLS, NO_TRUST or EXPIRED if that is the reason, else ""."""
     if isinstance(error, aiohttp.ClientConnectorSSLError):
         return NO_TLS
-    return NO_TRUST if isinstance(error, aiohttp.ClientConnectorCertificateError) else ""
+    if isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, ssl.SSLCertVerificationError):
+        return EXPIRED if error.os_error.verify_code == HAS_EXPIRED else NO_TRUST
+    return ""

@@ -30,7 +30,7 @@ from p2p.net.key_pins import KeyPin
 from p2p.net.lanes import Lane
 from p2p.net.node_calls import Caller, NodeCalls
 from p2p.net.relays import Relays
-from p2p.net.tls import NodeTrust
+from p2p.net.tls_files import ClientContext
 from p2p.node.data_folder import NodeBasics, log_settings
 
 FAILURES = 3  # failed calls in a row after which a node is not called for REST_S
@@ -74,14 +74,16 @@ class ClusterLink:
             wall=wall,
         )
         self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=CONTROL_REST_S)
-        trust = None if node.tls_cert is None else NodeTrust(node.tls_cert)
+        trust = basics.tls.relayed if isinstance(basics.tls, ClientContext) else None
         pace = RateLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
-        prove = partial(is_at, ProofCalls(basics.tls, PROVE_S, self.find_key_pin))
+        proof_calls = ProofCalls(basics.tls, PROVE_S, self.find_key_pin)
+        prove = partial(is_at, proof_calls)
         proofs = AddressProofs(prove, self, time.monotonic, CHANCE)
         self.relays = Relays(caller, self.addresses_of, self, trust, pace, proofs.is_there)
         create_calls = partial(
             NodeCalls, caller, self.addresses_of,
             tls=basics.tls, dialler=self.relays, is_there=proofs.is_there, find_pin=self.find_pin,
+            find_tls_fault=proof_calls.find_tls_fault,
         )  # fmt: skip
         self.calls = create_calls(self.breaker, lane=Lane.CONTROL)
         file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)

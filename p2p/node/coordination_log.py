@@ -51,7 +51,8 @@ def logging_to(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Ite
             f"{folder / NAME}: cannot be written ({error.strerror}); move it aside so that a new log can be created"
         ) from error
     file.setFormatter(LineFormatter())
-    file.addFilter(SecretsFilter(secrets))
+    handler.secrets.add(secrets)
+    file.addFilter(handler.secrets)
     listener = QueueListener(waiting, file)
     root, level = logging.getLogger(), logging.DEBUG if debug else logging.INFO
     before = root.level
@@ -71,6 +72,13 @@ def logging_to(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Ite
         stopping.join(END_S)
         if not stopping.is_alive():
             file.close()
+
+
+def hide_secrets(secrets: Iterable[str]) -> None:
+    """Keep more values out of the log that `logging_to` is writing, such as renewed tokens."""
+    for handler in logging.getLogger().handlers:
+        if isinstance(handler, BoundedHandler):
+            handler.secrets.add(secrets)
 
 
 class LineFormatter(logging.Formatter):
@@ -96,8 +104,15 @@ class SecretsFilter(logging.Filter):
 
     def __init__(self, secrets: Iterable[str]) -> None:
         super().__init__()
-        forms = {form for secret in secrets if secret for form in (secret, repr(secret)[1:-1], quote(secret, safe=""))}
-        longest_first = sorted(forms, key=len, reverse=True)
+        self._forms: set[str] = set()
+        self.add(secrets)
+
+    def add(self, secrets: Iterable[str]) -> None:
+        """Hide these secrets too."""
+        self._forms |= {
+            form for secret in secrets if secret for form in (secret, repr(secret)[1:-1], quote(secret, safe=""))
+        }
+        longest_first = sorted(self._forms, key=len, reverse=True)
         self._known = re.compile("|".join(map(re.escape, longest_first))) if longest_first else None
 
     def filter(self, record: logging.LogRecord) -> bool:
@@ -120,6 +135,7 @@ class BoundedHandler(QueueHandler):
     def __init__(self, waiting: "queue.Queue[logging.LogRecord]") -> None:
         super().__init__(waiting)
         self._waiting = waiting
+        self.secrets = SecretsFilter(())  # applied by the writing thread
         self.lost = 0
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:

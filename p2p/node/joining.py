@@ -43,6 +43,7 @@ from p2p.membership.kept import (
     kept_reached,
     kept_session,
 )
+from p2p.membership.membership_watch import UNKNOWN, describe_removed_guest
 from p2p.membership.peer_calls import PeerCalls, ProofCalls
 from p2p.membership.reach import ReachForm, ReachTrials, reached_by
 from p2p.membership.resting import FOLLOWS_FACT
@@ -104,6 +105,10 @@ async def linked(
                 await stack.enter_async_context(link.running())
                 break
             except NoVoterError as error:
+                if basics.is_guest and UNKNOWN in error.codes:
+                    raise NoVoterError(
+                        describe_removed_guest(basics.settings.node.node_id, basics.folder.root)
+                    ) from error
                 if joins is None:
                     raise
                 hindered = str(error)
@@ -158,7 +163,7 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
     inputs = await _inputs_of(arrival)
     gate = access.gate(arrival.wall, time.monotonic)
     metrics = RequestMetrics(gate.refusals.counts)
-    async with PeerCalls(access.credentials.cluster, arrival.tls) as peers:
+    async with PeerCalls(access.credentials, arrival.tls) as peers:
         newcomer = await _newcomer(arrival, peers, note)
         service = JoinService(Bootstrap(inputs, await kept_adoption(facts)), peers, newcomer, arrival.last_failure)
         if not (inputs.peers or inputs.contacts):

@@ -20,7 +20,7 @@ from managers.state.cluster_state import ClusterState
 from p2p.exchange.exchange import Exchange
 from p2p.membership.heartbeat import Heartbeat
 from p2p.membership.member_orders import MachineOrder, MemberAnswer
-from p2p.membership.membership_watch import MembershipStatus, MembershipWatch, removed_text
+from p2p.membership.membership_watch import MembershipStatus, MembershipWatch, describe_removed_guest, removed_text
 from p2p.membership.peer_calls import ProofCalls
 from p2p.membership.resting import REMOVED_FACT
 from p2p.membership.twin import ADDRESSES_FACT, INSTEAD, TWIN, last_addresses, refuse_twin
@@ -49,6 +49,7 @@ class MemberLife:
     ) -> None:
         basics, is_spot = link.basics, pipeline.node.settings.node.spot
         self._kept = basics.kept
+        self._describe_removal = describe_removed_guest if basics.is_guest else removed_text
         self._refuse_twin = partial(
             refuse_twin,
             public_key=basics.key.text,
@@ -168,7 +169,7 @@ class MemberLife:
             self._whereabouts.moved.set()  # it joins again, in a new session
         elif how is MembershipStatus.REMOVED and not self._out.is_set():
             await self._kept.save_state({REMOVED_FACT: True})
-            self._end(removed_text(self.node, self._local.folder.root))
+            self._end(self._describe_removal(self.node, self._local.folder.root))
 
     async def _watch_twin(self, state: ClusterState, former: Iterable[str]) -> None:
         """End this node if it is the later one of two with the same key; if it is the earlier one, join again then.

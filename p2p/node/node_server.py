@@ -70,6 +70,7 @@ from p2p.membership.peer_calls import PeerCalls, ProofCalls
 from p2p.membership.reach import ReachTrials
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.envelope import Verifier
+from p2p.net.expiry import token_conditions
 from p2p.net.json_answer import Handlers
 from p2p.net.member_keys import MemberKeys
 from p2p.net.schema_fence import SchemaFence
@@ -105,6 +106,9 @@ class NodeServer:
         self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
         self.play = play_process(local.settings, local.folder)
         self.moves = MoveWorkers(1, log=local.folder.logs / "moves.log", on_demand=True)
+        local.conditions.add_source(lambda: access.conditions(local.name, wall()))
+        if not node.link.basics.is_guest:
+            local.conditions.add_source(lambda: token_conditions(local.state, wall()))
 
     @asynccontextmanager
     async def serving(self, ports: NodeSettings, *, must_listen: bool = False) -> AsyncIterator[None]:
@@ -250,7 +254,7 @@ class NodeServer:
         await every(interval_s, refresh_status, timeout_s=REFRESH_TIMEOUT_S, beat=beat)
 
     async def _watch_peers(self, beat: Beat) -> None:
-        async with PeerCalls(self._access.credentials.cluster, self._access.trust) as calls:
+        async with PeerCalls(self._access.credentials, self._access.trust) as calls:
             await self.node.peer_watch.run(calls, beat)
 
     def _url(self) -> str:

@@ -30,6 +30,7 @@ from p2p.membership.bootstrap import Entry
 from p2p.membership.kept import Facts, kept_contacts
 from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import wall
+from p2p.node.coordination_log import hide_secrets
 from p2p.node.data_folder import folder_lost
 from p2p.node.joining import Arrival, come_in
 from p2p.node.node_server import NodeServer
@@ -99,6 +100,8 @@ async def _run_until(
 ) -> None:
     """Run a node until it ends or should stop, again whenever its address has changed."""
     access = await asyncio.to_thread(access_of, settings.node, process_environment())
+    access.reloader.listeners.append(lambda: hide_secrets(access.credentials.secret_texts()))
+    stop.reload = access.reloader.request
     paths = PathWatch(strangers(settings.node.peers, own_addresses(settings.node)), access.trust)
 
     async def arrive(node: NodeSettings, facts: Facts, key: NodeKey, record: Record, last_failure: str) -> Entry:
@@ -119,7 +122,7 @@ async def _run_until(
     sources = sources_of(settings) if provenance is None else provenance
     began_s, goes_on = time.monotonic(), True
     with suppress(StoppedError):
-        async with paths.running():
+        async with access.reloader.running(), paths.running():
             while goes_on:
                 async with whole_node(settings, arrive=arrive, tls=access.trust, paths=paths) as node:
                     screen.show_message(_describe_start(node.local))
@@ -136,7 +139,7 @@ async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING)
     node or the block fails.
     """
     access = await asyncio.to_thread(access_of, settings.node, process_environment())
-    async with whole_node(settings, duty=duty, tls=access.trust) as node:
+    async with access.reloader.running(), whole_node(settings, duty=duty, tls=access.trust) as node:
         server = NodeServer(node, access, NoScreen(), sources_of(settings))
         async with server.serving(node.local.settings.node.model_copy(update=NO_PORTS)):
             yield node.pipeline

@@ -11,6 +11,7 @@ from typing import Protocol
 # Signals that announce the loss of the machine, by the environment variable that shows the provider: add others here.
 # Without a row it is SIGTERM, if anything.
 NOTICES = {"SLURM_JOB_ID": signal.SIGUSR1}  # of jobs that were submitted with --signal=B:USR1@60, or srun
+TERMINAL_CLOSE_S = 2.0  # some terminals send SIGHUP just before they close
 
 
 class MessageScreen(Protocol):
@@ -29,6 +30,7 @@ class Stop:
         self.code = 0
         self._number = signal.SIGINT  # the first signal
         self.kill_now: Callable[[], None] = lambda: None
+        self.reload: Callable[[], None] = lambda: None
 
     def signalled(self, number: signal.Signals, screen: MessageScreen) -> None:
         """Handle a signal."""
@@ -55,22 +57,54 @@ def notices(environment: Mapping[str, str]) -> tuple[signal.Signals, ...]:
 def signals(stop: Stop, screen: MessageScreen, more: Sequence[signal.Signals] = ()) -> Iterator[None]:
     """Pass SIGINT, SIGTERM and `more` signals to `stop` until the block ends; child processes do not get `more`.
 
-    SIGHUP stops a process whose terminal has closed. Without a terminal it comes from logrotate, and is ignored.
+    SIGHUP calls `stop.reload`, as `handle_sighup` describes.
     """
     loop = asyncio.get_running_loop()
-    hangs_up = signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN and _has_terminal()  # nohup ignores it
-    stopping = (signal.SIGINT, signal.SIGTERM, *((signal.SIGHUP,) if hangs_up else ()), *more)
+    stopping = (signal.SIGINT, signal.SIGTERM, *more)
+
+    def reload() -> None:
+        stop.reload()  # which is set later
+
+    def hang_up() -> None:
+        if not stop.requested.is_set():
+            stop.signalled(signal.SIGHUP, screen)
+
     for number in stopping:
         loop.add_signal_handler(number, stop.signalled, number, screen)
-    before = signal.getsignal(signal.SIGHUP) if hangs_up else signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
-        with _kept_from_children(more):
+        with _kept_from_children(more), handle_sighup(reload, hang_up):
             yield
     finally:
         for number in stopping:
             loop.remove_signal_handler(number)
-        if not hangs_up:
-            signal.signal(signal.SIGHUP, before)
+
+
+@contextmanager
+def handle_sighup(reload: Callable[[], None], hang_up: Callable[[], None]) -> Iterator[None]:
+    """Call `reload` on SIGHUP until the block ends, and `hang_up` too if the terminal of the process has closed.
+
+    Child processes do not get the signal.
+    """
+    loop, before = asyncio.get_running_loop(), signal.getsignal(signal.SIGHUP)
+    needs_terminal = before is not signal.SIG_IGN and _has_terminal()  # nohup ignores the signal
+
+    def check_terminal() -> None:
+        if needs_terminal and not _has_terminal():
+            hang_up()
+
+    def on_signal() -> None:
+        reload()
+        check_terminal()
+        loop.call_later(TERMINAL_CLOSE_S, check_terminal)
+
+    loop.add_signal_handler(signal.SIGHUP, on_signal)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])  # a node under `guard` or `up` is such a child
+    try:
+        with _kept_from_children([signal.SIGHUP]):
+            yield
+    finally:
+        loop.remove_signal_handler(signal.SIGHUP)
+        signal.signal(signal.SIGHUP, before)
 
 
 @contextmanager

@@ -19,6 +19,7 @@ from p2p.membership.voter_report import VoterReport
 from p2p.membership.voter_view import fetch_status
 from p2p.net.envelope import SKEW_S
 from p2p.net.node_calls import CallError
+from p2p.net.unreached import EXPIRED, TLS_FAULTS
 
 SILENCE_S = 20.0  # without a heartbeat, however short the lease: a busy node may take this long
 CLOCK = "clock_off"  # code of a refusal
@@ -149,6 +150,10 @@ def trouble_of(answer: VoterReport | CallError, *, connected: bool) -> str:
         return answer.trouble
     if CLOCK in answer.codes:
         return SET_CLOCK
+    if EXPIRED in answer.codes:
+        return "its TLS certificate has expired, or that of its CA: renew it; no restart is needed"
+    if answer.codes & TLS_FAULTS:
+        return f"TLS connections to it fail: {answer}"
     if connected:
         return (
             "its main process is not responding, although its raft process is: it is paused, overloaded or "

@@ -25,7 +25,7 @@ PORTABLE = {
     "select": "select",
     "selectors": "DefaultSelector EVENT_READ",
     "signal": """SIGCONT SIGHUP SIGINT SIGKILL SIGSTOP SIGTERM SIGUSR1 SIGUSR2 SIG_BLOCK SIG_DFL SIG_IGN SIG_SETMASK
-        Signals getsignal pthread_sigmask signal""",
+        SIG_UNBLOCK Signals getsignal pthread_sigmask signal""",
     "socket": """AF_INET AF_INET6 AF_UNIX AI_PASSIVE IPPROTO_TCP MSG_PEEK SHUT_RDWR SHUT_WR SOCK_DGRAM SOCK_STREAM
         SOL_SOCKET SO_KEEPALIVE SO_REUSEADDR TCP_MAXSEG create_connection create_server getaddrinfo gethostname
         inet_ntop recv_fds send_fds socket socketpair""",

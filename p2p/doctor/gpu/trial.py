@@ -71,6 +71,10 @@ class TrialError(RingriftError):
     """The preparations failed, so that no GPU can be measured."""
 
 
+class TrialTimeoutError(TrialError):
+    """A step of the test took too long, which does not prove a fault."""
+
+
 class Trial:
     """Measures the GPUs that `probe` finds; `say` gets a line before each part."""
 
@@ -186,6 +190,8 @@ class Trial:
         try:
             child = await nets.start(self._net_order(f"net-{gpu.index}", gpu, sha256))
             report = await self._done(child, limit_s)
+        except TrialTimeoutError as error:
+            return BareNet(trouble=f"the test of the net {error}; try again when the GPU is idle, and check dmesg")
         except TrialError as error:
             return BareNet(trouble=f"the net does not run on this GPU: {error}; check dmesg and restart the machine")
         return BareNet.model_validate(report["net"])
@@ -198,7 +204,7 @@ class Trial:
                 await watch.read()
         except TimeoutError:
             await child.stop(0.0)
-            raise TrialError(f"not finished after {limit_s:.0f} s") from None
+            raise TrialTimeoutError(f"timed out: not finished after {limit_s:.0f} s") from None
         if watch.ending is None or watch.ending.code != 0:
             raise TrialError("" if watch.ending is None else watch.ending.error)
         return watch.last

@@ -1,8 +1,14 @@
 """`ringrift-p2p tokens`: what is asked, and what a person reads."""
 
+import pytest
+import typer
 from typer.testing import CliRunner
 
 from p2p.cli.node import app
+from p2p.cli.tokens import create, use
+from p2p.membership.invitation import invite
+from ringrift_core.errors import RingriftError
+from tests.commanded import Commanded
 from tests.recorded_node import RecordedNode
 
 ROW = {"node": "guest.0123abcd", "until": 1_700_000_000.0, "token": ""}
@@ -36,3 +42,16 @@ def test_tokens_are_made_listed_and_revoked():
         assert typed(node, "list") == "guest.0123abcd, until 2023-11-14 22:13 UTC\n"
         assert typed(node, "revoke", "guest.0123abcd") == "guest.0123abcd was removed; its name can be used again\n"
         assert typed(node, "list") == "no unused tokens\n"
+
+
+@pytest.mark.parametrize("duration", ["400d", "30s"])
+def test_the_limits_of_a_lifetime_are_named_in_days_and_minutes(duration):
+    with pytest.raises(typer.BadParameter, match=f"from 1 minute to 365 days, not {duration}"):
+        create(duration)
+
+
+def test_an_expired_token_is_refused(tmp_path):
+    _, token = invite(Commanded().state.model_copy(update={"cluster_id": "c" * 32}), [], until=1.7e9)
+    with pytest.raises(RingriftError, match="expired on 2023-11-14 22:13 UTC; ask the cluster's owner for a new token"):
+        use(token, tmp_path)
+    assert list(tmp_path.iterdir()) == []

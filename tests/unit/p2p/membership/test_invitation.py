@@ -4,14 +4,16 @@ from pathlib import Path
 
 import pytest
 
+from managers.log.log_files import InUseError
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Found
 from p2p.membership.bootstrap import Contact
 from p2p.membership.invitation import accept, invitations, invite
 from p2p.membership.kept import CONTACTS
 from p2p.membership.leaving import leavable
-from p2p.membership.resting import GUEST_FACT, NAME_FACT, facts_of
-from p2p.net.node_key import node_key
+from p2p.membership.resting import GUEST_FACT, NAME_FACT, REMOVED_FACT, facts_of, keep_facts, resting
+from p2p.net.node_key import decode_base64url, node_key
+from p2p.net.pin_file import load_pins, save_pins
 from ringrift_core.errors import RingriftError
 from tests.commanded import Commanded
 
@@ -48,3 +50,30 @@ def test_what_is_no_whole_token_changes_nothing(tmp_path: Path, change):
     with pytest.raises(RingriftError, match="not a valid token from `ringrift-p2p tokens create`"):
         accept(tmp_path / "new", change(token))
     assert not (tmp_path / "new").exists()
+
+
+def test_tokens_have_no_expiry_field_while_released_versions_may_use_them():
+    _, token = invite(Commanded(schema=1).state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
+    assert b"expires_at" not in decode_base64url(token.removeprefix("rr1."))
+
+
+def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):
+    state, folder = Commanded().state.model_copy(update={"cluster_id": ID}), NodeFolder(tmp_path)
+    (_, old_token), (new, new_token) = (invite(state, [CONTACT], until=1e9) for _ in range(2))
+    accept(tmp_path, old_token)
+    keep_facts(folder, {REMOVED_FACT: True})
+    save_pins(tmp_path, {})
+    folder.shard_index.write_text("games of the old name")
+    with resting(tmp_path), pytest.raises(InUseError):
+        accept(tmp_path, new_token)
+
+    assert accept(tmp_path, new_token) == new.node
+    assert (node_key(tmp_path).text, load_pins(tmp_path)) == (new.public_key, None)
+    assert REMOVED_FACT not in facts_of(folder)
+    (index,) = tmp_path.rglob(folder.shard_index.name)
+    assert index.match("previous-guest-*/data/*")
+
+    keep_facts(folder, {GUEST_FACT: None})
+    with pytest.raises(RingriftError, match="a node has already used this folder"):
+        accept(tmp_path, old_token)
+    assert node_key(tmp_path).text == new.public_key

@@ -128,21 +128,32 @@ def test_a_status_is_new_for_whoever_asks_though_nobody_has_asked_for_a_while(tm
 
 
 HANG_UP = """
-import asyncio, os, signal, sys, types
+import asyncio, os, signal, subprocess, sys, types
 from p2p.node.stop import Stop, signals
 async def main():
     with signals(stop := Stop(), types.SimpleNamespace(show_message=print)):
-        os.kill(os.getpid(), signal.SIGHUP)
-        await asyncio.sleep(0.1)
-    return 10 + stop.requested.is_set()
+        stop.reload = (reloaded := asyncio.Event()).set
+        child = subprocess.Popen(["cat"], stdin=subprocess.PIPE)
+        if sys.argv[1] in {"closed terminal", "nohup"}:
+            os.close(master)
+        os.killpg(0, signal.SIGHUP)
+        async with asyncio.timeout(30):
+            await reloaded.wait()
+        child.communicate()
+        assert child.returncode == 0
+        os._exit(10 + stop.requested.is_set())
 os.setsid()
 signal.signal(signal.SIGHUP, signal.SIG_IGN if sys.argv[1] == "nohup" else signal.SIG_DFL)
+if sys.argv[1] == "guard":
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
 if sys.argv[1] != "service":
-    os.open(os.ttyname(os.openpty()[1]), os.O_RDWR)
-os._exit(asyncio.run(main()))
+    master, terminal = os.openpty()
+    os.open(os.ttyname(terminal), os.O_RDWR)
+asyncio.run(main())
 """
 
 
-@pytest.mark.parametrize(("place", "stops"), [("terminal", True), ("nohup", False), ("service", False)])
-def test_sighup_stops_only_a_process_with_a_terminal(place: str, stops: bool):
+@pytest.mark.parametrize("place", ["closed terminal", "open terminal", "nohup", "service", "guard"])
+def test_sighup_reloads_and_stops_only_a_process_whose_terminal_has_closed(place: str):
+    stops = place == "closed terminal"
     assert subprocess.run([sys.executable, "-c", HANG_UP, place], check=False).returncode == 10 + stops

@@ -1,0 +1,87 @@
+"""Announces that certificates and tokens expire. Pure: `now` is unix seconds."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
+from managers.state.cluster_state import ClusterState
+from managers.state.members import Origin
+from managers.state.tokens import PendingGuest, ViewToken
+
+DAY_S = 86_400
+NOTICE_S = 14 * DAY_S
+LONG_LIVED_S = 31 * DAY_S  # a view token that lasts longer probably serves a program, which its expiry breaks
+RENEW = "renew it and replace its file; the new one is loaded without a restart"
+
+
+@dataclass(frozen=True, slots=True)
+class Validity:
+    """When one certificate of a chain is valid, in unix seconds."""
+
+    name: str  # for people
+    not_before: float
+    not_after: float
+
+
+def format_time(at: float) -> str:
+    """A time as people read it."""
+    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M} UTC"
+
+
+def certificate_conditions(chain: Sequence[Validity], now: float, node: str = "") -> Iterator[Condition]:
+    """A condition for each certificate that is not valid now, or expires within NOTICE_S."""
+    for certificate in chain:
+        kind, severity, remedy = ConditionType.CERTIFICATE_INVALID, Severity.CRITICAL, RENEW
+        if now >= certificate.not_after:
+            reason, text = "Expired", f"expired on {format_time(certificate.not_after)}"
+        elif now < certificate.not_before:
+            reason, text = "NotYetValid", f"is not valid before {format_time(certificate.not_before)}"
+            remedy = "check this machine's clock, or use a certificate that is valid now"
+        elif certificate.not_after - now <= NOTICE_S:
+            kind, severity = ConditionType.CERTIFICATE_EXPIRING, Severity.WARNING
+            reason, text = "ExpiresSoon", f"expires on {format_time(certificate.not_after)}"
+        else:
+            continue
+        yield Condition(
+            type=kind,
+            reason=reason,
+            severity=severity,
+            message=f"the {certificate.name} {text}",
+            remedy=remedy,
+            node=node,
+            subject=certificate.name,
+        )
+
+
+def token_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
+    """At most one condition for view tokens and one for unused join tokens.
+
+    Tokens of rented machines, and those created for NOTICE_S or less, are meant to expire soon and are left out.
+    """
+    invitations = {name: token for name, token in state.invitations.items() if token.origin is not Origin.RENTED}
+    for kind, option, tokens in (("view token", " --look", state.view_tokens), ("join token", "", invitations)):
+        expiring = [
+            (not _is_relied_on(token), token.expires_at, name)
+            for name, token in tokens.items()
+            if token.created_at < token.expires_at - NOTICE_S <= now < token.expires_at
+        ]
+        if expiring:
+            is_minor, expires_at, name = min(expiring)
+            more = f", and {len(expiring) - 1} more within {NOTICE_S // DAY_S} days" if len(expiring) > 1 else ""
+            yield Condition(
+                type=ConditionType.TOKEN_EXPIRING,
+                reason="ExpiresSoon",
+                severity=Severity.INFO if is_minor else Severity.WARNING,
+                message=f"the {kind} {name} expires on {format_time(expires_at)}{more}",
+                remedy=(
+                    f"if it is still needed, replace it (ringrift-p2p tokens create{option}); then run: "
+                    f"ringrift-p2p tokens revoke {name}"
+                ),
+                subject=kind,
+            )
+
+
+def _is_relied_on(token: ViewToken | PendingGuest) -> bool:
+    return isinstance(token, ViewToken) and token.expires_at - token.created_at > LONG_LIVED_S

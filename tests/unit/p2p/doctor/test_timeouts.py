@@ -1,0 +1,43 @@
+"""A check that timed out says so, and blames nothing that it has not seen."""
+
+from p2p.doctor import machine_checks, machine_probe, node_checks, peer_probe
+from p2p.doctor.facts import FileLimitFacts, GpuFacts
+from p2p.net.http_client import HttpClient
+from tests.recorded_node import RecordedNode
+
+
+def test_a_slow_import_is_not_a_missing_package(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text("import time; time.sleep(60)")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    monkeypatch.setattr(machine_probe, "CHILD_S", 0.1)
+    learner, folder = machine_probe.learner_found(), machine_probe.folder_found(tmp_path, held=False)
+    results = [
+        machine_checks.check_python(learner),
+        machine_checks.check_torch(learner),
+        machine_checks.check_kernels(learner),
+        machine_checks.check_gpus(GpuFacts(driver=True, devices=("a GPU",)), learner),
+        node_checks.check_log(folder),
+        node_checks.check_models(folder),
+    ]
+    assert {(result.level, result.text, result.advice) for result in results} == {
+        ("warn", "could not be checked: the test process timed out after 0.1 s", machine_checks.RETRY)
+    }
+
+
+def test_a_peer_whose_cluster_could_not_be_checked_is_not_ok(monkeypatch):
+    send = HttpClient.send
+
+    async def send_only_health(http, method, address, target, **options):
+        if target != "/health":
+            raise TimeoutError
+        return await send(http, method, address, target, **options)
+
+    monkeypatch.setattr(HttpClient, "send", send_only_health)
+    with RecordedNode({"GET /health": {"status": "ok"}}) as node:
+        (peer,) = peer_probe.peers_found([node.url.removeprefix("http://")], float)
+    result = node_checks.check_peer(peer.model_copy(update={"ahead_s": 0.0}))
+    assert (result.level, "timed out" in result.text) == ("warn", True)
+
+
+def test_a_sufficient_file_limit_does_not_read_like_a_warning():
+    assert machine_checks.check_files(FileLimitFacts(soft=20000, hard=20000)).text == "up to 20000 per process"

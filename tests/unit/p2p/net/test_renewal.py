@@ -1,0 +1,204 @@
+"""Renewed certificates, CA files and token files apply to new connections; faulty ones change nothing."""
+
+import asyncio
+import logging
+import ssl
+from contextlib import suppress
+from datetime import UTC, datetime
+
+import pytest
+
+from config.node_section import NodeSettings
+from config.schema import Settings
+from managers.state.commands import Found
+from p2p.api.access import access_of
+from p2p.api.guard import by_token
+from p2p.doctor.node_checks import check_tls
+from p2p.doctor.node_probe import listening_found
+from p2p.membership.invitation import invite
+from p2p.net.expiry import DAY_S, token_conditions
+from p2p.net.key_pins import SERVER_NAME, unverified_context
+from p2p.net.reloader import STALLED_S, Reloader
+from p2p.net.tls_files import TlsFiles
+from p2p.net.view_token import make_view_token
+from p2p.node.coordination_log import NAME, hide_secrets, logging_to
+from tests.certificates import Issued, mount_secret
+from tests.commanded import Commanded
+
+OLD, NEW = "old-token-0123456789", "new-token-0123456789"
+
+
+@pytest.fixture
+def ca(tmp_path, monkeypatch):
+    authority = Issued("ca", days=1000)
+    monkeypatch.setenv("SSL_CERT_FILE", str(authority.mount(tmp_path / "ca")[0]))
+    return authority
+
+
+def node_settings(folder, *chain):
+    cert, key = chain[0].mount(folder, *chain[1:])
+    return NodeSettings(data_dir=folder / "data", tls_cert=cert, tls_key=key)
+
+
+def handshake(client, server, name="localhost") -> ssl.SSLObject:
+    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    ends = client.wrap_bio(down, up, server_hostname=name), server.wrap_bio(up, down, server_side=True)
+    for end in ends * 3:
+        with suppress(ssl.SSLWantReadError):
+            end.do_handshake()
+    return ends[0]
+
+
+def presented(access) -> bytes:
+    return handshake(access.trust, access.tls).getpeercert(binary_form=True)
+
+
+def settle(access) -> list[str]:
+    access.reloader.poll()
+    access.reloader.poll()
+    return [condition.type for condition in access.conditions("a", datetime.now(UTC).timestamp())]
+
+
+def test_a_renewal_is_presented_and_the_pinned_node_key_stays(tmp_path, ca):
+    access, new = access_of(node_settings(tmp_path, Issued("node", ca, days=3)), {}), Issued("node", ca)
+    pinned = handshake(unverified_context(), access.tls, SERVER_NAME).getpeercert(binary_form=True)
+    assert settle(access) == ["CertificateExpiring"]
+    new.mount(tmp_path)
+    assert (settle(access), presented(access)) == ([], new.der)
+    assert handshake(unverified_context(), access.tls, SERVER_NAME).getpeercert(binary_form=True) == pinned
+
+
+@pytest.mark.parametrize("fault", ["half", "half chain", "empty", "half key", "old key", "missing", "expired", "open"])
+def test_a_faulty_renewal_keeps_the_last_good_certificate(tmp_path, ca, fault):
+    old, new, expired = Issued("node", ca), Issued("node", ca), Issued("node", ca, days=-1)
+    access = access_of(node_settings(tmp_path, old), {})
+    contents = {
+        "half": (new.pem[:300], new.key_pem), "half chain": (new.pem + ca.pem[:300], new.key_pem),
+        "empty": ("", new.key_pem), "half key": (new.pem, new.key_pem[:90]), "old key": (new.pem, old.key_pem),
+        "missing": (), "expired": (expired.pem, expired.key_pem), "open": (new.pem, new.key_pem),
+    }[fault]  # fmt: skip
+    mount_secret(
+        tmp_path, dict(zip(("tls.crt", "tls.key"), contents, strict=False)), 0o444 if fault == "open" else 0o440
+    )
+    assert (settle(access), presented(access)) == (["ReloadFailed"], old.der)
+    new.mount(tmp_path)
+    assert (settle(access), presented(access)) == ([], new.der)
+
+
+def test_a_renewal_from_the_future_is_loaded_when_its_time_comes(tmp_path, ca):
+    reloader, now = Reloader(), datetime.now(UTC).timestamp()
+    files = TlsFiles(reloader, Issued("node", ca).mount(tmp_path), wall=lambda: now)
+    (new := Issued("node", ca, days=200, begins_days=1)).mount(tmp_path)
+    reloader.poll(force=True)
+    assert files.chain[0].not_after < new.expires.timestamp()
+    now += 2 * DAY_S
+    reloader.poll()
+    assert files.chain[0].not_after == new.expires.timestamp()
+
+
+def test_a_new_ca_file_replaces_the_old_one_unless_it_is_truncated(tmp_path, ca):
+    new_ca = Issued("new ca")
+    access, old_peer, new_peer = (
+        access_of(node_settings(tmp_path / name, Issued(name, issuer)), {})
+        for name, issuer in (("own", ca), ("old", ca), ("new", new_ca))
+    )
+    mount_secret(tmp_path / "ca", {"tls.crt": new_ca.pem[:300]})
+    (renewed := Issued("own", ca)).mount(tmp_path / "own")
+    assert (settle(access), presented(access)) == (["ReloadFailed"], renewed.der)
+    handshake(access.trust, old_peer.tls)
+    new_ca.mount(tmp_path / "ca")
+    assert settle(access) == []
+    for context in (access.trust, access.trust.relayed.context):
+        handshake(context, new_peer.tls)
+        with pytest.raises(ssl.SSLCertVerificationError):
+            handshake(context, old_peer.tls)
+
+
+def test_a_shared_self_signed_certificate_is_replaced_one_node_at_a_time(tmp_path, ca):
+    old, new = Issued("ringrift", days=3), Issued("ringrift")
+    nodes = {name: access_of(node_settings(tmp_path / name, old), {}) for name in "ab"}
+    for first, *appended in ((old, new), (new, old), (new,)):
+        for name, access in nodes.items():
+            first.mount(tmp_path / name, *appended)
+            assert settle(access) == (["CertificateExpiring"] if first is old else [])
+            for client, server in ("ab", "ba"):
+                trust = nodes[client].trust
+                handshake(trust, nodes[server].tls)
+                assert trust.relayed.covers(handshake(trust.relayed.context, nodes[server].tls), server)
+    stranger = access_of(node_settings(tmp_path / "c", Issued("stranger", ca)), {})
+    assert not trust.relayed.covers(handshake(trust.relayed.context, stranger.tls), "a")
+
+
+@pytest.mark.parametrize("link", ["root", "intermediate", "node"])
+@pytest.mark.parametrize(
+    ("days", "types", "level"),
+    [(14.1, [], "ok"), (13.9, ["CertificateExpiring"], "warn"), (-1, ["CertificateInvalid"], "fail")],
+)
+def test_expiry_anywhere_in_the_chain_is_announced_14_days_ahead(tmp_path, ca, link, days, types, level):
+    chain = [None]
+    for name in ("root", "intermediate", "node"):
+        chain.append(Issued(name, chain[-1], days if name == link else 90))
+    chain[1].mount(tmp_path / "ca", ca, Issued("unrelated", days=-1))
+    node = node_settings(tmp_path, chain[3], chain[2])
+    assert settle(access_of(node, {})) == types
+    result = check_tls(listening_found(Settings(node=node)))
+    assert result.level == level
+    assert level == "ok" or ("TLS certificate" if link == "node" else f"CN={link}") in result.text
+
+
+@pytest.mark.parametrize("setting", ["admin_token_file", "cluster_token_file"])
+def test_a_new_token_ends_the_sessions_of_the_old_one(tmp_path, setting):
+    mount_secret(tmp_path, {"token": OLD})
+    access = access_of(NodeSettings(**{setting: tmp_path / "token"}), {})
+    gate = access.gate(float, float)
+    grant = asyncio.run(by_token(gate, OLD))
+    mount_secret(tmp_path, {"token": ""})
+    assert settle(access) == ["ReloadFailed"]
+    mount_secret(tmp_path, {"token": NEW[:17]})
+    access.reloader.poll()  # in the middle of a write
+    assert grant.stands()
+    mount_secret(tmp_path, {"token": NEW})
+    assert settle(access) == []
+    assert not grant.stands()
+    assert asyncio.run(by_token(gate, NEW)).principal is grant.principal
+
+
+def test_a_renewed_token_stays_out_of_the_log(tmp_path):
+    with logging_to(tmp_path, debug=False, secrets=[OLD]):
+        hide_secrets([NEW])
+        logging.getLogger("test").info("%s %s", OLD, NEW)
+    assert "*** ***" in (tmp_path / NAME).read_text()
+
+
+def test_a_reload_that_hangs_is_reported(tmp_path):
+    clock, reasons = [0.0], []
+    reloader = Reloader(lambda: clock[0])
+
+    def hang() -> None:
+        clock[0] += STALLED_S + 1
+        reasons.extend(condition.reason for condition in reloader.conditions())
+
+    reloader.watch("token file", [tmp_path], hang)
+    reloader.poll(force=True)
+    assert (reasons, list(reloader.conditions())) == (["TimedOut"], [])
+
+
+@pytest.mark.parametrize(
+    ("kind", "days", "left_days", "severities"),
+    [
+        ("view", 365, 14.1, []), ("view", 365, 13.9, ["warning"]), ("view", 30, 1, ["info"]), ("view", 14, 1, []),
+        ("join", 90, 13.9, ["info"]), ("join", 1, 0.1, []), ("rented", 90, 1, []),
+    ],
+)  # fmt: skip
+def test_only_long_lived_tokens_are_announced_and_all_in_one_condition(kind, days, left_days, severities):
+    cluster = Commanded()
+    cluster.do(Found(cluster_id="c" * 32))
+    until = cluster.now + days * DAY_S
+    for _ in range(3):
+        command, _ = (
+            make_view_token(until) if kind == "view" else invite(cluster.state, [], until, rented=kind == "rented")
+        )
+        cluster.do(command)
+    assert [
+        condition.severity for condition in token_conditions(cluster.state, until - left_days * DAY_S)
+    ] == severities
