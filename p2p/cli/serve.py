@@ -47,6 +47,10 @@ def serve(
         int | None,
         typer.Option(min=1, max=65535, help="Also serve /livez and /readyz on this port, from startup, without TLS."),
     ] = None,
+    cluster_token_file: Annotated[
+        Path | None,
+        typer.Option(help="File with the token of the followed cluster, unless RINGRIFT_CLUSTER_AUTH_TOKEN is set."),
+    ] = None,
 ) -> None:
     """Answer other programs' requests for moves and analyses over HTTP, with the newest champions."""
     import asyncio
@@ -72,7 +76,9 @@ def serve(
         origins=tuple(it.rstrip("/").lower() for it in allow_origin or ()),
         tls=None if tls_cert is None or tls_key is None else (tls_cert, tls_key),
         probe_port=None if probe_port == port else probe_port,
+        cluster_token_file=cluster_token_file,
     )
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
-    logging.getLogger("p2p.serve").setLevel(logging.INFO)
+    for name in ("p2p.serve", "p2p.net.reloader"):
+        logging.getLogger(name).setLevel(logging.INFO)
     asyncio.run(run(options, process_environment()))

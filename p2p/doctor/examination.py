@@ -17,7 +17,7 @@ from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
 from p2p.doctor.facts import ClockFacts, CoreFacts, DoctorFacts, ListeningFacts, SettingsFacts
 from p2p.doctor.finding import CheckResult
 from p2p.doctor.peer_probe import peers_found
-from p2p.net.credentials import load_credentials
+from p2p.net.credentials import load_cluster_tokens
 from p2p.net.tls import client_context
 from ringrift_core.capacity import usable_cores
 
@@ -77,10 +77,10 @@ def _trust(settings: Settings, listening: ListeningFacts) -> ssl.SSLContext | No
 
 def _cluster_token(settings: Settings, environment: Mapping[str, str]) -> str | None:
     try:
-        token = load_credentials(settings.node, environment).cluster
+        tokens = load_cluster_tokens("node.cluster_token_file", settings.node.cluster_token_file, environment)
     except ConfigError:
         return None  # check_token reports it
-    return None if token is None else token.reveal()
+    return tokens[0].reveal() if tokens else None
 
 
 def run_checks(facts: DoctorFacts) -> tuple[CheckResult, ...]:

@@ -31,6 +31,7 @@ class ServeOptions:
     origins: tuple[str, ...]
     tls: tuple[Path, Path] | None  # certificate and key
     probe_port: int | None = None
+    cluster_token_file: Path | None = None
 
     def __post_init__(self) -> None:
         if self.tokens is None and not self.public and not is_loopback(self.host):

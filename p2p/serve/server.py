@@ -9,7 +9,6 @@ import logging
 import resource
 import signal
 import socket
-import ssl
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -19,7 +18,6 @@ import numpy as np
 from aiohttp import web
 from pydantic import BaseModel
 
-from config.environment import ConfigError, secret_of
 from managers.jobs.move_workers import OPEN_MAX, MoveWorkers
 from managers.runtime.condition import Condition, ConditionRegistry, Severity, Transition
 from managers.runtime.duty import DutyRegistry, DutyStatus
@@ -35,14 +33,15 @@ from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
 from p2p.api.server import bound, why_not_bound
 from p2p.net.connection_limits import Acceptor, limited_runner
 from p2p.net.connection_places import ConnectionLimits
-from p2p.net.credentials import CLUSTER_VARIABLE, Token
 from p2p.net.json_answer import json_answer, serialized_answer
 from p2p.net.principals import EVERYBODY
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.tls import is_loopback, server_context
+from p2p.net.tls import is_loopback
+from p2p.node.stop import handle_sighup
 from p2p.node.systemd import Systemd
-from p2p.serve.callers import CallerLimits, Tokens
-from p2p.serve.champion_folder import ChampionFolder, Stamp, stamp_of
+from p2p.serve.access import ServeAccess
+from p2p.serve.callers import CallerLimits
+from p2p.serve.champion_folder import ChampionFolder
 from p2p.serve.door import Door
 from p2p.serve.follower import FOLLOWING, Follower
 from p2p.serve.metrics import ServeMetrics
@@ -52,7 +51,7 @@ from p2p.serve.sources import DOWNLOAD_S, FolderSource, NodeSource, Source
 from ringrift_core.errors import StorageError
 from ringrift_core.serving.records import MS_MAX
 
-FILES_S = 1.0  # between two checks of the champions' files and the file of tokens
+FILES_S = 1.0  # between two checks of the champions' files
 FOLLOW_S = 5.0  # between two questions to the cluster
 WARM_START_S = 15.0  # that a server with saved champions waits for newer ones before it listens
 REFRESH_TIMEOUT_S = 3600.0
@@ -96,14 +95,15 @@ class MoveServer:
         self._duties = DutyRegistry(self._conditions, self._clock)
         self._champions = ChampionFolder(options.cache_folder, self._workers)
         self._conditions.add_source(self._champions.conditions)
-        sources = _build_sources(options, environment)
+        self.access = ServeAccess(options, environment)
+        self._conditions.add_source(lambda: self.access.conditions(self._clock()))
+        sources = _build_sources(options, self.access)
         self._follower = Follower(sources, self._champions, self._duties) if sources else None
         self._metrics = ServeMetrics(self._workers, self._champions, self._problems)
         self._door = Door(ROUTES, CallerLimits(options.open_max, options.per_s), options.origins, self._metrics)
-        self._door.tokens = None if options.tokens is None else Tokens(options.tokens)
-        self._tokens_seen: Stamp | None = None
-        self._tokens_problem = ""
-        self._tls = None if options.tls is None else _tls_context(*options.tls)
+        if options.tokens is not None:
+            self.access.watch_callers(options.tokens, self._door)
+        self._tls = self.access.tls
         self._openapi = openapi_json(ROUTES, "RingRift moves")
         self._has_started = False
         self.probes = probe_handlers(self._get_unready_reason)
@@ -111,13 +111,12 @@ class MoveServer:
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[str]:
         """Serve until the block ends, and yield the URL; StorageError if the port or the workers cannot be used."""
-        async with Supervisor([self._workers.service], np.random.default_rng()):
+        async with self.access.reloader.running(), Supervisor([self._workers.service], np.random.default_rng()):
             while not self._workers.pids:
                 if self._workers.failures >= self._workers.count:
                     raise StorageError("the workers failed to start; see the errors above")
                 await asyncio.sleep(POLL_S)
             await self._load_champions()
-            await self._read_files()
             async with Supervisor(self._refreshers(), np.random.default_rng()), self._listening() as url:
                 self._has_started = True
                 yield url
@@ -198,18 +197,15 @@ class MoveServer:
             for condition in self._conditions.active
             if condition.severity is not Severity.INFO and not (following and condition.subject == FOLLOWING.name)
         )
-        return [problem for problem in (following, self._tokens_problem, *conditions) if problem]
+        return [problem for problem in (following, *conditions) if problem]
 
     # ---- keeping up to date ----
 
     def _refreshers(self) -> list[Service]:
-        async def files(_beat: Beat) -> None:
-            await every(FILES_S, self._read_files, timeout_s=REFRESH_TIMEOUT_S)
-
         async def follow(_beat: Beat) -> None:
             await every(FOLLOW_S if self._options.nodes else FILES_S, self._follow, timeout_s=REFRESH_TIMEOUT_S)
 
-        return [Service(name="FILES", run=files), Service(name="FOLLOW", run=follow), self._conditions.service]
+        return [Service(name="FOLLOW", run=follow), self._conditions.service]
 
     async def _load_champions(self) -> None:
         """Load the saved champions, then the current ones; a source that hangs delays the start only for a while."""
@@ -228,23 +224,6 @@ class MoveServer:
         if self._follower is not None:
             await self._follower.refresh()
 
-    async def _read_files(self) -> None:
-        if self._options.tokens is not None:
-            await asyncio.to_thread(self._read_tokens, self._options.tokens)
-
-    def _read_tokens(self, path: Path) -> None:
-        """Read the tokens again if their file has changed; the old ones stay if it is faulty."""
-        stamp = None
-        with suppress(OSError):
-            stamp = stamp_of(path)
-        if stamp != self._tokens_seen:
-            self._tokens_seen = stamp
-            try:
-                self._door.tokens, self._tokens_problem = Tokens(path), ""
-            except ConfigError as error:
-                self._tokens_problem = "the token file is invalid, so the previous tokens still apply; see the log"
-                logger.warning("%s; the previous tokens still apply", error)
-
 
 async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
     """Run a server until a signal stops it; ConfigError or StorageError if it cannot start."""
@@ -256,7 +235,10 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
     systemd = Systemd(environment.get("NOTIFY_SOCKET", ""), environment.get("WATCHDOG_USEC", ""))
     for number in SIGNALS:
         loop.add_signal_handler(number, task.cancel)
-    with suppress(asyncio.CancelledError):  # a signal before the server is ready
+    with (
+        handle_sighup(server.access.reloader.request, stop.set),
+        suppress(asyncio.CancelledError),  # a signal before the server is ready
+    ):
         async with serve_probes(server.probes, options.host, options.probe_port), server.serving() as url:
             for number in SIGNALS:
                 loop.add_signal_handler(number, stop.set)
@@ -269,9 +251,9 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
             logger.info("finishing in-flight requests, then stopping")
 
 
-def _build_sources(options: ServeOptions, environment: Mapping[str, str]) -> list[Source]:
+def _build_sources(options: ServeOptions, access: ServeAccess) -> list[Source]:
     if options.nodes:
-        return [NodeSource(url, _cluster_token(environment)) for url in options.nodes]
+        return [NodeSource(url, access.credentials, access.trust) for url in options.nodes]
     return [FolderSource(Path(folder)) for folder in options.follow]
 
 
@@ -281,18 +263,6 @@ def _log_transition(transition: Transition) -> None:
         logger.warning("%s: %s", condition.type, condition.summary)
     else:
         logger.info("%s is resolved", condition.type)
-
-
-def _cluster_token(environment: Mapping[str, str]) -> str | None:
-    secret = secret_of(CLUSTER_VARIABLE, environment)
-    return None if secret is None else Token(secret.partition(",")[0], CLUSTER_VARIABLE).reveal()
-
-
-def _tls_context(cert: Path, key: Path) -> ssl.SSLContext:
-    try:
-        return server_context(cert, key)
-    except ConfigError as error:
-        raise ConfigError(str(error).replace("node.tls_", "--tls-")) from error
 
 
 def _most_files() -> int:

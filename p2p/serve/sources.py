@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import os
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,7 +15,7 @@ from yarl import URL
 
 from managers.jobs.move_workers import ChampionFile
 from managers.runtime.node_folder import NodeFolder
-from p2p.net.credentials import CLUSTER_VARIABLE
+from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
 from p2p.net.tls import client_context
 from p2p.net.unreached import what_happened
@@ -69,11 +70,12 @@ class Source(Protocol):
 class NodeSource:
     """A node, over HTTP."""
 
-    def __init__(self, url: URL, token: str | None) -> None:
+    def __init__(self, url: URL, credentials: Credentials | None, trust: ssl.SSLContext | None = None) -> None:
+        """`trust` verifies the node if its URL is https; None: the system's CAs do."""
         self.name = str(url)
         self._url = url
-        self._headers = {} if token is None else {"Authorization": f"Bearer {token}"}
-        self._tls = client_context() if url.scheme == "https" else None
+        self._credentials = credentials or Credentials()
+        self._tls = (trust or client_context()) if url.scheme == "https" else None
 
     async def list_champions(self) -> Listing:
         """The champions in the node's state."""
@@ -99,18 +101,20 @@ class NodeSource:
 
     async def _get(self, path: str, timeout_s: float, bytes_max: int) -> bytes:
         limits = aiohttp.ClientTimeout(total=timeout_s, sock_connect=STALL_S, sock_read=STALL_S)
+        token = self._credentials.cluster
+        headers = {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
         try:
             async with HttpClient(self._tls) as http:
                 response = await http.ask(
-                    "GET", self._url.raw_authority, path, limits=limits, bytes_max=bytes_max, headers=self._headers
+                    "GET", self._url.raw_authority, path, limits=limits, bytes_max=bytes_max, headers=headers
                 )
         except (aiohttp.ClientError, OSError, ValueError) as error:
             waited_s = STALL_S if isinstance(error, aiohttp.ServerTimeoutError) else timeout_s
             raise FollowError(f"it {what_happened(error, waited_s)}") from error
         if (status := response.status) in {401, 403}:
             raise FollowError(
-                f"it {'refused the token' if self._headers else 'requires a token'} (status {status})",
-                f"Set {CLUSTER_VARIABLE} to the token of the cluster, and restart the server.",
+                f"it {'refused the token' if headers else 'requires a token'} (status {status})",
+                f"Put the cluster's token in --cluster-token-file, or set {CLUSTER_VARIABLE} and restart the server.",
             )
         if status != 200:
             raise FollowError(f"it responded to GET {path[:24]} with status {status}{HINTS.get(status, '')}")

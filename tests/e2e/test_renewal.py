@@ -1,8 +1,10 @@
-"""Real nodes take renewed certificates and tokens without a restart, and name what has expired."""
+"""Real nodes and servers take renewed certificates and tokens without a restart, and name what has expired."""
 
 import json
 import signal
 import ssl
+import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -17,6 +19,7 @@ from p2p.net.expiry import DAY_S
 from tests.certificates import Issued, mount_secret
 from tests.e2e.test_tokens import FAR, ask
 from tests.mesh_cluster import WAIT_S, Cluster, agreed
+from tests.recorded_node import RecordedNode
 
 OLD = {"admin": "old-admin-token-of-a-test", "cluster": "old-cluster-token-of-a-test"}
 NEW = {"admin": "new-admin-token-of-a-test", "cluster": "new-cluster-token-of-a-test"}
@@ -157,3 +160,32 @@ def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder
         finally:
             guest.kill()
         assert "then run: ringrift-p2p tokens use TOKEN" in (cluster.folder / f"{name}.log").read_text()
+
+
+def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster, monkeypatch):
+    ca, folder = Issued("ca"), cluster.folder
+    cluster.trust = ssl.create_default_context(cadata=ca.pem)
+    monkeypatch.setenv("SSL_CERT_FILE", str(Issued("previous ca").mount(folder / "ca")[0]))
+    cert, key = Issued("a", ca, days=3).mount(folder / "tls-a")
+    mount_secret(folder, {"callers": f"site {OLD['admin']}", "cluster": OLD["cluster"]})
+
+    def problems():
+        return str(cluster.ask("a", path="/health").get("problems"))
+
+    with RecordedNode({}, tls=Issued("node", ca).mount(folder / "node")) as node:
+        cluster.processes["a"] = subprocess.Popen([
+            sys.executable, "-c", "from p2p.cli.main import main; main()", "serve", "--port", str(cluster.ports["a"]),
+            "--workers", "1", "--tls-cert", cert, "--tls-key", key, "--tokens", folder / "callers",
+            "--follow", node.url, "--cluster-token-file", folder / "cluster",
+        ])  # fmt: skip
+        cluster.until(lambda _: "TLS certificate expires" in problems() and "not trusted" in problems())
+        before = process_ids(cluster)
+        mount_secret(key.parent, {cert.name: cert.read_text(), key.name: ca.key_pem})
+        cluster.until(lambda _: "the previous one still applies" in problems())
+
+        ca.mount(folder / "ca")
+        mount_secret(folder, {"callers": f"site {NEW['admin']}", "cluster": NEW["cluster"]})
+        renew(cluster, "a", Issued("a", ca), sighup=True)
+        cluster.until(lambda _: "certificate" not in problems() and NEW["cluster"] in str(node.asked))
+        assert [ask(cluster, "a", "GET", "/players", tokens["admin"])[0] for tokens in (OLD, NEW)] == [401, 200]
+        assert process_ids(cluster) == before
