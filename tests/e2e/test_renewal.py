@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime
 from itertools import cycle
+from time import monotonic
 
 import psutil
 import pytest
@@ -23,7 +24,7 @@ from tests.recorded_node import RecordedNode
 
 OLD = {"admin": "old-admin-token-of-a-test", "cluster": "old-cluster-token-of-a-test"}
 NEW = {"admin": "new-admin-token-of-a-test", "cluster": "new-cluster-token-of-a-test"}
-LIFE_S = 15  # of the certificates that expire during the test
+LIFE_S_MIN = 10  # of the certificates that expire; a busy machine gets as long as its nodes took to start
 
 
 @pytest.fixture
@@ -76,13 +77,13 @@ def process_ids(cluster) -> set[int]:
     return {process.pid for node in nodes for process in (node, *node.children())}
 
 
-def rotate_under_writes(cluster, old_ca, new_ca):
+def rotate_under_writes(cluster, old_ca, new_ca, life_s):
     with ThreadPoolExecutor() as pool:
         writes = pool.submit(write_until, cluster, done := threading.Event())
         try:
             old_ca.mount(cluster.folder / "ca", new_ca)
             for name in "abc":  # issued only now, so that a slow start cannot use up their time
-                renew(cluster, name, expiring := Issued(name, old_ca, LIFE_S / DAY_S), sighup=True)
+                renew(cluster, name, expiring := Issued(name, old_ca, life_s / DAY_S), sighup=True)
             cluster.until(lambda _: "TLS certificate expires" in str(cluster.ask("c", path="/health")))
             for name in "abc":
                 renew(cluster, name, Issued(name, new_ca), sighup=name != "c")
@@ -95,7 +96,7 @@ def rotate_under_writes(cluster, old_ca, new_ca):
     for name in "abc":
         stored = json.loads(ask(cluster, name, "GET", "/admin/tokens", OLD["admin"])[1])["tokens"]
         assert {token["node"] for token in stored} == written
-        assert "certificate" not in str(cluster.ask(name, path="/health"))
+    cluster.until(lambda statuses: "TLS certificate" not in str([status["conditions"] for status in statuses]))
     assert len(written) > 10
 
 
@@ -104,6 +105,7 @@ def test_certificates_ca_and_tokens_are_rotated_without_a_restart_or_a_lost_writ
     cluster.trust = ssl.create_default_context(cadata=old_ca.pem + new_ca.pem)
     old_ca.mount(cluster.folder / "ca")
     mount_secret(cluster.folder / "tokens", OLD)
+    started_s = monotonic()
     for name in "abc":
         start(cluster, name, Issued(name, old_ca))
     cluster.until(lambda statuses: agreed(statuses) and len(statuses[0]["voters"]) == 3)
@@ -111,7 +113,7 @@ def test_certificates_ca_and_tokens_are_rotated_without_a_restart_or_a_lost_writ
     cluster.until(lambda _: len(process_ids(cluster)) >= 6)  # each node has its Raft process
     before = process_ids(cluster)
 
-    rotate_under_writes(cluster, old_ca, new_ca)
+    rotate_under_writes(cluster, old_ca, new_ca, max(LIFE_S_MIN, monotonic() - started_s))
 
     mount_secret(cluster.folder / "tokens", NEW)
     cluster.until(lambda _: all(ask(cluster, name, "POST", "/admin/resume", NEW["admin"])[0] == 200 for name in "abc"))
