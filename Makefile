@@ -13,7 +13,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak upgrade gpu-sim hosts ddp night night-sim environments fmt clean
+.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak backup-soak upgrade gpu-sim hosts ddp night night-sim environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -108,6 +108,10 @@ upgrade: $(VENV)/dev.stamp kernels  ## upgrades from 0.3.0 with real nodes: roll
 	rm -rf $(OUT)/finalize
 	$(BIN)/python -m tests.soak.upgrade $(OUT)/finalize --back --released 5dec6b3d
 	$(BIN)/python -m tests.soak.finalize $(OUT)/finalize
+
+backup-soak: $(VENV)/dev.stamp kernels  ## 100 backups while shards are merged and deleted; each is verified and restored
+	rm -rf $(OUT)/backups
+	$(BIN)/python -m tests.soak.backups $(OUT)/backups
 
 settings-soak: $(VENV)/dev.stamp  ## five nodes with different local settings, 20 leader kills; measures how fast a change spreads
 	rm -rf $(OUT)/settings

@@ -32,6 +32,10 @@ FULL_SYNC: int | None = getattr(fcntl, "F_FULLFSYNC", None)  # macOS only
 NO_FULL_SYNC = frozenset({errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY})  # such as network disks
 
 
+class UnreadableError(StorageError):
+    """A read has failed. The file may be intact, so it must not be treated as missing, empty or damaged."""
+
+
 def sync_file(handle: int) -> None:
     """Wait until a file, or the list of files in a folder, is on the disk; OSError when the disk fails.
 
@@ -104,10 +108,12 @@ def copy_whole(source: Path, path: Path) -> bool:
             sync_file(file.fileno())
         temporary.replace(path)
     except FileNotFoundError:
-        if source.exists():
+        if exists(source):
             raise StorageError(f"{path}: the parent folder no longer exists") from None
         return False
     except OSError as error:
+        if error.filename == str(source):
+            raise UnreadableError(f"{source}: cannot be read: {error.strerror}") from error
         raise _storage_error(path, error) from error
     finally:
         with suppress(OSError):
@@ -134,6 +140,34 @@ def discard_unfinished(folder: Path) -> None:
             path.unlink(missing_ok=True)
 
 
+def stat_if_exists(path: Path) -> os.stat_result | None:
+    """The status of a file or folder; None only if it does not exist, UnreadableError after any other error."""
+    try:
+        return path.stat()
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except OSError as error:
+        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
+
+
+def exists(path: Path) -> bool:
+    """Whether a path exists; UnreadableError if unknown. Since Python 3.14, `Path.exists` is False after any error."""
+    return stat_if_exists(path) is not None
+
+
+def list_folder(folder: Path) -> list[Path]:
+    """The entries of a folder, sorted; none if it does not exist. UnreadableError where `Path.glob` hides the error."""
+    try:
+        return [folder / name for name in sorted(os.listdir(folder))]
+    except FileNotFoundError:
+        for path in (folder, *folder.parents):
+            if path.is_symlink() and not exists(path):
+                raise UnreadableError(f"{path}: its target {path.readlink()} is missing; mount its drive") from None
+        return []
+    except OSError as error:
+        raise UnreadableError(f"{folder}: cannot be listed: {error.strerror}") from error
+
+
 def read_bounded(path: Path, size_max: int) -> bytes:
     """The content of a file of at most `size_max` bytes; StorageError when it is missing or larger."""
     try:
@@ -142,7 +176,7 @@ def read_bounded(path: Path, size_max: int) -> bytes:
     except FileNotFoundError:
         raise StorageError(f"{path}: this file does not exist") from None
     except OSError as error:
-        raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
     if len(content) > size_max:
         raise StorageError(f"{path}: exceeds the limit of {size_max} bytes for this file type")
     return content

@@ -32,6 +32,7 @@ class ConditionType(StrEnum):
     NOTIFICATION_FAILING = "NotificationFailing"
 
     # backups and storage
+    BACKUP_DRIVE_MISSING = "BackupDriveMissing"
 
     # certificates and tokens
     CERTIFICATE_EXPIRING = "CertificateExpiring"

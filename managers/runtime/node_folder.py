@@ -73,6 +73,16 @@ class NodeFolder:
         return self.root / "data" / "started-settings.json"
 
     @property
+    def lineage(self) -> Path:
+        """The clusters that this one continues, if it was restored or recovered in this folder."""
+        return self.root / "data" / "lineage.json"
+
+    @property
+    def backup_drives(self) -> Path:
+        """The mount points of the drives to which this node was backed up."""
+        return self.root / "data" / "backup-drives.json"
+
+    @property
     def rental(self) -> Path:
         """What the cluster has rented, if this node has a key for it."""
         return self.root / "data" / "rental.json"

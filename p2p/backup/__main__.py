@@ -1,4 +1,7 @@
-"""`python -m p2p.backup DATA_DIR FOLDER` backs up a running node, at low priority; EXTERNAL_SYNC starts it."""
+"""`python -m p2p.backup DATA_DIR FOLDER` backs up a running node, at low priority; EXTERNAL_SYNC starts it.
+
+It prints empty lines while it makes progress, then any warnings, and last the reason if it fails.
+"""
 
 import os
 import sys
@@ -7,23 +10,49 @@ from pathlib import Path
 
 from managers.runtime.node_folder import NodeFolder
 from managers.state.machine import StateMachine
-from p2p.backup.backup import write_backup
-from p2p.net.node_client import fetch
-from ringrift_core.errors import RingriftError
+from p2p.backup.backup import MissingChampionError, write_backup
+from p2p.backup.drive import BackupInProgressError
+from p2p.net.node_client import NotRunning, fetch
+from ringrift_core.errors import RingriftError, StorageError
 
 NICE = 15
 STATE_S = 60.0  # for the node to send its state
+PROGRESS_S = 1.0  # between two progress lines
 
 
 def main() -> None:
-    """Write the backup; exit code 1, with the reason, if that fails."""
+    """Write the backup; exit code 1 if that fails, or EX_TEMPFAIL if the cause usually passes by itself."""
     root, target = map(Path, sys.argv[1:])
     os.nice(NICE)
     try:
-        state = StateMachine().load(fetch(root, "GET", "/admin/state", timeout_s=STATE_S))
-        write_backup(NodeFolder(root), state, target, time.time())  # noqa: TID251 - a program's start
-    except RingriftError as error:
+        _back_up(root, target)
+    except (NotRunning, MissingChampionError, BackupInProgressError) as error:
+        sys.stderr.write(f"{error}\n")
+        sys.exit(os.EX_TEMPFAIL)
+    except (RingriftError, OSError) as error:
         sys.exit(str(error))
+
+
+def _back_up(root: Path, target: Path) -> None:
+    reported_at = 0.0
+
+    def report_progress() -> None:
+        nonlocal reported_at
+        if (now := time.monotonic()) - reported_at >= PROGRESS_S:
+            reported_at = now
+            sys.stderr.write("\n")
+
+    state = StateMachine().load(fetch(root, "GET", "/admin/state", timeout_s=STATE_S))
+    if not state.cluster_id:
+        raise NotRunning("this node has not joined its cluster yet")
+    if not target.is_dir():
+        raise StorageError(f"{target} no longer exists: connect its drive")
+    at = time.time()  # noqa: TID251 - a program's start
+    report = write_backup(NodeFolder(root), state, target, at, progress=report_progress)
+    for game, learner in state.learners.items():
+        if learner.champion in report.missing:
+            raise MissingChampionError(f"the champion of {game} is missing or damaged on this node")
+    sys.stderr.writelines(f"a file of this node cannot be restored: {damage}\n" for damage in report.damaged)
 
 
 if __name__ == "__main__":

@@ -1,19 +1,45 @@
 """Writes a backup: the replicated state, and the nets, results and games of one node.
 
-A backup is a folder laid out like a data folder (docs/formats/backup.md). The next backup into the same folder copies
-only what is new. The state is written last: by then, every file that it names and the node has is in the backup.
+A backup is a folder laid out like a data folder (docs/formats/backup.md). The next backup into the same folder only
+adds files and replaces the state last, so the folder can be restored from wherever the writer stops.
 """
 
+import hashlib
+import logging
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
-from p2p.backup.files import copy_files, lasting_files
+from p2p.backup.contents import FILE_BYTES_MAX, INVENTORY, PREVIOUS, Inventory, read_inventory
+from p2p.backup.drive import LOCK, describe_unmounted, lock_backup, remember_drive
+from p2p.backup.files import LAYOUT, DataFile, list_files, list_subfolders, select_newest
 from p2p.backup.head import HEAD, STATE, BackupHead, read_head
-from ringrift_core.errors import RingriftError
-from ringrift_core.storage import make_folder, sync_folder, write_whole
+from p2p.backup.restore import is_successor
+from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.storage import (
+    copy_whole,
+    discard_unfinished,
+    exists,
+    make_folder,
+    prepare_folder,
+    read_bounded,
+    stat_if_exists,
+    sync_folder,
+    write_whole,
+)
+
+# A merged shard is written before its parts are deleted, and is never merged again. So if the first pass misses a
+# part, even without noticing, the merged shard exists before the second pass begins.
+PASSES = 2
+
+logger = logging.getLogger(__name__)
+
+
+class MissingChampionError(StorageError):
+    """The state names a champion that neither the node nor the backup has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,37 +50,161 @@ class BackupReport:
     copied_bytes: int
     present: int  # files that an earlier backup has copied
     missing: tuple[str, ...]  # digests of champions and current nets that this node does not have
+    damaged: tuple[str, ...] = ()  # the faults of files that are damaged on this node, so they cannot be restored
 
 
 def write_backup(
-    folder: NodeFolder, state: ClusterState, target: Path, at: float, games_bytes: int | None = None
+    folder: NodeFolder,
+    state: ClusterState,
+    target: Path,
+    at: float,
+    games_bytes: int | None = None,
+    progress: Callable[[], object] = lambda: None,
 ) -> BackupReport:
-    """Copy what is new into a backup; blocks on the disk. `at` is unix seconds.
+    """Copy what is new into a backup; blocks on the disk, and calls `progress` for each file. `at` is unix seconds.
 
-    `games_bytes`: only the newest games of this size; None: all. RingriftError if the folder has the backup of another
-    cluster. StorageError if a disk fails; the earlier backup is still whole then.
+    `games_bytes`: only the newest games of this size; None: all. RingriftError if the folder has the backup of an
+    unrelated cluster. StorageError or OSError if a disk fails; the earlier backup is still usable then.
     """
-    make_folder(target)
-    head = read_head(target)
-    if head is not None and head.cluster_id != state.cluster_id:
+    if problem := describe_unmounted(folder, target):
+        raise StorageError(problem)
+    if exists(NodeFolder(target).node_state):
+        raise RingriftError(f"{target} is the data folder of a node: choose another folder")
+    prepare_folder(target)
+    with lock_backup(target):
+        remember_drive(folder, target)
+        head = read_head(target)
+        if head is not None and head.cluster_id != state.cluster_id:
+            _archive_predecessor(folder, state, target, head)
+        elif head is not None:
+            state = _choose_newer_state(state, target)
+        writer = _BackupWriter(folder, target)
+        for _ in range(PASSES):
+            for file in _select_files(folder, games_bytes):
+                writer.add(file)
+                progress()
+        return writer.commit(state, at, is_first=head is None)
+
+
+class _BackupWriter:
+    """One update of a backup folder."""
+
+    def __init__(self, folder: NodeFolder, target: Path) -> None:
+        self._target = target
+        self._devices = {path: path.stat().st_dev for path in (folder.root, target, target / LOCK)}
+        self._checksums = _read_checksums(target)  # of the intact files in the backup
+        self._copied: dict[str, int] = {}  # sizes by name
+        self._present = set[str]()
+        self._damaged: dict[str, str] = {}
+
+    def add(self, file: DataFile) -> None:
+        """Copy a file and read it back, unless the backup has it or the node has deleted it."""
+        name, copy = file.name, file.locate_in(self._target)
+        if name in self._present or name in self._copied or not (sizes := file.read_sizes()):
+            return
+        if name in self._checksums and copy.read_sizes() == sizes:
+            self._present.add(name)
+            return
+        if copy.find_damage(self._checksums.pop(name, "")):
+            self._require_drives()
+            if not file.copy_to(self._target):
+                return
+            self._copied[name] = sizes[0]
+            if damage := copy.find_damage():
+                self._damaged[name] = file.find_damage()
+                if not self._damaged[name]:
+                    raise StorageError(f"{damage}; the original is intact, so check the backup drive")
+                return
+        else:  # an intact copy is never overwritten: the original may have been damaged since
+            self._present.add(name)
+        self._checksums[name] = copy.compute_checksum()
+
+    def commit(self, state: ClusterState, at: float, *, is_first: bool) -> BackupReport:
+        """Replace the state, once all copies are on the disk."""
+        self._require_drives()
+        nets = dict.fromkeys(net for learner in state.learners.values() for net in (learner.current, learner.champion))
+        missing = tuple(net for net in nets if net and not self._has_net(net))
+        for game, learner in state.learners.items():
+            if learner.champion in missing and not is_first:
+                raise MissingChampionError(
+                    f"the champion of {game} is missing or damaged on this node, so the backup keeps its earlier "
+                    "state: try again later, or back up another node"
+                )
+        for subfolder in list_subfolders(self._target):
+            sync_folder(subfolder)
+        snapshot = StateMachine().dump(state)
+        inventory = Inventory(at=at, state_sha256=hashlib.sha256(snapshot).hexdigest(), files=self._checksums)
+        for name, content in (
+            (INVENTORY, inventory.model_dump_json().encode()),
+            (STATE, snapshot),
+            (HEAD, BackupHead(cluster_id=state.cluster_id, at=at).model_dump_json().encode()),
+        ):
+            self._require_drives()
+            write_whole(self._target / name, content)
+            sync_folder(self._target)
+        return BackupReport(
+            copied=len(self._copied),
+            copied_bytes=sum(self._copied.values()),
+            present=len(self._present),
+            missing=missing,
+            damaged=tuple(self._damaged.values()),
+        )
+
+    def _has_net(self, sha256: str) -> bool:
+        name = str(LAYOUT.net(sha256))
+        return name not in self._damaged and exists(self._target / name)
+
+    def _require_drives(self) -> None:
+        """Without its drive, the source would look empty, and the target would be created again on another disk."""
+        for path, device in self._devices.items():
+            status = stat_if_exists(path)
+            if status is None or status.st_dev != device:
+                raise StorageError(f"{path} was unmounted or removed during the backup: reconnect it and try again")
+
+
+def _select_files(folder: NodeFolder, games_bytes: int | None) -> Iterator[DataFile]:
+    shards = []
+    for file in list_files(folder):
+        if file.kind == "shard" and games_bytes is not None:
+            shards.append(file)
+        else:
+            yield file
+    yield from select_newest(shards, games_bytes or 0)
+
+
+def _read_checksums(target: Path) -> dict[str, str]:
+    """The inventory's entries, without the files that were deleted from the backup to make space."""
+    try:
+        inventory = read_inventory(target)
+    except StorageError as error:
+        logger.warning("%s; checking the files in the backup again", error)
+        return {}
+    checksums = inventory.files if inventory else {}
+    return {file.name: checksums[file.name] for file in list_files(NodeFolder(target)) if file.name in checksums}
+
+
+def _choose_newer_state(state: ClusterState, target: Path) -> ClusterState:
+    """A member that was stopped or cut off must not turn back the state that another one has backed up."""
+    try:
+        stored = StateMachine().load(read_bounded(target / STATE, FILE_BYTES_MAX))
+    except StorageError as error:
+        logger.warning("replacing the state in %s, which cannot be read: %s", target, error)
+        return state
+    if stored.cluster_id != state.cluster_id or stored.seq <= state.seq or stored.now <= state.now:
+        return state
+    logger.warning("keeping the state in %s, which is newer than this node's", target)
+    return stored
+
+
+def _archive_predecessor(folder: NodeFolder, state: ClusterState, target: Path, head: BackupHead) -> None:
+    """Keep the backup of the cluster that this one continues; RingriftError for any other cluster."""
+    if not is_successor(folder, state, head.cluster_id):
         raise RingriftError(f"{target} contains a backup of another cluster ({head.cluster_id}): choose another folder")
-    there = NodeFolder(target)
-    files = list(lasting_files(folder, there, games_bytes))
-    new = [file for file in files if not file.is_copied]
-    copied = copy_files(new)
-    write_whole(target / STATE, StateMachine().dump(state))
-    head = BackupHead(cluster_id=state.cluster_id, at=at)
-    write_whole(target / HEAD, head.model_dump_json().encode())
-    sync_folder(target)
-    return BackupReport(
-        copied=copied,
-        copied_bytes=sum(file.size_bytes for file in new),
-        present=len(files) - len(new),
-        missing=tuple(sha256 for sha256 in _needed_nets(state) if not there.net(sha256).exists()),
-    )
-
-
-def _needed_nets(state: ClusterState) -> list[str]:
-    """The nets without which the cluster cannot continue: those that play and the champions."""
-    found = [sha256 for it in state.learners.values() for sha256 in (it.current, it.champion)]
-    return [*dict.fromkeys(sha256 for sha256 in found if sha256 is not None)]
+    archive = target / PREVIOUS / (head.cluster_id if head.cluster_id.isalnum() else "unnamed")
+    if read_head(archive) != head:  # else an interrupted backup has archived it, and may have replaced the state
+        make_folder(archive)
+        discard_unfinished(archive)
+        for name in (INVENTORY, STATE, HEAD):
+            copy_whole(target / name, archive / name)
+            sync_folder(archive)
+        sync_folder(archive.parent)

@@ -6,23 +6,42 @@ process copies the files, so a slow drive delays neither the node nor its shutdo
 
 import asyncio
 import logging
+import os
 import sys
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
+from managers.runtime.duty import DutyRegistry, DutySpec
 from managers.runtime.every import every
+from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ClusterRole
 from managers.state.proposer import Clock
+from p2p.backup.drive import describe_unmounted
 from p2p.backup.head import HEAD
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import exists, stat_if_exists
 
 COMMAND = (sys.executable, "-P", "-m", "p2p.backup")
-LOOK_S = 30.0  # between two looks for the drive
-BEAT_S = 10.0  # while files are copied
+LOOK_S = 30.0  # between two checks for the drive
+BEAT_S = 10.0  # while files are copied, or the drive is slow to respond
+SILENT_BEATS_MAX = 180  # without progress, before the child is killed; counted, because the machine may sleep
 COPY_MAX_S = 7 * 86_400.0  # the first backup of a large node to a slow drive
 HOUR_S = 3600.0
-RETRY_S = 600.0  # after a backup that failed
-MISSED_MAX = 24  # intervals without a backup before a warning is shown
+RETRY_S = 600.0  # after a backup that failed, unless the interval is shorter
+POSTPONED_MAX = 10  # attempts in a row, one for each check, before a temporary cause counts as a failure
+MISSED_MAX = 24  # intervals, but at most as many hours, for which the drive may be disconnected without a warning
+LINES_MAX = 5  # of the child's output that are logged
+BACKUP = DutySpec(
+    "backup",
+    ConditionType.BACKUP_STALLED,
+    "The backup",
+    "Check that the drive of exchange.backup_folder is connected, writable and not full.",
+    failures_max=1,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -37,80 +56,128 @@ class ExternalSync:
         hours: float,
         role: ClusterRole,
         clock: Clock,
-        command: Sequence[str] = COMMAND,
+        duties: DutyRegistry,
     ) -> None:
-        """`hours` lie between two backups; `command` starts the child process, with its arguments appended.
-
-        Who holds `role` writes, since several nodes may have the same shared folder.
-        """
-        self._target = target
+        """`hours` lie between two backups. The holder of `role` writes, since several nodes may share the folder."""
+        self._folder, self._target = NodeFolder(data_dir), target
         self._interval_s = HOUR_S * hours
         self._role = role
         self._clock = clock
-        self._command = (*command, str(data_dir), str(target))
-        self._began_at = clock()
-        self._tried_at = 0.0
-        self._done_at = 0.0
-        self._problem = ""  # of the latest backup
+        self._duty = duties.register(BACKUP, self._compute_deadline_s)
+        # In a shared folder the backup may always be recent, yet lack this node's games.
+        self._due_at = clock() + self._interval_s
+        self._has_tried = False
+        self._attempts = 0  # since the last success
+        self._disconnected = ""  # why the folder is not available
 
     @property
     def service(self) -> Service:
-        """The service that looks for the drive."""
+        """The service that checks for the drive."""
         return Service(name="EXTERNAL_SYNC", run=self._run, progress_s=10 * LOOK_S)
 
-    @property
-    def remarks(self) -> tuple[str, ...]:
-        """What a person should do so that there are backups again."""
-        if self._problem:
-            return (f"the backup in {self._target} failed: {self._problem}",)
-        since_s = self._clock() - max(self._began_at, self._done_at)
-        if since_s < MISSED_MAX * self._interval_s:
-            return ()
-        return (f"no backup in {self._target} for {since_s / HOUR_S:.0f} hours: connect its drive",)
+    def list_conditions(self, node: str) -> Iterator[Condition]:
+        """A notice while the drive is disconnected; the duty warns if that lasts."""
+        if self._disconnected:
+            yield Condition(
+                type=ConditionType.BACKUP_DRIVE_MISSING,
+                reason="Disconnected",
+                severity=Severity.INFO,
+                message=f"Backups are paused: {self._disconnected}.",
+                remedy="Connect the drive, or correct exchange.backup_folder.",
+                node=node,
+            )
+
+    async def poll(self, beat: Beat) -> None:
+        """Make a backup if one is due and the drive is connected."""
+        try:
+            if await self._is_due(beat) and await self._may_write():
+                result = await self._run_child(beat)
+                self._record_result(*result)
+                await self._role.give_back()
+        except (StorageError, OSError) as error:
+            if not self._attempts or self._clock() >= self._due_at:
+                self._record_result(1, [str(error)])
 
     async def _run(self, beat: Beat) -> None:
-        async def look() -> None:
-            if await asyncio.to_thread(self._is_due) and await self._may_write():
-                self._tried_at = self._clock()
-                self._problem = await self._back_up(beat)
-                if self._problem:
-                    logger.warning("EXTERNAL_SYNC: %s: %s", self._target, self._problem)
-                else:
-                    self._done_at = self._clock()
-                await self._role.give_back()
+        await every(LOOK_S, lambda: self.poll(beat), timeout_s=COPY_MAX_S, beat=beat)
 
-        await every(LOOK_S, look, timeout_s=COPY_MAX_S, beat=beat)
+    def _compute_deadline_s(self) -> float:
+        grace_s = min(self._interval_s, HOUR_S) * (MISSED_MAX - 1 if self._disconnected else 1)
+        return self._interval_s + grace_s + 2 * LOOK_S
 
-    def _is_due(self) -> bool:
-        """Whether the drive is connected and its backup, perhaps from an earlier run of the node, is too old."""
-        if not self._target.is_dir():
+    async def _is_due(self, beat: Beat) -> bool:
+        # A dead network share blocks for good. Restarting this service would only leak threads; the duty reports it.
+        inspection = asyncio.ensure_future(asyncio.to_thread(self._inspect_drive))
+        while not (await asyncio.wait({inspection}, timeout=BEAT_S))[0]:
+            beat()
+        was_disconnected = bool(self._disconnected)
+        self._disconnected, written_at = inspection.result()
+        if self._disconnected:
             return False
-        if self._problem:
-            return self._clock() - self._tried_at >= RETRY_S
-        head = self._target / HEAD
-        self._done_at = head.stat().st_mtime if head.exists() else 0.0
-        return self._clock() - self._done_at >= self._interval_s
+        if was_disconnected:
+            self._duty.record_progress()  # the shorter deadline starts now
+        if written_at is not None and not self._has_tried:
+            self._duty.record_success(at=written_at)
+        is_old = written_at is None or self._clock() - written_at >= self._interval_s
+        return self._clock() >= self._due_at or (is_old and not self._has_tried)
+
+    def _inspect_drive(self) -> tuple[str, float | None]:
+        """Why the folder is not available, or ""; and when its backup was written, if it has one."""
+        if not exists(self._target):
+            return f"{self._target} does not exist", None
+        head = stat_if_exists(self._target / HEAD)
+        return describe_unmounted(self._folder, self._target), head.st_mtime if head else None
 
     async def _may_write(self) -> bool:
         """Take the role or renew its lease; False if another node has it. Without a majority a backup matters most."""
         await self._role.take()
         return self._role.other is None
 
-    async def _back_up(self, beat: Beat) -> str:
-        """Run the child process; returns why it failed, "" if it did not."""
+    def _record_result(self, exit_code: int, lines: Sequence[str]) -> None:
+        self._has_tried, self._attempts = True, self._attempts + 1 if exit_code else 0
+        if exit_code == os.EX_TEMPFAIL and self._attempts <= POSTPONED_MAX:
+            self._due_at = self._clock()
+            logger.info("EXTERNAL_SYNC: postponing the backup: %s", "; ".join(lines))
+            return
+        if exit_code:
+            lines = lines or [f"its process ended with exit code {exit_code}"]
+            self._duty.record_failure(lines[-1])
+        else:
+            self._duty.record_success()
+        self._due_at = self._clock() + (min(RETRY_S, self._interval_s) if exit_code else self._interval_s)
+        for line in lines:
+            logger.warning("EXTERNAL_SYNC: %s", line)
+
+    async def _run_child(self, beat: Beat) -> tuple[int, Sequence[str]]:
+        """Run the child process; returns its exit code and its last lines."""
         process = await asyncio.create_subprocess_exec(
-            *self._command, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL,
-            stderr=asyncio.subprocess.PIPE,
+            *COMMAND, self._folder.root, self._target,
+            stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
         )  # fmt: skip
-        ended = asyncio.ensure_future(process.communicate())
+        lines, silent_beats = deque[str](maxlen=LINES_MAX), 0
+
+        async def read_output() -> int:
+            nonlocal silent_beats
+            assert process.stderr is not None
+            async for line in process.stderr:
+                if text := line.decode(errors="replace").strip():
+                    lines.append(text)
+                else:
+                    silent_beats = 0
+                    self._duty.record_progress()
+            return await process.wait()
+
+        reader = asyncio.ensure_future(read_output())
         try:
-            while not ended.done():
-                await asyncio.wait({ended}, timeout=BEAT_S)
+            while silent_beats < SILENT_BEATS_MAX:
+                if (await asyncio.wait({reader}, timeout=BEAT_S))[0]:
+                    return reader.result(), lines
+                silent_beats += 1
                 beat()
                 await self._may_write()
         finally:
             if process.returncode is None:
                 process.kill()
-        _, errors = await ended
-        lines = errors.decode(errors="replace").strip().splitlines() or [f"exit code {process.returncode}"]
-        return lines[-1] if process.returncode else ""
+                await asyncio.wait({reader}, timeout=1.0)  # a process that waits for a dead drive cannot end
+            reader.cancel()
+        return 1, [f"copying to {self._target} made no progress and was stopped"]

@@ -1,6 +1,6 @@
-"""The files that a cluster keeps permanently: nets, results and games. Lists them in a data folder, and copies them.
+"""The files that a cluster keeps permanently: nets, results and games. Lists, checks and copies them.
 
-They are named after their content and never change, so a file that already exists need not be copied again.
+They are named after their content and never change, but a running node may delete one at any moment.
 """
 
 from collections.abc import Iterable, Iterator
@@ -14,94 +14,117 @@ from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry.model_files import digest_of
+from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.storage import copy_whole, make_folder, sync_folder
+from ringrift_core.storage import copy_whole, list_folder, make_folder, stat_if_exists
+
+Kind = Literal["net", "match", "gauntlet", "shard"]
+LAYOUT = NodeFolder(Path())  # gives relative paths
 
 
 @dataclass(frozen=True, slots=True)
-class LastingFile:
-    """A file in a data folder, and its place in another one. A shard stands for its manifest, too."""
+class DataFile:
+    """A file in a data folder or in a backup. A shard stands for its manifest, too."""
 
-    kind: Literal["net", "match", "gauntlet", "shard"]
-    source: Path
-    target: Path
-    size_bytes: int
+    kind: Kind
+    path: Path
+    name: str  # its relative path in a backup or a restored folder, where all shards count as fetched
 
     @property
-    def is_copied(self) -> bool:
-        """Whether the whole file is at its target."""
-        try:
-            complete = self.target.stat().st_size == self.size_bytes
-        except OSError:
-            return False
-        return complete and (self.kind != "shard" or self.target.with_suffix(MANIFEST).exists())
+    def paths(self) -> tuple[Path, ...]:
+        """What to copy. The manifest is last: a shard counts as complete once it has one."""
+        return (self.path, self.path.with_suffix(MANIFEST)) if self.kind == "shard" else (self.path,)
 
-    def check(self) -> None:
-        """Compare the content with the name; StorageError if it is damaged."""
+    def locate_in(self, root: Path) -> "DataFile":
+        """The copy of this file in a backup or a restored folder, which need not exist."""
+        return DataFile(self.kind, root / self.name, self.name)
+
+    def read_sizes(self) -> list[int]:
+        """The size of each of its paths in bytes; empty if one does not exist."""
+        statuses = [stat_if_exists(path) for path in self.paths]
+        return [status.st_size for status in statuses if status] if all(statuses) else []
+
+    def compute_checksum(self) -> str:
+        """The digest of a shard's manifest, which no file name covers; "" for other kinds."""
+        return (digest_of(self.paths[-1]) or "") if self.kind == "shard" else ""
+
+    def find_damage(self, checksum: str = "") -> str:
+        """Read the file, and compare it with its name and an earlier `checksum`; returns the fault, or ""."""
+        try:
+            self._check()
+            if checksum and checksum != self.compute_checksum():
+                return f"{self.paths[-1]}: damaged: it has changed since it was backed up"
+        except StorageError as error:
+            return str(error)
+        return ""
+
+    def copy_to(self, root: Path) -> bool:
+        """Copy the file into a backup or a restored folder; False if it has been deleted since it was listed."""
+        copy = self.locate_in(root)
+        make_folder(copy.path.parent)
+        return all(map(copy_whole, self.paths, copy.paths))
+
+    def _check(self) -> None:
         match self.kind:
             case "match":
-                read_match(self.source)
+                read_match(self.path)
             case "gauntlet":
-                read_gauntlet(self.source)
+                read_gauntlet(self.path)
             case "net" | "shard":
-                wanted = self.source.stem if self.kind == "net" else read_manifest(self.source).blob.sha256
-                if digest_of(self.source) != wanted:
-                    raise StorageError(f"{self.source}: damaged: its content does not match the digest in its name")
-
-    def copy(self) -> bool:
-        """Copy the file; False if it has been deleted since it was listed."""
-        if not copy_whole(self.source, self.target):
-            return False
-        # last: a shard counts as complete once it has a manifest
-        return self.kind != "shard" or copy_whole(self.source.with_suffix(MANIFEST), self.target.with_suffix(MANIFEST))
+                expected = self.path.stem if self.kind == "net" else read_manifest(self.path).blob.sha256
+                if (digest := digest_of(self.path)) is None:
+                    raise StorageError(f"{self.path}: this file does not exist")
+                if digest != expected:
+                    raise StorageError(f"{self.path}: damaged: its content does not match the digest in its name")
 
 
-def lasting_files(folder: NodeFolder, to: NodeFolder, games_bytes: int | None = None) -> Iterator[LastingFile]:
-    """The files of a data folder and their places in another one, where all shards count as fetched.
+def list_files(folder: NodeFolder) -> Iterator[DataFile]:
+    """The files of a data folder or a backup, nets first; StorageError if a folder cannot be listed."""
+    for kind, suffix, source, target in _locations():
+        for path in list_folder(folder.root / source):
+            if path.suffix == suffix and not path.name.startswith("."):
+                content = path.with_suffix(ARRAYS) if kind == "shard" else path
+                yield DataFile(kind, content, f"{target}/{content.name}")
 
-    `games_bytes`: only the newest shards, up to this total size; None: all. StorageError if a folder cannot be read.
-    """
-    for path, size in _listed(folder.net("any").parent, ".pth"):
-        yield LastingFile("net", path, to.net(path.stem), size)
+
+def list_subfolders(root: Path) -> list[Path]:
+    """The existing folders of a backup or a restored folder that hold copies or lead to them."""
+    names = {name for *_, target in _locations() for name in (target, *target.parents[:-1])}
+    return [root / name for name in sorted(names) if stat_if_exists(root / name)]
+
+
+def select_newest(shards: Iterable[DataFile], size_bytes: int) -> Iterator[DataFile]:
+    """The shards with the most recently played games, up to a total size; no game takes space twice."""
+    ranked = []
+    for shard in shards:
+        if status := stat_if_exists(shard.path):
+            try:
+                manifest = read_manifest(shard.path)
+            except ShardError as error:  # ranked last; the backup reports the damage if it includes the shard
+                if error.is_unreadable:
+                    raise
+                rank, parts = (0.0, status.st_mtime_ns, shard.name), []
+            else:
+                parts = [part.stem for part in manifest.parts]
+                rank = (manifest.head.created_at.timestamp(), len(parts), shard.name)
+            ranked.append((rank, shard, status.st_size, parts))
+    ranked.sort(key=lambda entry: entry[0], reverse=True)
+    included = set[str]()
+    for _, shard, shard_bytes, parts in ranked:
+        if shard.path.stem not in included:
+            if (size_bytes := size_bytes - shard_bytes) < 0:
+                return
+            included.update((shard.path.stem, *parts))
+            yield shard
+
+
+def _locations() -> Iterator[tuple[Kind, str, Path, Path]]:
+    """Each kind with the suffix that marks a complete file, its folder on a node, and its folder in a backup."""
+    nets = LAYOUT.net("any").parent
+    yield "net", ".pth", nets, nets
     for game in map(str, CONFIG_KEYS):
-        for path, size in _listed(folder.results(game), ".json"):
-            yield LastingFile("match", path, to.results(game) / path.name, size)
-        for path, size in _listed(folder.gauntlets(game), ".json"):
-            yield LastingFile("gauntlet", path, to.gauntlet(game, path.stem), size)
-    shards = [
-        (path.stat().st_mtime_ns, LastingFile("shard", path, to.fetched_shards(game) / path.name, size))
-        for game in map(str, CONFIG_KEYS)
-        for place in (folder.shards(game), folder.fetched_shards(game))
-        for path, size in _listed(place, ARRAYS)
-        if path.with_suffix(MANIFEST).exists()
-    ]
-    left = games_bytes
-    for _, shard in sorted(shards, key=lambda it: it[0], reverse=True):
-        if left is not None and (left := left - shard.size_bytes) < 0:
-            break
-        yield shard
-
-
-def copy_files(files: Iterable[LastingFile]) -> int:
-    """Copy files, so that they survive a power cut; returns how many there were. StorageError if a disk fails."""
-    count, places = 0, set[Path]()
-    for file in files:
-        if file.target.parent not in places:
-            make_folder(file.target.parent)
-            places.add(file.target.parent)
-        count += file.copy()
-    for place in places:
-        sync_folder(place)
-    return count
-
-
-def _listed(place: Path, suffix: str) -> list[tuple[Path, int]]:
-    """The finished files of a folder with their sizes; a folder that does not exist has none."""
-    try:
-        found = [path for path in place.iterdir() if path.suffix == suffix and not path.name.startswith(".")]
-        return [(path, path.stat().st_size) for path in found]
-    except FileNotFoundError:
-        return []
-    except OSError as error:
-        raise StorageError(f"{place}: cannot be read: {error.strerror}") from error
+        yield "match", ".json", LAYOUT.results(game), LAYOUT.results(game)
+        yield "gauntlet", ".json", LAYOUT.gauntlets(game), LAYOUT.gauntlets(game)
+        for source in (LAYOUT.shards(game), LAYOUT.fetched_shards(game)):
+            yield "shard", MANIFEST, source, LAYOUT.fetched_shards(game)

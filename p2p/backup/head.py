@@ -6,7 +6,7 @@ from typing import Literal
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from ringrift_core.errors import RingriftError
-from ringrift_core.storage import read_bounded
+from ringrift_core.storage import exists, read_bounded
 
 HEAD = "backup.json"  # describes the backup
 STATE = "state.json"  # the snapshot of the replicated state
@@ -26,7 +26,7 @@ class BackupHead(BaseModel):
 def read_head(backup: Path) -> BackupHead | None:
     """The description of a backup; None if the folder has none. RingriftError if it is of another version."""
     path = backup / HEAD
-    if not path.exists():
+    if not exists(path):
         return None
     try:
         return BackupHead.model_validate_json(read_bounded(path, HEAD_BYTES_MAX))

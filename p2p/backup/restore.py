@@ -5,7 +5,7 @@ Damaged files are left out. The state is written last, so that an interrupted re
 
 import secrets
 import shutil
-from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,13 +18,17 @@ from managers.state.commands import Command, Leave
 from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.schema_marks import read_snapshot_schema
-from p2p.backup.files import LastingFile, copy_files, lasting_files
-from p2p.backup.head import STATE, read_head
+from p2p.backup.contents import PREVIOUS, read_contents
+from p2p.backup.files import DataFile, list_subfolders
+from p2p.backup.head import read_head
+from p2p.membership.lineage import read_predecessors, write_lineage
 from p2p.membership.recovery import ID_BYTES, SEQ_LEAP
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.storage import make_folder, prepare_folder, read_bounded
+from ringrift_core.selfplay.fault import ShardError
+from ringrift_core.selfplay.merged_parts import found_parts
+from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.storage import exists, list_folder, make_folder, prepare_folder, sync_folder
 
-STATE_BYTES_MAX = 1 << 30
 CLIENT = "restore"  # of the commands that take the old nodes out
 SNAPSHOTS = 2  # as many as a log keeps, in case one becomes unreadable
 EMPTY_RECORD = b"restored"  # a snapshot follows a record; this one changes nothing
@@ -47,18 +51,28 @@ def restore(backup: Path, folder: NodeFolder) -> Restored:
     RingriftError if the backup is missing, or if a node has already used the folder. StorageError if a disk fails, or
     if the state in the backup is damaged.
     """
-    if read_head(backup) is None:
-        raise RingriftError(f"{backup} does not contain a backup: it has no backup.json")
-    if any(path.exists() for path in (folder.node_state, folder.log, folder.key)):
+    if any(map(exists, (folder.node_state, folder.log, folder.key))):
         raise RingriftError(f"{folder.root} already holds the data of a node; choose an empty folder")
-    state = StateMachine().load(read_bounded(backup / STATE, STATE_BYTES_MAX))
+    contents = read_contents(backup)
     prepare_folder(folder.root)
-    damaged: list[str] = []
-    copied = copy_files(_sound(lasting_files(NodeFolder(backup), folder), damaged))
-    new = for_new_cluster(state, secrets.token_hex(ID_BYTES))
+    copied = _copy_missing(_drop_merged_parts(contents.files), folder.root)
+    if (latest := read_head(contents.root)) is None:  # else its files would pass for damaged ones
+        raise StorageError(f"{backup} was unmounted or removed during the restore: reconnect it and try again")
+    new = for_new_cluster(contents.state, secrets.token_hex(ID_BYTES))
+    earlier = (path.name for path in list_folder(contents.root / PREVIOUS))
+    write_lineage(folder, new.cluster_id, {latest.cluster_id, *earlier})
     _write_log(folder, StateMachine().dump(new))
-    games = sorted(game for game, it in new.learners.items() if it.nets or it.total.games)
-    return Restored(new.cluster_id, copied, tuple(damaged), tuple(games), new.settings is not None)
+    games = sorted(game for game, learner in new.learners.items() if learner.nets or learner.total.games)
+    return Restored(new.cluster_id, copied, tuple(contents.problems), tuple(games), new.settings is not None)
+
+
+def is_successor(folder: NodeFolder, state: ClusterState, cluster_id: str) -> bool:
+    """Whether the cluster of a node was restored or recovered from another one.
+
+    Only its first node has the lineage. The others can tell by the games that the cluster has inherited.
+    """
+    has_its_games = any(f"{CLIENT}.{cluster_id}" in learner.data for learner in state.learners.values())
+    return has_its_games or cluster_id in read_predecessors(folder, state.cluster_id)
 
 
 def for_new_cluster(state: ClusterState, cluster_id: str) -> ClusterState:
@@ -79,17 +93,25 @@ def _in_one_row(learner: Learner, cluster_id: str) -> Learner:
     return learner.model_copy(update={"data": {f"{CLIENT}.{cluster_id}": learner.total}}) if learner.data else learner
 
 
-def _sound(files: Iterator[LastingFile], damaged: list[str]) -> Iterator[LastingFile]:
-    """The files that are still missing and undamaged; damaged ones are added to `damaged`."""
-    for file in files:
-        if file.is_copied:
-            continue
-        try:
-            file.check()
-        except StorageError as error:
-            damaged.append(str(error))
-            continue
-        yield file
+def _drop_merged_parts(files: list[DataFile]) -> list[DataFile]:
+    """Leave out the shards whose games are all in a merged one: a backup collects both."""
+    shards, redundant = {file.path for file in files if file.kind == "shard"}, set[Path]()
+    for shard in shards:
+        if parts := shards.intersection(shard.with_stem(part.stem) for part in read_manifest(shard).parts):
+            with suppress(ShardError):  # its parts are restored, too
+                redundant.update(map(shard.with_stem, found_parts(shard, parts)))
+    return [file for file in files if file.path not in redundant]
+
+
+def _copy_missing(files: list[DataFile], root: Path) -> int:
+    """Copy the files that no interrupted restore has copied, and return their number."""
+    missing = [file for file in files if file.locate_in(root).find_damage()]
+    for file in missing:
+        if not file.copy_to(root):
+            raise StorageError(f"{file.path} disappeared during the restore: check its drive and try again")
+    for subfolder in list_subfolders(root):
+        sync_folder(subfolder)
+    return len(missing)
 
 
 def _write_log(folder: NodeFolder, dump: bytes) -> None:
@@ -107,3 +129,4 @@ def _write_log(folder: NodeFolder, dump: bytes) -> None:
     finally:
         log.close()
     aside.rename(folder.log)
+    sync_folder(folder.root)

@@ -1,6 +1,8 @@
 """`ringrift backup` and `ringrift restore`: copy what a cluster has learned, and begin a new cluster with it."""
 
+import math
 import shlex
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -10,6 +12,8 @@ from p2p.cli.options import JsonOption, now_s
 
 if TYPE_CHECKING:
     from managers.state.cluster_state import ClusterState
+    from p2p.backup.backup import BackupReport
+    from p2p.backup.contents import Verification
 
 GB = 1_000_000_000
 STATE_S = 60.0  # for the node to send its state
@@ -17,6 +21,7 @@ DIGITS = 16  # of a net's digest
 
 
 def backup(
+    context: typer.Context,
     target: Annotated[
         Path, typer.Argument(metavar="FOLDER", help="Backup folder: a new one, or one that holds an earlier backup.")
     ],
@@ -25,26 +30,34 @@ def backup(
         float | None,
         typer.Option(min=0, help="Back up only the newest games, up to this many GB (default: all games on the node)."),
     ] = None,
+    verify: Annotated[
+        bool,
+        typer.Option(
+            "--verify",
+            help="Check every file of the backup; exit code 1 if any is damaged or missing. Writes nothing, unless "
+            "--data-dir or --games-gb is given: then it backs up first.",
+        ),
+    ] = False,
     as_json: JsonOption = False,
 ) -> None:
     """Back up the state of the cluster, and the nets, results and games of a running or stopped node."""
     import json
     from dataclasses import asdict
 
-    from managers.runtime.node_folder import NodeFolder
-    from p2p.backup.backup import write_backup
+    from p2p.backup.contents import verify_backup
 
-    folder = NodeFolder(data_dir.absolute())
-    games_bytes = None if games_gb is None else int(games_gb * GB)
-    done = write_backup(folder, _state_of(folder.root), target.absolute(), now_s(), games_bytes)
+    source, result = context.get_parameter_source("data_dir"), {}
+    if not verify or games_gb is not None or (source is not None and source.name != "DEFAULT"):
+        result |= asdict(_back_up(data_dir.absolute(), target.absolute(), games_gb, is_quiet=as_json))
+    if verify:
+        verification = verify_backup(target.absolute())
+        result |= asdict(verification)
+        if not as_json:
+            _print_verification(verification)
     if as_json:
-        typer.echo(json.dumps(asdict(done)))
-    else:
-        typer.echo(
-            f"copied {done.copied} files ({done.copied_bytes / 1e6:.1f} MB); {done.present} were already in the backup"
-        )
-    for sha256 in done.missing:
-        typer.echo(f"the net {sha256[:DIGITS]} is not on this node yet: run the backup again later", err=True)
+        typer.echo(json.dumps(result))
+    if result.get("problems"):
+        raise typer.Exit(1)
 
 
 def restore(
@@ -71,18 +84,56 @@ def restore(
         typer.echo(f"start it: {shlex.join(['ringrift-p2p', '--data-dir', str(folder.root), *games])}")
 
 
-def _state_of(root: Path) -> "ClusterState":
+def _back_up(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool) -> "BackupReport":
+    from managers.runtime.node_folder import NodeFolder
+    from p2p.backup.backup import write_backup
+
+    games_bytes = int(games_gb * GB) if games_gb is not None and math.isfinite(games_gb * GB) else None
+    report = write_backup(NodeFolder(root), _read_state(root), target, now_s(), games_bytes)
+    if not is_quiet:
+        size = f"{report.copied_bytes / 1e6:.1f} MB"
+        typer.echo(f"copied {report.copied} files ({size}); {report.present} were already in the backup")
+    for sha256 in report.missing:
+        typer.echo(f"the net {sha256[:DIGITS]} is not on this node yet: run the backup again later", err=True)
+    for damage in report.damaged:
+        typer.echo(f"warning: a file of this node cannot be restored: {damage}", err=True)
+    return report
+
+
+def _print_verification(verification: "Verification") -> None:
+    made_at = datetime.fromtimestamp(verification.at, UTC)
+    typer.echo(
+        f"backup of {made_at:%Y-%m-%d %H:%M} UTC; intact files: {verification.files}; games: {verification.games}"
+    )
+    if not verification.has_inventory:
+        typer.echo("this backup has no inventory, so deleted games and results cannot be detected")
+    for problem in verification.problems:
+        typer.echo(problem, err=True)
+    if verification.problems:
+        typer.echo("a restore would leave out these files: delete the damaged ones, then back up again", err=True)
+    else:
+        typer.echo("no problems found")
+
+
+def _read_state(root: Path) -> "ClusterState":
     """The replicated state as the node in a folder knows it, running or not."""
+    from managers.runtime.node_folder import NodeFolder
     from managers.state.machine import StateMachine
     from p2p.cli.loop import answer_of, refuse_stranger, settings_of
+    from p2p.membership.recovery import recoverable
+    from p2p.membership.resting import facts_of
     from p2p.net.node_client import NotRunning, fetch
-    from p2p.node.data_folder import opened_state
+    from p2p.node.data_folder import ConsensusMode, kind_of, opened_state
 
     try:
         return StateMachine().load(fetch(root, "GET", "/admin/state", timeout_s=STATE_S))
     except NotRunning:
         settings = settings_of(None, None, [], {"node.data_dir": str(root)}, None).settings
-        refuse_stranger(settings)
+    folder = NodeFolder(root)
+    if folder.node_state.exists() and kind_of(folder, facts_of(folder)) is not ConsensusMode.ALONE:
+        with recoverable(root) as member:
+            return member.state
+    refuse_stranger(settings)
 
     async def read() -> "ClusterState":
         async with opened_state(settings) as consensus:

@@ -28,6 +28,7 @@ from p2p.consensus.state_copy import read_copy
 from p2p.consensus.store import RaftStore
 from p2p.membership.adoption import FACT
 from p2p.membership.kept import ADOPTED, CONTACTS
+from p2p.membership.lineage import write_lineage
 from p2p.membership.resting import FOLLOWS_FACT, NAME_FACT, facts_of, keep_facts, resting, set_aside
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import sync_folder
@@ -154,6 +155,7 @@ def recover(found: Recoverable, at: datetime) -> Recovered:
         cluster_id = secrets.token_hex(ID_BYTES)
         shutil.rmtree(fresh, ignore_errors=True)
         _found(fresh, found, cluster_id)
+        write_lineage(folder, cluster_id, [found.state.cluster_id])
         old = [it for it in (folder.group, folder.state_copy.parent) if it.exists()]
         kept = [set_aside(it, LOST, at) for it in old][-1 if found.copied else 0]
     keep_facts(folder, {FACT: cluster_id, FOLLOWS_FACT: None, ADOPTED: None, CONTACTS: None})

@@ -238,7 +238,9 @@ class Node:
         self.renting = Renting(local, self.orders, keys, calls, exchange.withdrawn)
         role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
         targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
-        self._backups = tuple(ExternalSync(folder.root, it, hours, role, run.clock) for it in targets)
+        self._backups = tuple(ExternalSync(folder.root, path, hours, role, run.clock, local.duties) for path in targets)
+        for backup in self._backups:
+            local.conditions.add_source(partial(backup.list_conditions, local.name))
         self._connect_listeners()
 
     def _connect_listeners(self) -> None:

@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import os
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -9,10 +11,16 @@ import pytest
 
 from config.node_section import NodeSettings
 from config.schema import Settings
-from config.sections import JobSettings
+from config.sections import ExchangeSettings, JobSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import JobStatus
+from p2p.backup import external_sync
+from p2p.backup.contents import verify_backup
+from p2p.backup.head import read_head
 from p2p.backup.restore import restore
+from p2p.consensus.state_copy import write_copy
+from p2p.membership.recovery import recover, recoverable
+from p2p.membership.resting import FOLLOWS_FACT, keep_facts
 from p2p.node.running import running_node
 from ringrift_core.registry.model_files import digest_of
 from ringrift_core.selfplay.manifest import ARRAYS
@@ -41,7 +49,7 @@ def backed_up(folder: Path, target: Path, *options: object) -> dict[str, Any]:
     return found
 
 
-def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Path):
+def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Path, monkeypatch):
     backup, new = tmp_path / "backup", tmp_path / "new"
     first = backed_up(old, backup)
     assert first["copied"] > 0
@@ -55,16 +63,20 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
     assert f"ringrift-p2p --data-dir {new} --game square8_2p" in done.stdout
     assert typed("restore", backup, "--data-dir", new).returncode != 0, "a node's folder is never overwritten"
 
+    old_state = json.loads((backup / "state.json").read_text())
+    os.utime(backup / "backup.json", (0, 0))  # so that the next automatic backup is due
+    monkeypatch.setattr(external_sync, "LOOK_S", 3.0)
+
     async def run() -> None:
         node = NodeSettings(node_id="other", data_dir=new, disable_local_tasks=True, disk_floor_gb=0)
-        async with running_node(Settings(node=node, games=(GAME,), jobs=JobSettings(stop_seconds=1))) as pipeline:
+        exchange, jobs = ExchangeSettings(backup_folder=backup), JobSettings(stop_seconds=1)
+        async with running_node(Settings(node=node, games=(GAME,), jobs=jobs, exchange=exchange)) as pipeline:
             state, canonical = pipeline.consensus.state, new / "models" / f"canonical_{GAME}.pth"
             champion = state.learner(GAME).champion
             assert champion is not None
             async with asyncio.timeout(INSTALLED_S):
                 while digest_of(canonical) != champion:  # noqa: ASYNC110 - nobody tells
                     await asyncio.sleep(0.1)
-            old_state = json.loads((backup / "state.json").read_text())
             assert state.cluster_id != old_state["cluster_id"]
             assert list(state.members) == ["other"]
             assert state.learner(GAME).total.games == sum(
@@ -72,13 +84,33 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
             )
             assert all(job.status is JobStatus.QUEUED for job in state.jobs.active.values())
             # while the node runs
-            refused = await asyncio.to_thread(typed, "backup", backup, "--data-dir", new)
-            assert "another folder" in refused.stderr
+            async with asyncio.timeout(2 * INSTALLED_S):
+                while read_head(backup).cluster_id != state.cluster_id:  # noqa: ASYNC110 - another process writes it
+                    await asyncio.sleep(0.1)
+            (previous,) = (backup / "previous").iterdir()
+            assert json.loads((previous / "state.json").read_text()) == old_state
+            assert verify_backup(previous).problems == verify_backup(backup).problems == ()
             later = await asyncio.to_thread(backed_up, new, tmp_path / "later", "--games-gb", 0)
             assert later["missing"] == []
             assert not list((tmp_path / "later").glob(f"data/**/*{ARRAYS}"))
 
     asyncio.run(run())
+
+
+def test_stopped_voters_and_non_voters_are_backed_up_even_after_a_recovery(old: Path, tmp_path: Path):
+    voter, non_voter, backup = old.parent / "cluster" / "node-1", NodeFolder(tmp_path / "worker"), tmp_path / "backup"
+    first = backed_up(voter, backup, "--verify")
+    assert (first["problems"], first["files"]) == ([], first["copied"])
+    assert restore(backup, NodeFolder(tmp_path / "new")).games == (GAME,)
+
+    non_voter.node_state.parent.mkdir(parents=True)
+    keep_facts(non_voter, {FOLLOWS_FACT: True})
+    write_copy(non_voter.state_copy, 1, (backup / "state.json").read_bytes(), ("node-1",))
+    assert backed_up(non_voter.root, backup, "--verify")["cluster_id"] == first["cluster_id"]
+
+    with recoverable(voter) as member:
+        recovered = recover(member, datetime.now(UTC))
+    assert backed_up(voter, backup, "--verify")["cluster_id"] == recovered.cluster_id
 
 
 def test_damaged_files_of_a_backup_are_left_out(old: Path, tmp_path: Path):

@@ -1,110 +1,130 @@
 """When a node is backed up into a folder that comes and goes."""
 
 import asyncio
-import sys
+import os
+import threading
+import time
 from pathlib import Path
 
 import pytest
 
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duty import DutyRegistry
 from managers.state.cluster_role import ClusterRole
 from managers.state.commands import TakeRole
 from managers.state.members import EXTERNAL_SYNC_LEADER
 from p2p.backup import external_sync
-from p2p.backup.external_sync import HOUR_S, MISSED_MAX, ExternalSync
+from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, ExternalSync
 from tests.commanded import Commanded
+from tests.io_errors import unreadable
 
-WRITER = (sys.executable, "-c", "import sys, pathlib; pathlib.Path(sys.argv[2], 'backup.json').write_text('x')")
-FAILING = (sys.executable, "-c", "import sys; sys.exit('the disk is full')")
-
-
-@pytest.fixture(autouse=True)
-def _one_beat_for_each_look(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(external_sync, "BEAT_S", 100.0)
+WRITER = 'printf x >> "$2/backup.json"'
 
 
-class Clock:
-    def __init__(self) -> None:
-        self.now = 0.0
+class Node:
+    """ExternalSync with a fake clock, and a shell script for its child."""
 
-    def __call__(self) -> float:
-        return self.now
+    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now, self.cluster, self.monkeypatch = time.time(), Commanded(), monkeypatch
+        self.target, self.head = root / "drive", root / "drive" / "backup.json"
+        self.target.mkdir()
+        self.cluster.join("a")
 
+        async def write(body):
+            return self.cluster.ask(body, client="a/1/X")
 
-def role_of(cluster: Commanded) -> ClusterRole:
-    cluster.join("a")
+        role = ClusterRole(EXTERNAL_SYNC_LEADER, "a", 1, self.cluster, write, lambda: self.cluster.now)
+        self.conditions = ConditionRegistry(lambda: self.now)
+        duties = DutyRegistry(self.conditions, lambda: self.now)
+        self.sync = ExternalSync(root, self.target, 1, role, lambda: self.now, duties)
+        self.conditions.add_source(lambda: self.sync.list_conditions("a"))
 
-    async def write(body):
-        return cluster.ask(body, client="a/1/X")
+    def poll(self, script: str = WRITER, beat=lambda: None) -> set[str]:
+        self.monkeypatch.setattr(external_sync, "COMMAND", ("sh", "-c", script, "child"))
+        asyncio.run(self.sync.poll(beat))
+        return self.wait(10)
 
-    return ClusterRole(EXTERNAL_SYNC_LEADER, "a", 1, cluster, write, lambda: cluster.now)
-
-
-def one_look(sync: ExternalSync) -> None:
-    """Run the service until its first beat after a look."""
-
-    async def run() -> None:
-        looked = asyncio.Event()
-        running = asyncio.create_task(sync.service.run(looked.set))
-        await looked.wait()
-        running.cancel()
-        await asyncio.gather(running, return_exceptions=True)
-
-    asyncio.run(run())
-
-
-def test_nothing_is_written_without_the_drive_and_people_are_told_after_a_while(tmp_path: Path):
-    clock, target = Clock(), tmp_path / "drive"
-    sync = ExternalSync(tmp_path, target, 1, role_of(Commanded()), clock, WRITER)
-    one_look(sync)
-    assert not target.exists()
-    assert sync.remarks == ()
-    clock.now = MISSED_MAX * HOUR_S
-    assert "connect its drive" in sync.remarks[0]
+    def wait(self, seconds: float) -> set[str]:
+        """Let time pass; returns the reasons of the conditions."""
+        for _ in range(int(seconds / 10)):
+            self.now += 10
+            self.conditions.refresh()
+        return {condition.reason for condition in self.conditions.active}
 
 
-def test_a_drive_that_comes_gets_a_backup_and_the_next_one_when_that_is_old(tmp_path: Path):
-    target = tmp_path / "drive"
-    target.mkdir()
-    head = target / "backup.json"
-    clock = Clock()
-    sync = ExternalSync(tmp_path, target, 1, role_of(Commanded()), clock, WRITER)
-    clock.now = 1e10
-    one_look(sync)
-    assert head.exists()
-    clock.now = head.stat().st_mtime + HOUR_S / 2
-    head.write_text("old")
-    clock.now = head.stat().st_mtime + HOUR_S / 2
-    one_look(sync)
-    assert head.read_text() == "old"
-    clock.now = head.stat().st_mtime + HOUR_S
-    one_look(sync)
-    assert head.read_text() == "x"
+@pytest.fixture
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
+    return Node(tmp_path, monkeypatch)
 
 
-def test_a_backup_that_fails_is_reported_and_tried_again_later(tmp_path: Path):
-    clock = Clock()
-    clock.now = 1e10
-    sync = ExternalSync(tmp_path, tmp_path, 1, role_of(Commanded()), clock, FAILING)
-    one_look(sync)
-    assert sync.remarks == (f"the backup in {tmp_path} failed: the disk is full",)
-    sync._command = (*WRITER, str(tmp_path), str(tmp_path))
-    one_look(sync)
-    assert sync.remarks
-    clock.now += external_sync.RETRY_S
-    one_look(sync)
-    assert sync.remarks == ()
+def test_nothing_is_written_without_the_drive_and_a_warning_follows_after_a_day(node):
+    node.target.rmdir()
+    assert node.poll() == node.wait((MISSED_MAX - 1) * HOUR_S) == {"Disconnected"}
+    assert not node.target.exists()
+    assert node.wait(2 * HOUR_S) == {"Disconnected", "Overdue"}
+    node.target.mkdir()
+    assert not node.poll()
+    assert node.head.exists()
 
 
-def test_nodes_with_the_same_folder_write_one_after_the_other(tmp_path: Path):
-    cluster, clock, target = Commanded(), Clock(), tmp_path / "share"
-    target.mkdir()
-    clock.now = 1e10
-    sync = ExternalSync(tmp_path, target, 1, role_of(cluster), clock, WRITER)
-    cluster.join("b")
-    cluster.do(TakeRole(role=EXTERNAL_SYNC_LEADER, node="b", session=1, lease_s=100.0))
-    one_look(sync)
-    assert not (target / "backup.json").exists()
-    cluster.now += 101
-    one_look(sync)
-    assert (target / "backup.json").exists()
-    assert EXTERNAL_SYNC_LEADER not in cluster.state.roles, "another one may write at once"
+def test_the_next_backup_follows_after_the_interval_even_across_a_restart(node):
+    node.head.write_text("x")
+    for expected in ("x", "xx", "xx", "xxx"):
+        assert not node.wait(0.55 * HOUR_S)
+        node.poll()
+        assert node.head.read_text() == expected
+
+
+def test_a_backup_that_fails_is_reported_and_tried_again_later(node):
+    assert node.poll("echo the disk is full >&2; exit 1") == node.poll() == {"Failing"}
+    assert node.conditions.active[0].message == "The backup is failing: the disk is full."
+    node.wait(RETRY_S)
+    assert not node.poll()
+
+
+def test_a_temporary_cause_is_reported_only_if_it_lasts(node):
+    assert not any(node.poll("exit 75") for _ in range(POSTPONED_MAX))
+    assert node.poll("exit 75") == {"Failing"}
+
+
+def test_a_drive_with_read_errors_is_not_taken_for_a_disconnected_one(node):
+    with unreadable(node.target, can_stat=False):
+        assert node.poll() == {"Failing"}
+
+
+def test_a_child_that_hangs_is_stopped(node, monkeypatch):
+    monkeypatch.setattr(external_sync, "BEAT_S", 0.001)
+    assert node.poll("exec sleep 600") == {"Failing"}
+    assert "no progress" in node.conditions.active[0].message
+
+
+def test_a_drive_that_hangs_makes_the_backup_overdue(node, monkeypatch):
+    released, reasons = threading.Event(), set()
+
+    def beat():
+        if not released.is_set():
+            reasons.update(node.wait(2.1 * HOUR_S))
+            released.set()
+
+    monkeypatch.setattr(external_sync, "BEAT_S", 0.1)
+    monkeypatch.setattr(external_sync, "exists", lambda _path: released.wait(60))
+    assert (node.poll(beat=beat), reasons) == (set(), {"Overdue"})
+
+
+def test_a_node_adds_its_games_although_others_keep_the_shared_backup_recent(node):
+    node.wait(HOUR_S)
+    node.head.write_text("other")
+    os.utime(node.head, (node.now, node.now))
+    node.poll()
+    assert node.head.read_text() == "otherx"
+
+
+def test_nodes_with_the_same_folder_write_one_after_the_other(node):
+    node.cluster.join("b")
+    node.cluster.do(TakeRole(role=EXTERNAL_SYNC_LEADER, node="b", session=1, lease_s=100.0))
+    node.poll()
+    assert not node.head.exists()
+    node.cluster.now += 101
+    node.poll()
+    assert node.head.exists()
+    assert EXTERNAL_SYNC_LEADER not in node.cluster.state.roles, "another one may write at once"

@@ -1,0 +1,118 @@
+"""Reads and verifies a backup (docs/formats/backup.md). Restoring makes the same checks, so both always agree."""
+
+import hashlib
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from pydantic import BaseModel, ValidationError
+
+from managers.runtime.node_folder import NodeFolder
+from managers.state.cluster_state import ClusterState
+from managers.state.machine import StateMachine
+from p2p.backup.files import DataFile, list_files
+from p2p.backup.head import HEAD, STATE, BackupHead, read_head
+from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.storage import exists, read_bounded
+
+INVENTORY = "inventory.json"
+PREVIOUS = "previous"  # has a folder for each cluster that this backup belonged to before
+FILE_BYTES_MAX = 1 << 30  # of the state and of the inventory
+
+
+class Inventory(BaseModel):
+    """The file inventory.json; it is separate because earlier releases refuse new keys in backup.json."""
+
+    format: Literal["ringrift.backup-inventory/1"] = "ringrift.backup-inventory/1"
+    at: float  # equals that of backup.json, unless the backup was interrupted or an earlier release has written since
+    state_sha256: str
+    files: dict[str, str]  # the checksum of each file that was intact when it was copied, by name
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """What can be restored from a backup."""
+
+    root: Path  # the folder with the files
+    head: BackupHead
+    state: ClusterState
+    files: list[DataFile]  # the intact ones
+    problems: list[str]  # one for each damaged or missing file
+    has_inventory: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Verification:
+    """The result of `backup --verify`."""
+
+    cluster_id: str
+    at: float  # when the backup was made, in unix seconds
+    files: int  # intact ones
+    games: int
+    problems: tuple[str, ...]
+    has_inventory: bool  # without one, deleted games and results go unnoticed
+
+
+def verify_backup(backup: Path) -> Verification:
+    """Read every file of a backup, and change nothing; errors as `read_contents`."""
+    contents = read_contents(backup)
+    games: dict[str, int] = {}
+    for manifest in (read_manifest(file.path) for file in contents.files if file.kind == "shard"):
+        games |= {part.stem: part.games for part in manifest.parts} or {manifest.stem: manifest.counts.games}
+    return Verification(
+        cluster_id=contents.head.cluster_id,
+        at=contents.head.at,
+        files=len(contents.files),
+        games=sum(games.values()),
+        problems=tuple(contents.problems),
+        has_inventory=contents.has_inventory,
+    )
+
+
+def read_contents(backup: Path) -> Contents:
+    """Check every file of a backup; RingriftError if nothing can be restored from it."""
+    head = read_head(backup)
+    if head is None:
+        raise RingriftError(f"{backup} does not contain a backup: it has no {HEAD}")
+    # In the reverse order of writing, so that a backup that is being updated does not seem damaged.
+    snapshot, problems = read_bounded(backup / STATE, FILE_BYTES_MAX), list[str]()
+    try:
+        inventory = read_inventory(backup)
+    except StorageError as error:
+        inventory = None
+        problems.append(str(error))
+    if inventory and inventory.at == head.at and inventory.state_sha256 != hashlib.sha256(snapshot).hexdigest():
+        raise StorageError(f"{backup / STATE}: damaged: it has changed since it was backed up; use another backup")
+    try:
+        state = StateMachine().load(snapshot)
+    except StorageError as error:
+        raise StorageError(f"{backup / STATE}: {error}") from error
+    folder, intact = NodeFolder(_find_root(backup)), list[DataFile]()
+    expected = dict(inventory.files) if inventory else {}
+    for file in list_files(folder):
+        if damage := file.find_damage(expected.pop(file.name, "")):
+            problems.append(damage)
+        else:
+            intact.append(file)
+    missing = {folder.root / name: "missing or incomplete" for name in expected}
+    for game, learner in state.learners.items():
+        if learner.champion and not exists(folder.net(learner.champion)):
+            missing[folder.net(learner.champion)] = f"the champion of {game} is missing"
+    problems += [f"{path}: {text}" for path, text in missing.items()]
+    return Contents(folder.root, head, state, intact, problems, inventory is not None)
+
+
+def read_inventory(backup: Path) -> Inventory | None:
+    """The inventory; None for a backup from before 0.4.0. StorageError if it cannot be read."""
+    path = backup / INVENTORY
+    try:
+        return Inventory.model_validate_json(read_bounded(path, FILE_BYTES_MAX)) if exists(path) else None
+    except ValidationError:
+        raise StorageError(f"{path}: damaged, or written by a newer version") from None
+
+
+def _find_root(backup: Path) -> Path:
+    """The backup of a previous cluster shares the files of the backup that contains it."""
+    parent = backup.resolve().parent
+    return parent.parent if parent.name == PREVIOUS and exists(parent.parent / HEAD) else backup

@@ -1,0 +1,38 @@
+"""Records which clusters a restored or recovered cluster continues, so that it may use their backup folders."""
+
+from collections.abc import Iterable
+from typing import Literal
+
+from pydantic import BaseModel, ValidationError
+
+from managers.runtime.node_folder import NodeFolder
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import exists, make_folder, read_bounded, write_whole
+
+BYTES_MAX = 1 << 20
+
+
+class Lineage(BaseModel):
+    """The file data/lineage.json."""
+
+    format: Literal["ringrift.lineage/1"] = "ringrift.lineage/1"
+    cluster_id: str
+    predecessors: tuple[str, ...]
+
+
+def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[str]) -> None:
+    """Record the ids of the clusters that a new one continues; StorageError if the disk fails."""
+    lineage = Lineage(cluster_id=cluster_id, predecessors=tuple(sorted(predecessors)))
+    make_folder(folder.lineage.parent)
+    write_whole(folder.lineage, lineage.model_dump_json().encode())
+
+
+def read_predecessors(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
+    """The ids of the clusters that a cluster continues, if it was founded in this folder; StorageError if damaged."""
+    if not exists(folder.lineage):
+        return ()
+    try:
+        lineage = Lineage.model_validate_json(read_bounded(folder.lineage, BYTES_MAX))
+    except ValidationError:
+        raise StorageError(f"{folder.lineage}: damaged, or written by a newer version; delete it") from None
+    return lineage.predecessors if lineage.cluster_id == cluster_id else ()

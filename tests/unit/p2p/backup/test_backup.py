@@ -1,0 +1,202 @@
+"""A backup is complete or fails, and the previous one stays usable."""
+
+import errno
+import hashlib
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from managers.runtime.node_folder import NodeFolder
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import Found
+from p2p.backup import drive
+from p2p.backup.backup import MissingChampionError, write_backup
+from p2p.backup.contents import read_contents, verify_backup
+from p2p.backup.restore import for_new_cluster, restore
+from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.selfplay.manifest import PARTS_MAX
+from ringrift_core.selfplay.merge import merge_folder
+from tests.commanded import alone, digest
+from tests.exchange_files import GAME, NOON, put_shard
+from tests.io_errors import unreadable
+from tests.soak.backups import count_games
+from tests.training_shards import games, shard
+from tests.typed import typed
+
+OLD_ID, NEW_ID = "cd" * 16, "ab" * 16
+NET = hashlib.sha256(b"net").hexdigest()
+
+
+class Source:
+    """A node with a champion and three shards."""
+
+    def __init__(self, root: Path) -> None:
+        self.folder, self.target, self.cluster = NodeFolder(root / "node"), root / "backup", alone()
+        self.shards, self.copies = self.folder.shards(GAME), NodeFolder(self.target).fetched_shards(GAME)
+        self.stems = [put_shard(self.shards, b"shard %d" % hour, hour=-hour).stem for hour in range(3)]
+        self.folder.net(NET).parent.mkdir(parents=True)
+        self.folder.net(NET).write_bytes(b"net")
+        self.cluster.do(Found(cluster_id=OLD_ID))
+        self.cluster.counted(games=6)
+        self.cluster.crowned(NET)
+
+    def back_up(self, **options):
+        return write_backup(self.folder, self.cluster.state, self.target, self.cluster.later(1), **options)
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Source:
+    return Source(tmp_path)
+
+
+def test_a_shard_that_vanishes_after_the_listing_is_the_only_one_skipped(source):
+    def delete_one():
+        if source.copies.exists():
+            for path in source.shards.glob(f"{sorted(source.stems)[1]}.*"):
+                path.unlink()
+
+    source.back_up(progress=delete_one)
+    assert sorted(path.stem for path in source.copies.glob("*.json")) == sorted(source.stems)[::2]
+    assert verify_backup(source.target).problems == ()
+
+
+def test_the_size_limit_ranks_games_by_when_they_were_played(source):
+    for written_at, stem in enumerate(source.stems):
+        os.utime(source.shards / f"{stem}.npz", (written_at, written_at))
+    source.back_up(games_bytes=2 * len(b"shard 0"))
+    assert {path.stem for path in source.copies.iterdir()} == set(source.stems[:2])
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_games_are_restored_once_from_the_merged_shard_or_else_from_its_parts(source, tmp_path, is_damaged):
+    shutil.rmtree(source.shards)
+    for hour, game in enumerate(games(count=PARTS_MAX + 1)):
+        shard(source.shards, [game], hour=hour - 100)
+    expected = count_games(source.folder.root)
+    (merged,) = merge_folder(source.shards, NOON)
+    assert source.back_up(games_bytes=10**9).copied == 3, "the net, the merged shard and the newest one"
+    source.back_up()
+    if is_damaged:
+        (source.copies / merged.name).write_bytes(b"")
+    restore(source.target, NodeFolder(tmp_path / "new"))
+    assert count_games(tmp_path / "new") == expected
+
+
+@pytest.mark.parametrize("games_bytes", [None, 14])
+@pytest.mark.parametrize("name", ["", "{}.npz", "{}.json"])
+def test_a_source_that_cannot_be_read_fails_the_backup(source, name, games_bytes):
+    with unreadable(source.shards / name.format(source.stems[0])), pytest.raises(StorageError, match=r"cannot be [rl]"):
+        source.back_up(games_bytes=games_bytes)
+    assert not (source.target / "backup.json").exists()
+
+
+def test_games_behind_a_link_to_an_unmounted_drive_fail_the_backup(source, tmp_path):
+    source.folder.fetched.symlink_to(tmp_path / "unmounted")
+    with pytest.raises(StorageError, match="mount its drive"):
+        source.back_up()
+
+
+def test_a_source_that_disappears_fails_the_backup(source):
+    with pytest.raises(StorageError, match="unmounted or removed"):
+        source.back_up(progress=lambda: shutil.rmtree(source.folder.root, ignore_errors=True))
+
+
+def test_a_damaged_original_never_replaces_an_intact_copy(source):
+    source.back_up()
+    source.folder.net(NET).write_bytes(b"n")
+    source.back_up()
+    assert verify_backup(source.target).problems == ()
+
+
+def test_a_damaged_original_is_reported_until_it_is_repaired(source):
+    path = source.shards / f"{source.stems[0]}.npz"
+    path.write_bytes(b"shard X")
+    assert all(str(path) in source.back_up().damaged[0] for _ in range(2))
+    path.write_bytes(b"shard 0")
+    assert source.back_up().damaged == verify_backup(source.target).problems == ()
+
+
+def test_a_state_without_its_champion_does_not_replace_a_usable_one(source):
+    source.back_up()
+    source.cluster.crowned(digest(2))
+    with pytest.raises(MissingChampionError):
+        source.back_up()
+    assert read_contents(source.target).state.learner(GAME).champion == NET
+
+
+def test_an_outdated_member_does_not_turn_the_state_back(source, caplog):
+    outdated = source.cluster.state
+    source.cluster.later(60)
+    source.cluster.counted(games=100)
+    source.back_up()
+    write_backup(source.folder, outdated, source.target, 1e10)
+    assert read_contents(source.target).state.seq == source.cluster.state.seq
+    assert "newer than this node's" in caplog.text
+
+
+def test_two_backups_cannot_write_to_one_folder_at_once(source):
+    with pytest.raises(drive.BackupInProgressError):
+        source.back_up(progress=source.back_up)
+
+
+def test_a_share_without_locks_can_be_used(source, monkeypatch, caplog):
+    def refuse(*_):
+        raise OSError(errno.ENOLCK, "No locks available")
+
+    monkeypatch.setattr(drive.fcntl, "flock", refuse)
+    assert source.back_up().copied == 4
+    assert "cannot be locked" in caplog.text
+
+
+def test_a_restored_cluster_continues_in_the_folder_and_keeps_what_it_was_restored_from(source, tmp_path):
+    source.back_up()
+    snapshot = (source.target / "state.json").read_bytes()
+    with pytest.raises(RingriftError, match="another cluster"):
+        write_backup(source.folder, ClusterState(cluster_id=NEW_ID), source.target, 1.0)
+    source.cluster.state = for_new_cluster(source.cluster.state, NEW_ID)  # as on a node that has joined later
+    assert source.back_up().copied == source.back_up().copied == 0
+    assert verify_backup(source.target).cluster_id == NEW_ID
+    previous = source.target / "previous" / OLD_ID
+    assert (previous / "state.json").read_bytes() == snapshot
+    again = restore(previous, NodeFolder(tmp_path / "again"))
+    assert (again.copied, again.damaged) == (4, ())
+    write_backup(NodeFolder(tmp_path / "again"), ClusterState(cluster_id=again.cluster_id), source.target, 1.0)
+    assert {path.name for path in previous.parent.iterdir()} == {OLD_ID, NEW_ID}
+
+
+@pytest.mark.parametrize("fault", ["deleted", "truncated", "changed"])
+@pytest.mark.parametrize("pattern", ["state.json", "models/*/*.pth", "data/*/*/*.npz", "data/*/*/*.json"])
+def test_verify_names_a_faulty_file_and_its_advice_repairs_the_backup(source, pattern, fault):
+    source.back_up()
+    path = next(source.target.glob(pattern))
+    content = path.read_bytes()
+    changed = content.replace(b"6", b"7", 1) if path.suffix == ".json" else content.upper()
+    changed = content.replace(b'"here"', b'"hers"') if b'"here"' in content else changed
+    path.unlink()
+    if fault != "deleted":
+        path.write_bytes(content[:2] if fault == "truncated" else changed)
+    result = typed("backup", "--verify", source.target)
+    assert result.returncode == (2 if pattern == "state.json" else 1)
+    assert path.stem in result.stderr
+    path.unlink(missing_ok=True)
+    source.back_up()
+    result = typed("backup", "--verify", source.target)
+    assert result.returncode == 0
+    assert "intact files: 4; games: 6" in result.stdout
+
+
+def test_a_backup_without_an_inventory_is_verified_as_far_as_possible(source):
+    source.back_up()
+    (source.target / "inventory.json").unlink()
+    result = typed("backup", "--verify", source.target)
+    assert (result.returncode, "has no inventory" in result.stdout) == (0, True)
+    NodeFolder(source.target).net(NET).unlink()
+    assert "champion" in verify_backup(source.target).problems[0]
+    assert source.back_up().copied == 1
+
+
+def test_verify_does_not_create_a_folder(tmp_path):
+    assert typed("backup", "--verify", tmp_path / "typo").returncode == 2
+    assert not (tmp_path / "typo").exists()
