@@ -248,8 +248,10 @@ class Pipeline:
         node = self.node
         controllers: Mapping[str, Decide] = {
             "QUEUE_POPULATOR": lambda state, now: self.deciders.populator.decide(state, now, node.unfit, node.machines),
-            "TRAINING_COORDINATOR": lambda state, now: self.training.decide(state, now, has_gpu=self.has_usable_gpu),
-            "RUN_HELPER": lambda state, now: decide_helpers(node.settings, state, now),
+            "TRAINING_COORDINATOR": lambda state, now: self.training.decide(
+                state, now, has_gpu=self.has_usable_gpu, silent=node.silent
+            ),
+            "RUN_HELPER": lambda state, now: decide_helpers(node.settings, state, now, node.silent),
             "RIVAL_TRAINING": lambda state, now: decide_rivals(node.settings, self.deciders.training, state, now),
             "FEEDBACK_LOOP": self._decide_with(lambda deciders: deciders.feedback.decide),
             "SHADOW_TOURNAMENT": self._decide_with(lambda deciders: deciders.shadow.decide),

@@ -220,7 +220,7 @@ class RoomTable:
                     "with more"
                 )
             elif room := next(short, None):
-                left = f"{room.free_cores} free cores and {max(0.0, room.memory_bytes) / GB:.2f} left"
+                left = f"{room.free_cores} free cores and {max(0.0, room.memory_bytes) / GB:.2f} GB left"
                 needed = room.needs(job)
                 why = f"{room.member.node} has {left}: close other programs there, or lower its node.cores"
             else:

@@ -5,13 +5,15 @@ under way, and the rows allow it: each row may be used `training.passes` times, 
 net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the last net's gauntlet.
 """
 
+from collections.abc import Collection
+
 from config.schema import Settings
 from managers.deciders.decision import Decision, failure_streak, pause_after_failures, waiting
 from managers.deciders.gauntlet_pace import ALWAYS
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
 from managers.deciders.net_growth import FIRST_SIZE, NetSizes, larger_size, next_size, rival_beside, run_cost
 from managers.deciders.training_device import decide_without_gpu
-from managers.deciders.training_machines import concurrent_runs, gpu_trainers
+from managers.deciders.training_machines import concurrent_runs, exclude_silent, gpu_trainers
 from managers.runtime.condition import Condition
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
@@ -37,15 +39,18 @@ class TrainingCoordinator:
         self._settings = settings
         self._pace = LearningPace(settings)
 
-    def decide(self, state: ClusterState, now: float, *, has_gpu: bool = True) -> Decision:
+    def decide(
+        self, state: ClusterState, now: float, *, has_gpu: bool = True, silent: Collection[str] = ()
+    ) -> Decision:
         """Training jobs to queue; the configuration that was trained longest ago comes first.
 
-        `has_gpu` is as for `training_task`.
+        `has_gpu` is as for `training_task`. The GPUs of `silent` members do not count.
         """
         decision, has_gpu = Decision(), has_gpu and bool(gpu_trainers(state, self._settings))
+        available = exclude_silent(state, silent)
         for game in sorted(self._settings.active_games, key=lambda game: state.learner(game).trained_at or 0.0):
-            if (wait := self.obstacle(state, game, now, len(decision.bodies))) is None:
-                decision += Decision((self.dispatch_training_job(state, game, has_gpu=has_gpu),))
+            if (wait := self.obstacle(available, game, now, len(decision.bodies))) is None:
+                decision += Decision((self.dispatch_training_job(available, game, has_gpu=has_gpu),))
             else:
                 decision += Decision(waits=(wait,))
         if has_gpu:

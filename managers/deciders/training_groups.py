@@ -4,14 +4,14 @@ Groups are elastic: a run starts alone and never waits for a queued helper, so t
 are in the replicated state, so a new leader continues where the old one stopped.
 """
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from math import ceil
 from typing import NamedTuple
 
 from config.schema import Settings
 from managers.deciders.child_jobs import CHILD_PRIORITY, FAILURES
 from managers.deciders.decision import Decision, waiting
-from managers.deciders.training_machines import machines_for
+from managers.deciders.training_machines import exclude_silent, machines_for
 from managers.deciders.trusted_network import TrustedNetwork, local_devices
 from managers.state.apply import seed_of
 from managers.state.cluster_state import ClusterState
@@ -44,13 +44,13 @@ def plan_group(state: ClusterState, settings: Settings, run: Job, pace: Training
     return GroupPlan("diloco", machines, reason=reason if machines == 1 else "")
 
 
-def decide_helpers(settings: Settings, state: ClusterState, _now: float) -> Decision:
+def decide_helpers(settings: Settings, state: ClusterState, _now: float, silent: Collection[str] = ()) -> Decision:
     """Fill the vacant ranks of all runs that have reported their pace, and end helpers that must not continue."""
     decision = Decision()
     for run in state.jobs.active.values() if state.halt is None else ():
         if run.pace is not None:
             decision += Decision(tuple(_cancel_prohibited(state, settings, run)))
-            decision += _fill_group(state, settings, run, run.pace)
+            decision += _fill_group(exclude_silent(state, silent), settings, run, run.pace)
     return decision
 
 

@@ -1,5 +1,6 @@
 """How many training runs there are at a time, how many machines may train, and which help by DiLoCo; pure."""
 
+from collections.abc import Collection
 from math import ceil
 
 from config.schema import Settings
@@ -17,6 +18,12 @@ GPUS_PER_RUN = 2  # for each concurrent run, so that at least half of the GPUs o
 GUEST_GPUS_MAX = 8  # that count, whatever a guest claims
 RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes
 SHARE_S = 90.0  # of work for each machine; with much less, a helper would spend most of the run starting
+
+
+def exclude_silent(state: ClusterState, silent: Collection[str]) -> ClusterState:
+    """The state with silent members marked as draining, for sizing runs: a dead machine stays a member for days."""
+    lost = {node: state.members[node].model_copy(update={"draining": True}) for node in silent if node in state.members}
+    return state.model_copy(update={"members": state.members | lost}) if lost else state
 
 
 def training_gpus(state: ClusterState, settings: Settings) -> list[int]:

@@ -227,7 +227,7 @@ def test_cores_that_idle_for_want_of_memory_are_told_of():
     name = cluster.queued(NET)
     (wait,) = decision(cluster).waits
     assert wait.message == (
-        f"{name} needs {NET_BYTES / GB:.2f} GB of memory; a has 3 free cores and 0.10 left: "
+        f"{name} needs {NET_BYTES / GB:.2f} GB of memory; a has 3 free cores and 0.10 GB left: "
         "close other programs there, or lower its node.cores"
     )
 

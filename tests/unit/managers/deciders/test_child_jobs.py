@@ -58,6 +58,12 @@ def test_each_rank_gets_its_own_node_and_seed_and_takes_a_core_from_selfplay():
     assert cluster.decide() == helpers
 
 
+def test_a_run_is_not_split_for_machines_that_are_dead():
+    cluster = SharedRun(machines=3)
+    (helper,) = decide_helpers(cluster.settings, cluster.state, cluster.now, silent={"c"}).bodies
+    assert helper.task.world_size == 2
+
+
 def test_a_single_machine_queues_no_helper():
     assert SharedRun("a", machines=8).decide() == ()
 

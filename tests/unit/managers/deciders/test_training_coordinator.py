@@ -192,6 +192,16 @@ def test_one_run_of_a_configuration_at_a_time(cluster: Commanded):
     assert why(cluster, coordinator()) == "a training run is in progress"
 
 
+def test_the_gpus_of_a_dead_member_do_not_allow_more_runs(cluster: Commanded):
+    cluster.join("alive", gpus=1)
+    cluster.join("dead", gpus=8)
+    cluster.counted(300)
+    cluster.queued(training(OTHER_GAME))
+    decider = coordinator(GAME, OTHER_GAME)
+    assert asked(cluster, decider) == [GAME]
+    assert not decider.decide(cluster.state, cluster.now, silent={"dead"}).bodies
+
+
 def test_runs_of_other_configurations_count_up_to_the_limit(cluster: Commanded):
     cluster.counted(300)
     cluster.queued(training(OTHER_GAME))
