@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
+from ringrift_core.storage import UnreadableError
 
 CHUNK_BYTES = 1 << 20  # unit of transfer: a failed transfer repeats one chunk
 
@@ -40,6 +41,8 @@ def chunk_digests(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRef, 
                 listed.update(digest.digest())
                 size += len(chunk)
                 chunks.append(digest.hexdigest())
-    except OSError as error:
+    except (FileNotFoundError, IsADirectoryError) as error:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+    except OSError as error:
+        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
     return BlobRef(whole.hexdigest(), size, listed.hexdigest()), tuple(chunks)

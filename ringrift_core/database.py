@@ -14,7 +14,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import TEMPORARY, make_folder
+from ringrift_core.storage import TEMPORARY, exists, make_folder
 
 BUSY_S = 30.0  # how long a writer waits for another one, which may copy a large net under the lock for seconds
 ADVICE = {
@@ -71,7 +71,7 @@ class Database:
     def read(self) -> Iterator[sqlite3.Connection]:
         """Open a consistent view, empty if the file does not exist yet; StorageError when it is damaged."""
         with self._errors():
-            if self.path.exists():
+            if exists(self.path):
                 opened = self._open()
             else:
                 opened = connect(":memory:")

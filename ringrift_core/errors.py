@@ -3,6 +3,7 @@
 RingriftError
     RulesError        the caller asked for what the rules or the action table do not allow
     StorageError      a file is missing, damaged or of another format
+        UnreadableError   a read has failed, though the file may be intact (storage.py)
     TrainingError     a training run cannot continue, though its files are sound
     InvariantError    a bug in RingRift: something that must never happen did
 """

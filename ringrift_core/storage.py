@@ -36,6 +36,11 @@ class UnreadableError(StorageError):
     """A read has failed. The file may be intact, so it must not be treated as missing, empty or damaged."""
 
 
+def is_read_error(error: BaseException | None) -> bool:
+    """Whether an error is an UnreadableError, or was raised from one."""
+    return error is not None and (isinstance(error, UnreadableError) or is_read_error(error.__cause__))
+
+
 def sync_file(handle: int) -> None:
     """Wait until a file, or the list of files in a folder, is on the disk; OSError when the disk fails.
 
@@ -166,6 +171,17 @@ def list_folder(folder: Path) -> list[Path]:
         return []
     except OSError as error:
         raise UnreadableError(f"{folder}: cannot be listed: {error.strerror}") from error
+
+
+def walk_files(folder: Path) -> list[Path]:
+    """The files in a folder and below it, sorted; UnreadableError where `Path.rglob` hides the error."""
+
+    def raise_unless_missing(error: OSError) -> None:
+        if not isinstance(error, FileNotFoundError | NotADirectoryError):
+            raise UnreadableError(f"{error.filename}: cannot be listed: {error.strerror}") from error
+
+    levels = os.walk(folder, onerror=raise_unless_missing)
+    return sorted(Path(parent, name) for parent, _, names in levels for name in names)
 
 
 def read_bounded(path: Path, size_max: int) -> bytes:

@@ -15,7 +15,7 @@ from managers.state.learners import DataCount
 from managers.state.tokens import GUEST_NAME
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import STEM
-from ringrift_core.storage import make_folder, write_whole
+from ringrift_core.storage import exists, make_folder, write_whole
 
 SHARDS_MAX = 200_000  # that are remembered, the latest; a line has 100 bytes
 
@@ -81,7 +81,7 @@ class GuestGames:
         if self._read:
             return
         try:
-            content = self._path.read_text("ascii", "replace") if self._path.exists() else ""
+            content = self._path.read_text("ascii", "replace") if exists(self._path) else ""
         except OSError as error:
             raise StorageError(f"{self._path}: cannot be read: {error.strerror}") from error
         for line in content.splitlines(keepends=True):

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from managers.files.ref import Ref
+from ringrift_core.storage import UnreadableError, stat_if_exists
 
 SCAN_S = 1.0  # between two scans of a folder; also the coarsest clock of a file system that is expected
 Stamp = tuple[int, int, int]  # size, mtime_ns, inode
@@ -20,12 +21,13 @@ class ScannedFolder:
     """A folder and the files found in it."""
 
     folder: Path
-    read: Callable[[Path], Ref | None]  # None for a file that is invalid
+    read: Callable[[Path], Ref | None]  # None for a file that is invalid; may raise UnreadableError
     suffix: str  # of the files that `read` takes
     # Whether its files also need an entry in the registry, so that one may become valid without a change here.
     is_index: bool = False
     never_change: bool = False  # valid files are not even looked at again
     problem: str = ""  # why the folder, which exists, cannot be listed
+    read_error: str = ""  # why one of its files cannot be read; each scan tries again
     _changed: tuple[int, float] = (-1, 0.0)  # the time of the folder, and when a scan first saw it
     _settled: bool = False  # listed SCAN_S after that: any later change gives it a new time
     _found: dict[str, tuple[Stamp, Ref | None]] = field(default_factory=dict)  # by file name
@@ -47,27 +49,30 @@ class ScannedFolder:
             names, self._changed = [], (-1, now)
             is_missing = isinstance(error, FileNotFoundError)
             self.problem = "" if is_missing else f"{self.folder}: cannot be listed: {error.strerror}"
-        self._settled = now - self._changed[1] >= SCAN_S and not self.is_index
-        found = {name: entry for name in names if name.endswith(self.suffix) and (entry := self._entry(name))}
+        errors: list[str] = []
+        found = {name: entry for name in names if name.endswith(self.suffix) and (entry := self._entry(name, errors))}
+        self.read_error = errors[0] if errors else ""
+        self._settled = now - self._changed[1] >= SCAN_S and not (self.is_index or self.read_error)
         changed, self._found = found != self._found, found
         return changed
 
-    def _entry(self, name: str) -> tuple[Stamp, Ref | None] | None:
+    def _entry(self, name: str, errors: list[str]) -> tuple[Stamp, Ref | None] | None:
         known = self._found.get(name)
         if self.never_change and known is not None and known[1] is not None:
             return known
-        stamp = stamp_of(path := self.folder / name)
-        if stamp is None:
+        try:
+            stamp = stamp_of(path := self.folder / name)
+            if stamp is None:
+                return None
+            if known is None or known[0] != stamp or (known[1] is None and self.is_index):
+                return stamp, self.read(path)
+        except UnreadableError as error:
+            errors.append(str(error))
             return None
-        if known is None or known[0] != stamp or (known[1] is None and self.is_index):
-            return stamp, self.read(path)
         return known
 
 
 def stamp_of(path: Path) -> Stamp | None:
-    """What changes when a file does; None if it is missing."""
-    try:
-        state = path.stat()
-    except OSError:
-        return None
-    return state.st_size, state.st_mtime_ns, state.st_ino
+    """What changes when a file does; None if it is missing, UnreadableError after any other error."""
+    status = stat_if_exists(path)
+    return None if status is None else (status.st_size, status.st_mtime_ns, status.st_ino)

@@ -29,11 +29,12 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, STEM, STEM_DIGITS, Manifest
 from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
-from ringrift_core.storage import read_bounded
+from ringrift_core.storage import UnreadableError, list_folder, read_bounded, walk_files
 
 # Both keep a count short: one that takes minutes would be taken for one that hangs.
 INDEXED_MAX = 1000  # shards that enter the index in one count
 WAIT_S = 10.0  # for a scan; the first one reads every manifest
+DELETE_ERROR_S = 900.0  # for which a failed deletion is reported: longer than between two attempts
 WINDOW_STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{STEM_DIGITS}}})')  # in the file of a window
 
 
@@ -71,6 +72,7 @@ class ShardTable:
         self._by_digest: dict[str, Ref] = {}  # also by the digests of the manifests
         self._lock = Lock()  # for changes of `announced`
         self._counted: dict[str, tuple[object, Counted]] = {}  # by configuration, with what was counted
+        self._delete_error = "", 0.0  # of the latest deletion, with its monotonic time
         self.announced = frozenset[str]()  # names of own shards
         self.guests = GuestGames(folder.guest_games)
         self.false_merges: set[str] = set()  # merged shards that lack games of shards that they name
@@ -133,16 +135,39 @@ class ShardTable:
 
         Those in the window of a training run stay, even if the run was stopped: it continues from its last saved state.
         """
-        used, freed = set[str](), 0
-        for path in self._folder.jobs.glob("*/run/**/window.json"):
-            with suppress(OSError):
-                used.update(WINDOW_STEMS.findall(path.read_text("utf-8", "replace")))
+        refs, freed, errors = list(refs), 0, list[Exception]()
+        try:
+            used = self._read_window_stems() if refs else set()
+        except (UnreadableError, OSError) as error:  # any shard may be in that window
+            refs, errors = [], [error]
         for ref in refs:
             if ref.stem not in used:
-                with suppress(OSError):  # a later pass tries again
+                try:
                     remove_shard(shard_path(self._folder, ref.game, ref.stem))
                     freed += ref.size_bytes
+                except OSError as error:  # a later pass tries again
+                    errors.append(error)
+        if refs or errors:
+            self._delete_error = (f"old games cannot be deleted: {errors[0]}" if errors else ""), self._monotonic()
         return freed
+
+    @property
+    def io_errors(self) -> list[str]:
+        """What failed in the latest scan and in a recent deletion; does not read the disk."""
+        errors = [folder.problem or folder.read_error for folder in (*self._own.values(), *self._copied)]
+        error, at = self._delete_error
+        if error and self._monotonic() - at < DELETE_ERROR_S:
+            errors.append(error)
+        return [error for error in errors if error]
+
+    def _read_window_stems(self) -> set[str]:
+        stems = set[str]()
+        for job in list_folder(self._folder.jobs):
+            for path in walk_files(self._folder.run(job.name)):
+                if path.name == "window.json":
+                    with suppress(FileNotFoundError):  # its job was removed since the listing
+                        stems.update(WINDOW_STEMS.findall(path.read_text("utf-8", "replace")))
+        return stems
 
     def _scan(self, *, at_once: bool = False) -> tuple[Ref, ...]:
         now, is_first = self._monotonic(), self._scanned_at is None
@@ -173,6 +198,8 @@ class ShardTable:
         try:
             content = read_bounded(path, MANIFEST_BYTES_MAX)
             manifest = Manifest.parse(content)
+        except UnreadableError:
+            raise
         except StorageError:
             return None
         blob, stamp = manifest.blob, stamp_of(path.with_suffix(ARRAYS))

@@ -21,6 +21,7 @@ from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, read_history, write_history
 from ringrift_core.registry.model_files import digest_of, write_verified
+from ringrift_core.storage import UnreadableError
 
 INSTALL_S = 10.0  # for a champion's net that this node has
 INSTALL_CHECK_S = 0.1
@@ -198,6 +199,8 @@ class ModelInstaller:
     def _stored_history(self) -> tuple[RollbackEvent, ...]:
         try:
             return read_history(self._folder.rollback_history)
+        except UnreadableError:
+            raise
         except StorageError:
             return ()  # a damaged file is rebuilt from the state
 

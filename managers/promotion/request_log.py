@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from managers.promotion.promotion_ticket import Progress, Ticket
 from managers.state.record import StateRecord
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
 
 ENTRIES_MAX = 100  # the latest ones
 BYTES_MAX = 1 << 24
@@ -93,7 +93,7 @@ class RequestLog:
 
 
 def _read(file: Path) -> dict[int, Ticket]:
-    return _StoredLog.model_validate_json(read_bounded(file, BYTES_MAX)).requests if file.exists() else {}
+    return _StoredLog.model_validate_json(read_bounded(file, BYTES_MAX)).requests if exists(file) else {}
 
 
 def _write(file: Path, requests: dict[int, Ticket]) -> None:

@@ -33,6 +33,7 @@ class ConditionType(StrEnum):
 
     # backups and storage
     BACKUP_DRIVE_MISSING = "BackupDriveMissing"
+    FILES_INACCESSIBLE = "FilesInaccessible"
 
     # certificates and tokens
     CERTIFICATE_EXPIRING = "CertificateExpiring"

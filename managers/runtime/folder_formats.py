@@ -11,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from config.version import VERSION
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import exists, read_bounded, write_whole
 
 BYTES_MAX = 1 << 16
 FILE_VERSIONS = {
@@ -54,7 +54,7 @@ def check_formats(folder: NodeFolder) -> None:
 
 
 def _read_versions(folder: NodeFolder) -> Mapping[str, int]:
-    if not folder.formats.exists():
+    if not exists(folder.formats):
         return {}
     try:
         return FolderFormats.model_validate_json(read_bounded(folder.formats, BYTES_MAX)).versions

@@ -3,6 +3,7 @@
 A missing GPU is reported for FORGET_S; by then somebody has removed it on purpose.
 """
 
+import logging
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -11,11 +12,13 @@ from pydantic import ValidationError
 from managers.runtime.gpu_probe import Gpu
 from managers.state.record import StateRecord
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import is_read_error, read_bounded, write_whole
 
 FORGET_S = 7 * 24 * 3600.0
 BYTES_MAX = 1 << 16
 CARD = "GPU-"  # slices (MIG-...) get new names whenever a card is divided
+
+logger = logging.getLogger(__name__)
 
 
 class KnownGpu(StateRecord):
@@ -74,7 +77,9 @@ def read_list(path: Path) -> GpuList:
     """The GPUs in a file; none if it is missing or damaged."""
     try:
         return GpuList.model_validate_json(read_bounded(path, BYTES_MAX))
-    except (StorageError, ValidationError):
+    except (StorageError, ValidationError) as error:
+        if is_read_error(error):
+            logger.warning("GPUs that went missing before this start cannot be detected: %s", error)
         return GpuList()
 
 

@@ -17,7 +17,7 @@ from ringrift_core.registry.model_files import digest_of
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.storage import copy_whole, list_folder, make_folder, stat_if_exists
+from ringrift_core.storage import copy_whole, is_read_error, list_folder, make_folder, stat_if_exists
 
 Kind = Literal["net", "match", "gauntlet", "shard"]
 LAYOUT = NodeFolder(Path())  # gives relative paths
@@ -102,7 +102,7 @@ def select_newest(shards: Iterable[DataFile], size_bytes: int) -> Iterator[DataF
             try:
                 manifest = read_manifest(shard.path)
             except ShardError as error:  # ranked last; the backup reports the damage if it includes the shard
-                if error.is_unreadable:
+                if is_read_error(error):
                     raise
                 rank, parts = (0.0, status.st_mtime_ns, shard.name), []
             else:

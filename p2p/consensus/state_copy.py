@@ -7,7 +7,7 @@ from pathlib import Path
 
 from p2p.consensus.base import DUMP_BYTES_MAX, Base, decode_base
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
 
 
 def write_copy(path: Path, version: int, dump: bytes, voters: tuple[str, ...]) -> int:
@@ -25,7 +25,7 @@ def write_copy(path: Path, version: int, dump: bytes, voters: tuple[str, ...]) -
 
 def read_copy(path: Path) -> Base | None:
     """The copy in a file; None if the file is missing, StorageError if it is damaged."""
-    if not path.exists():
+    if not exists(path):
         return None
     try:
         return decode_base(read_bounded(path, 2 * DUMP_BYTES_MAX))

@@ -16,6 +16,8 @@ from pathlib import Path
 from managers.files.ref import SIZE_MAX, Kind, Ref
 from managers.files.scanned_folder import SCAN_S, ScannedFolder, Stamp, stamp_of
 from managers.files.shard_table import ShardTable
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.manifest_changes import ManifestChanges
 from p2p.exchange.refs import NET_CHUNK_BYTES, ChunkList, root_of
@@ -24,6 +26,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.selfplay.manifest import STEM
+from ringrift_core.storage import UnreadableError
 
 RECORD = ".json"  # suffix of matches, gauntlets and parts of them
 LISTS_MAX = 32  # chunk lists that are kept in memory
@@ -74,6 +77,19 @@ class Catalogue:
     def latest(self) -> Contents:
         """The result of the last scan; does not read the disk."""
         return self._contents
+
+    def list_conditions(self, node: str) -> Iterator[Condition]:
+        """One condition if files cannot be listed, read or deleted; does not read the disk."""
+        errors = [*self.shards.io_errors, *(folder.problem or folder.read_error for folder in self._folders)]
+        if error := next(filter(None, errors), ""):
+            yield Condition(
+                type=ConditionType.FILES_INACCESSIBLE,
+                reason="IoError",
+                severity=Severity.WARNING,
+                message=f"Some files of this node are not accessible: {error}.",
+                remedy="Check the disk, and the owner and permissions of the data folder.",
+                node=node,
+            )
 
     def read_contents(self) -> Contents:
         """Return the current files, as of a scan at most SCAN_S old. Files that cannot be read are left out."""
@@ -162,7 +178,7 @@ class Catalogue:
         return self._measured(kind, game, path, CHUNK_BYTES) if STEM.fullmatch(path.stem) else None
 
     def _measured(self, kind: Kind, game: str, path: Path, chunk_bytes: int) -> Ref | None:
-        """Return the reference of a file; None when it cannot be read, or its digest does not begin with its name."""
+        """Return the reference of a file; None when it is missing, or its digest does not begin with its name."""
         stamp, known = stamp_of(path), self._verified.pop(path.stem, None)
         if stamp is None or not 0 < stamp[0] <= SIZE_MAX:
             return None
@@ -171,6 +187,8 @@ class Catalogue:
         else:
             try:
                 blob, chunks = chunk_digests(path, chunk_bytes)
+            except UnreadableError:
+                raise
             except StorageError:
                 return None
         if not blob.sha256.startswith(path.stem):

@@ -31,6 +31,7 @@ from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import Holders, nodes_of
 from p2p.exchange.run_mover import RunMover
 from ringrift_core.errors import StorageError
+from ringrift_core.storage import UnreadableError
 from ringrift_core.training.run_folder import WINDOW, window_shards
 from ringrift_core.training.shard_choice import ShardChoice
 
@@ -94,6 +95,8 @@ class ExchangeInputs:
         lost = list[str]()
         try:
             missing = await asyncio.to_thread(self._missing_in, self._node.folder.run(job.id), job.game)
+        except UnreadableError:  # the run may be intact, so it must not be removed
+            raise
         except StorageError as error:
             missing, lost = [], [str(error)]
         if missing:

@@ -17,6 +17,7 @@ from managers.jobs.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.reading import Answer, Question
+from ringrift_core.storage import UnreadableError
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")
 ANSWER_S = 500.0  # on a busy machine; the first time it also compiles the rules
@@ -38,7 +39,7 @@ class ShardReader:
         self.service = Service(name="SHARD_READER", run=self._end_when_idle)
 
     async def ask(self, question: Question) -> Answer:
-        """Have files read; StorageError when the process fails, which says nothing about the files."""
+        """Have files read; StorageError when the process or the disk fails, which says nothing about the files."""
         async with self._turn:
             self._asked.set()
             try:
@@ -75,7 +76,10 @@ class ShardReader:
         assert process.stdout is not None, "it has pipes"
         process.stdin.write(question.model_dump_json().encode() + b"\n")
         await process.stdin.drain()
-        return Answer.model_validate_json(await process.stdout.readline())
+        response = Answer.model_validate_json(await process.stdout.readline())
+        if response.is_unreadable:
+            raise UnreadableError(response.problem)
+        return response
 
     async def _started(self) -> asyncio.subprocess.Process:
         inherited = {name: value for name, value in process_environment().items() if name not in SECRETS}

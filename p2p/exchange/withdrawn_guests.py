@@ -15,7 +15,7 @@ from pydantic import TypeAdapter, ValidationError
 from managers.local_node import LocalNode
 from p2p.exchange.refs import WITHDRAWALS_MAX, Withdrawal, Withdrawals
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import make_folder, read_bounded, write_whole
+from ringrift_core.storage import UnreadableError, exists, make_folder, read_bounded, write_whole
 
 BYTES_MAX = 1 << 20
 LET_GO_S = 600.0  # for the leader to drain an accused guest; one that gets jobs after that was restored by a person
@@ -31,6 +31,7 @@ class WithdrawnGuests:
         self._node = node
         self._path = node.folder.withdrawn
         self._lock = Lock()
+        self._is_unread = False  # the file may have entries that are not known, so it must not be replaced
         self.known: Mapping[str, Withdrawal] = self._read()  # by guest, the oldest first; replaced, never changed
 
     def __contains__(self, guest: object) -> bool:
@@ -60,8 +61,11 @@ class WithdrawnGuests:
             news = {guest: it for guest, it in told.items() if guest not in self.known or it.at > self.known[guest].at}
             if not news:
                 return
-            latest = sorted({**self.known, **news}.items(), key=lambda it: it[1].at)
+            stored = self._read() if self._is_unread else {}
+            latest = sorted({**stored, **self.known, **news}.items(), key=lambda it: it[1].at)
             self.known = dict(latest[-WITHDRAWALS_MAX:])
+            if self._is_unread:
+                return
             try:
                 make_folder(self._path.parent)
                 write_whole(self._path, FORM.dump_json(dict(self.known), indent=1))
@@ -76,9 +80,11 @@ class WithdrawnGuests:
                 self.add(guest, "")
 
     def _read(self) -> Mapping[str, Withdrawal]:
+        self._is_unread = False
         try:
-            return FORM.validate_json(read_bounded(self._path, BYTES_MAX)) if self._path.exists() else {}
+            return FORM.validate_json(read_bounded(self._path, BYTES_MAX)) if exists(self._path) else {}
         except (StorageError, ValidationError) as error:
+            self._is_unread = isinstance(error, UnreadableError)
             logger.warning(
                 "cannot read %s; relying on other nodes for the list of guests whose games are no longer used: %s",
                 self._path,

@@ -79,6 +79,10 @@ class _Connection(HTTPConnection):
         self.sock.settimeout(self.timeout_s)
         try:
             self.sock.connect(record.socket)
+        except PermissionError:
+            raise NotRunning(
+                f"no permission to reach the node in {self.data_dir}: run this as the node's user"
+            ) from None
         except OSError:
             raise NotRunning(f"no node is running in {self.data_dir}") from None
 

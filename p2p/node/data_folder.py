@@ -24,7 +24,7 @@ from p2p.membership.recovery import RECOVERED
 from p2p.membership.resting import FOLLOWS_FACT
 from p2p.net.node_key import NodeKey
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import exists, prepare_folder
 
 FOLDER_CHECK_S = 10.0
 NOT_ALONE = (
@@ -121,7 +121,7 @@ def has_group(folder: NodeFolder) -> bool:
 
     Also True while the Raft process of an earlier run still locks the log.
     """
-    if not folder.group.exists():
+    if not exists(folder.group):
         return False
     store = RaftStore(DiskFiles(folder.group))
     try:
@@ -136,7 +136,7 @@ def has_group(folder: NodeFolder) -> bool:
 
 def has_local_log(folder: NodeFolder) -> bool:
     """Whether a folder holds the log of a single-node cluster; reads the disk."""
-    return folder.log.exists() and any(path.is_file() and path.name != "lock" for path in folder.log.iterdir())
+    return exists(folder.log) and any(path.is_file() and path.name != "lock" for path in folder.log.iterdir())
 
 
 def log_settings(settings: Settings) -> LogSettings:

@@ -239,6 +239,7 @@ class Node:
         role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
         targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
         self._backups = tuple(ExternalSync(folder.root, path, hours, role, run.clock, local.duties) for path in targets)
+        local.conditions.add_source(partial(exchange.catalogue.list_conditions, local.name))
         for backup in self._backups:
             local.conditions.add_source(partial(backup.list_conditions, local.name))
         self._connect_listeners()

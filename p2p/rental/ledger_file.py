@@ -8,7 +8,7 @@ from pydantic import ValidationError
 
 from managers.rental.ledger import Ledger
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, read_bounded, sync_folder, write_whole
 
 BYTES_MAX = 8 << 20
 
@@ -30,7 +30,7 @@ class LedgerFile:
         await asyncio.to_thread(self._write, ledger.model_dump_json(indent=1).encode())
 
     def _read(self) -> Ledger | None:
-        if not self._path.exists():
+        if not exists(self._path):
             return None
         content = read_bounded(self._path, BYTES_MAX)
         try:

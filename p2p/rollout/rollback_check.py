@@ -14,6 +14,7 @@ from managers.log.log_recovery import read_back
 from managers.runtime.node_folder import NodeFolder
 from p2p.net.node_client import fetch
 from ringrift_core.errors import RingriftError
+from ringrift_core.storage import exists
 
 REFUSED = 3  # exit code; differs from that of a crash, since a broken release must not block its own rollback
 QUERY = "from managers.state.schema_marks import SCHEMA_NEWEST; print(SCHEMA_NEWEST)"
@@ -25,7 +26,7 @@ def read_needed_schema(root: Path) -> int:
     with suppress(RingriftError):
         return int(json.loads(fetch(root, "GET", "/status")).get("schema_version", 1))
     folder = NodeFolder(root)
-    logs = (read_back(DiskFiles(path)) for path in (folder.log, folder.group) if path.exists())
+    logs = (read_back(DiskFiles(path)) for path in (folder.log, folder.group) if exists(path))
     return max((log.tail.content.version for log in logs if log is not None), default=1)
 
 

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
+from ringrift_core.storage import walk_files
 
 
 def files_below(paths: list[Path], suffixes: tuple[str, ...]) -> list[Path]:
@@ -10,7 +11,7 @@ def files_below(paths: list[Path], suffixes: tuple[str, ...]) -> list[Path]:
     found: list[Path] = []
     for path in paths:
         if path.is_dir():
-            found += sorted(file for file in path.rglob("*") if file.name.lower().endswith(suffixes))
+            found += [file for file in walk_files(path) if file.name.lower().endswith(suffixes)]
         elif path.exists():
             found.append(path)
         else:

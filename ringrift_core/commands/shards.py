@@ -82,7 +82,7 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
         raise StorageError(f"no shard in {', '.join(map(str, paths))}")
     moved = {}
     for verdict in verdicts:
-        if move and verdict.fault is not None:
+        if move and verdict.fault is not None and not verdict.is_unreadable:
             moved[verdict.path] = str(quarantine(verdict.path, verdict.reason))
     report = {
         "shards": [{**_verdict_form(verdict), "quarantined": moved.get(verdict.path)} for verdict in verdicts],

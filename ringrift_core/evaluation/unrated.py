@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import make_folder, read_bounded, write_whole
+from ringrift_core.storage import exists, make_folder, read_bounded, write_whole
 
 UNRATED = "unrated.txt"
 FORMAT = "ringrift.unrated/1"  # in the first line, after "# ", which earlier releases read as the name of no match
@@ -14,7 +14,7 @@ BYTES_MAX = 1 << 24
 def read_unrated(folder: Path) -> dict[str, str]:
     """Why each listed match does not count, by its stem; StorageError if the list exists but cannot be read."""
     path = folder / UNRATED
-    lines = read_bounded(path, BYTES_MAX).decode("ascii", "replace").splitlines() if path.exists() else []
+    lines = read_bounded(path, BYTES_MAX).decode("ascii", "replace").splitlines() if exists(path) else []
     if lines and lines[0].startswith("# ringrift.") and lines[0] != f"# {FORMAT}":
         raise StorageError(f"{path} has the unknown format {lines[0][2:42]}: upgrade RingRift")
     return {stem: why for stem, _, why in (line.partition(" ") for line in lines) if stem != "#"}

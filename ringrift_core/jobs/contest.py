@@ -21,7 +21,7 @@ from ringrift_core.jobs.training import train
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.players.roster import judge_of
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.storage import copy_whole, make_folder
+from ringrift_core.storage import copy_whole, exists, is_read_error, make_folder
 from ringrift_core.training.run_folder import RUN, WINDOW
 from ringrift_core.training.window import read_window
 
@@ -99,8 +99,10 @@ def contestant_folder(spec: TrainingSpec, *, is_larger: bool) -> Path:
 def is_net(path: Path, size: str) -> bool:
     """Whether a file is a sound net of a size."""
     try:
-        return path.exists() and load_checkpoint(path).net.arch.name == size
-    except StorageError:
+        return exists(path) and load_checkpoint(path).net.arch.name == size
+    except StorageError as error:
+        if is_read_error(error):  # else the contest would start over, and overwrite the net
+            raise
         return False
 
 

@@ -24,6 +24,7 @@ from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.tuning import choose_device, make_evaluator
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.search.noisy_evaluator import NoisyEvaluator
+from ringrift_core.storage import is_read_error
 
 NOISY_SEARCHES = 4  # of a decision that is odd in both fp32 and int8
 NOISE = 0.035  # on their logits, about the error of bf16; more would also excuse the decisions of a similar net
@@ -49,6 +50,8 @@ def run_evidence(spec: EvidenceSpec, emit: Emit, stopped: Callable[[], bool]) ->
         emit({"event": "stopped"})
         return
     except StorageError as error:
+        if is_read_error(error):  # this node's disk is no evidence against the guest
+            raise
         fault = str(error)
     emit({"event": "done", "fault": fault, "decisions": examined})
 

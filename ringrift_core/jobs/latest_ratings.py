@@ -1,7 +1,7 @@
 """Rates all players by the latest matches in a folder, in the form that job reports use."""
 
+import logging
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 from ringrift_core.errors import RingriftError, StorageError
@@ -12,6 +12,8 @@ from ringrift_core.game.config_key import ConfigKey
 
 BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work
 
+logger = logging.getLogger(__name__)
+
 
 def latest_ratings(folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX) -> list[dict[str, object]]:
     """The ratings of a configuration from its latest readable matches, best first; empty where there are none.
@@ -21,7 +23,9 @@ def latest_ratings(folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX) -> 
     try:
         tally = tally_of(_matches(folder, bytes_max), key)
         ratings = rate(tally).ratings()
-    except RingriftError:
+    except RingriftError as error:
+        if isinstance(error, StorageError):
+            logger.warning("cannot compute the ratings: %s", error)
         return []
     return [
         {
@@ -43,8 +47,10 @@ def latest_ratings(folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX) -> 
 def _matches(folder: Path, bytes_max: int) -> Iterator[StoredMatch]:
     """The latest matches, without those that are damaged or were played by other rules."""
     for path in _latest(folder, bytes_max):
-        with suppress(StorageError):
+        try:
             yield read_match(path)
+        except StorageError as error:
+            logger.warning("the ratings leave out a match: %s", error)
 
 
 def _latest(folder: Path, bytes_max: int) -> Iterator[Path]:

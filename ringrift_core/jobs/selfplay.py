@@ -9,6 +9,7 @@ the shards of all jobs of a machine are packed into larger ones (selfplay/spool.
 """
 
 import itertools
+import logging
 import platform
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext, suppress
@@ -45,6 +46,8 @@ REPORT_EVERY_S = 1.0
 # (docs/measurements.md). The heuristic's values are too sure of themselves for such a weight.
 NET_VALUE_WEIGHT = 4.0
 CONSIDERED_MAX = 16  # half as many as simulations, so that each is looked at twice
+
+logger = logging.getLogger(__name__)
 
 
 def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) -> None:
@@ -94,9 +97,15 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
     writer.flush()
     writer.pack(force=True)
     if left is not None:
-        with suppress(StorageError, InvariantError):  # no space, or too many: then they are lost
-            write_unfinished(left, selfplay.unfinished(), writer.head())
+        _save_unfinished(left, selfplay, writer)
     emit(report("done", selfplay, writer))
+
+
+def _save_unfinished(folder: Path, selfplay: Selfplay, writer: "ShardWriter") -> None:
+    try:
+        write_unfinished(folder, selfplay.unfinished(), writer.head())
+    except (StorageError, InvariantError) as error:  # no space, or too many
+        logger.warning("the unfinished games are lost: %s", error)
 
 
 def seat_of(judge: NamedEvaluator, spec: SelfplaySpec) -> SeatRow:

@@ -37,7 +37,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, weights_of
 from ringrift_core.nn.rounding import round_to_bfloat16
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.storage import discard_unfinished, make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import discard_unfinished, exists, make_folder, read_bounded, sync_folder, write_whole
 from ringrift_core.training.batches import Batch, BatchBuilder
 from ringrift_core.training.budget import samples_here, steps_of_run
 from ringrift_core.training.feed import feed, loaders_for
@@ -118,7 +118,7 @@ class Run:
         )
         if rank.local is not None:
             broadcast_file(spec.out / STATE, rank)
-        if (spec.out / STATE).exists():
+        if exists(spec.out / STATE):
             self._resume()
 
     def check(self) -> None:
@@ -284,7 +284,7 @@ class Run:
     def _committed(self, given: Window | None) -> Window:
         """The window in the run's folder, or a new one, which is written only if it has enough rows to train on."""
         path = self._spec.out / WINDOW
-        if self._rank.writes and not (self._spec.out / RUN).exists():
+        if self._rank.writes and not exists(self._spec.out / RUN):
             hours, choice = self._spec.max_age_hours, ShardChoice.of(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
             past, cores = past_of(self._parent), self._spec.threads

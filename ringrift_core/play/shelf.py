@@ -33,7 +33,7 @@ from ringrift_core.play.tape import Tape, ending_of, limits_of, shape_of
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import Shard, read_shard
-from ringrift_core.storage import read_bounded
+from ringrift_core.storage import is_read_error, read_bounded
 
 PER_FILE = 8  # games of a shard or match in lists that are not about one net
 FILES_KEPT = 128  # whose rows stay in memory
@@ -133,7 +133,9 @@ class Shelf:
         if at != source.at:
             try:
                 rows = source.read(self, source)
-            except StorageError:
+            except StorageError as error:
+                if is_read_error(error):  # not cached, so that the next request tries again
+                    return ()
                 rows = ()
         self._rows[source.path] = source.at, rows
         while len(self._rows) > FILES_KEPT:

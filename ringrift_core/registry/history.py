@@ -14,7 +14,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, TypeAdapter, V
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.record import Digest
 from ringrift_core.registry.rollback_policy import Trigger
-from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
 
 ENTRIES_MAX = 1000  # the newest ones; the log that they come from has all
 BYTES_MAX = 1 << 24
@@ -64,7 +64,7 @@ def write_history(path: Path, events: Iterable[RollbackEvent]) -> None:
 
 def read_history(path: Path) -> tuple[RollbackEvent, ...]:
     """Read the events, newest first; none without the file. StorageError if it is damaged or of another kind."""
-    if not path.exists():
+    if not exists(path):
         return ()
     try:
         events = _ENTRIES.validate_json(read_bounded(path, BYTES_MAX))

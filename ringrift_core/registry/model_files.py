@@ -14,7 +14,16 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.storage import ADVICE, TEMPORARY, make_folder, move_whole, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import (
+    ADVICE,
+    TEMPORARY,
+    exists,
+    make_folder,
+    move_whole,
+    read_bounded,
+    sync_folder,
+    write_whole,
+)
 
 SIZE_MAX = 1 << 30  # of a net, as in nn/checkpoint.py
 SUFFIX = ".pth"
@@ -71,7 +80,7 @@ class ModelFiles:
     def _keep_backup(self, key: ConfigKey) -> None:
         """Give the canonical file, which is about to be replaced, its second name as the backup."""
         canonical, backup = self.canonical(key), self.backup(key)
-        if not canonical.exists():
+        if not exists(canonical):
             return
         make_folder(self.backups)
         aside = self.backups / f"{TEMPORARY}{backup.name}-{secrets.token_hex(4)}"

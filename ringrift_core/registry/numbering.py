@@ -5,7 +5,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
 
 FILE_NAME = "numbering.json"
 FORMAT = "ringrift.numbering/1"
@@ -22,7 +22,7 @@ class Numbering(StrEnum):
 def read_numbering(models: Path) -> Numbering | None:
     """The numbering of a models folder; None if it is not recorded, StorageError if the file is invalid."""
     path = models / FILE_NAME
-    if not path.exists():
+    if not exists(path):
         return None
     try:
         content = json.loads(read_bounded(path, BYTES_MAX))

@@ -11,7 +11,7 @@ from ringrift_core.selfplay.fault import ShardError, ShardFault
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, QUARANTINE, Manifest
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard
 from ringrift_core.selfplay.shard_folder import leftovers, shards_in
-from ringrift_core.storage import make_folder, sync_folder, write_whole
+from ringrift_core.storage import is_read_error, make_folder, sync_folder, write_whole
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +24,7 @@ class Verdict:
     manifest: Manifest | None = None  # None when it could not be read
     game_ids: tuple[str, ...] = ()  # empty when the games do not replay
     known_games: int = 0  # number of them that other shards also have
+    is_unreadable: bool = False  # a read has failed, so the shard may be sound
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +44,7 @@ def check_shard(path: Path | str, known: Mapping[str, str] | None = None) -> Ver
         shard = read_shard(arrays)
         _check_games(arrays, shard)
     except ShardError as error:
-        return Verdict(arrays, error.fault, str(error), manifest)
+        return Verdict(arrays, error.fault, str(error), manifest, is_unreadable=is_read_error(error))
     ids = tuple(shard.game_ids())
     holders = [known[game] for game in ids if game in known] if known else []
     fault, reason = None, ""

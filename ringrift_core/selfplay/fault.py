@@ -3,7 +3,6 @@
 from enum import Enum
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import UnreadableError
 
 
 class ShardFault(Enum):
@@ -27,8 +26,3 @@ class ShardError(StorageError):
     def __init__(self, fault: ShardFault, message: str) -> None:
         super().__init__(message)
         self.fault = fault
-
-    @property
-    def is_unreadable(self) -> bool:
-        """Whether a read has failed, which says nothing about the shard."""
-        return isinstance(self.__cause__, UnreadableError)

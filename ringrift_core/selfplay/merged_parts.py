@@ -14,12 +14,13 @@ from ringrift_core.selfplay.columns import Columns
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.merge import with_players
 from ringrift_core.selfplay.shard import Shard, read_shard
+from ringrift_core.storage import is_read_error
 
 
 def found_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
     """Return the names of those shards whose games are all in a merged one, equal in every column.
 
-    ShardError when the merged one cannot be read; a part that cannot be read is not found.
+    ShardError when a read fails or the merged one is invalid; a missing or damaged part is not found.
     """
     whole = read_shard(merged)
     named = whole.manifest.parts
@@ -31,7 +32,9 @@ def found_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
 def _is_in(whole: Shard, first: int, last: int, path: Path) -> bool:
     try:
         part = read_shard(path)
-    except ShardError:
+    except ShardError as error:
+        if is_read_error(error):
+            raise
         return False
     table, head = whole.manifest.head.players, part.manifest.head
     alike = (head.config_key, head.swap) == (whole.manifest.head.config_key, whole.manifest.head.swap)

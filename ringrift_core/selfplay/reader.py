@@ -24,6 +24,7 @@ from ringrift_core.selfplay.reading import Answer, Question
 from ringrift_core.selfplay.second_search import auditable_samples, compare
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.suspicion import LAST_ROWS, Comparison, Suspicion
+from ringrift_core.storage import is_read_error
 
 NICE = 10  # as jobs: what is read later counts later
 BATCH_GAMES_MAX = 256  # whose samples are in memory at once
@@ -35,6 +36,8 @@ def answer_to(question: Question) -> Answer:
     answer = Answer()
     if question.replay:
         verdict = check_shard(question.shard)
+        if verdict.is_unreadable:
+            return Answer(problem=verdict.reason, is_unreadable=True)
         if verdict.fault is not None or verdict.manifest is None:
             return Answer(problem=verdict.reason.removeprefix(f"{question.shard}: "), is_false=True)
         counts, head = verdict.manifest.counts, verdict.manifest.head
@@ -47,14 +50,14 @@ def answer_to(question: Question) -> Answer:
             is_auditable = question.player and not verdict.manifest.lacks_takeovers
             auditable = int(auditable_samples(read_shard(question.shard)).sum()) if is_auditable else 0
         except StorageError as error:
-            return Answer(problem=str(error), is_false=True)
+            return Answer(problem=str(error), is_false=not is_read_error(error), is_unreadable=is_read_error(error))
         answer = answer.model_copy(
             update={"compared": compared, "auditable": auditable, "searched_s": monotonic() - began}
         )
     try:
         found = found_parts(question.shard, question.parts) if question.parts else []
     except StorageError as error:
-        return Answer(problem=str(error))
+        return Answer(problem=str(error), is_unreadable=is_read_error(error))
     return answer.model_copy(update={"found": tuple(found)})
 
 

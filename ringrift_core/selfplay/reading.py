@@ -34,6 +34,7 @@ class Answer(BaseModel):
 
     problem: str = ""  # why the shard cannot be used
     is_false: bool = False  # its games were not played as it says, whoever reads it
+    is_unreadable: bool = False  # the problem is this node's disk, not the shard
     games: int = 0
     rows: int = 0
     evaluations: int = 0  # as the manifest says, within reason

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM
-from ringrift_core.storage import TEMPORARY
+from ringrift_core.storage import TEMPORARY, exists
 
 LEFTOVER_AGE_S = 3600.0  # an unfinished file that has not changed for this long no longer has a writer
 
@@ -28,7 +28,7 @@ def leftovers(folder: Path, now_s: float) -> list[Path]:
 
 
 def _is_unfinished(path: Path) -> bool:
-    return path.name.startswith(TEMPORARY) or (path.suffix == ARRAYS and not path.with_suffix(MANIFEST).exists())
+    return path.name.startswith(TEMPORARY) or (path.suffix == ARRAYS and not exists(path.with_suffix(MANIFEST)))
 
 
 def _age_s(path: Path, now_s: float) -> float:

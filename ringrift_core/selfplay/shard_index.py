@@ -30,7 +30,7 @@ from ringrift_core.selfplay.manifest import (
     TIME_FORM,
     Manifest,
 )
-from ringrift_core.storage import read_bounded
+from ringrift_core.storage import UnreadableError, read_bounded, stat_if_exists
 
 APPLICATION_ID = 0x52525348  # "RRSH"
 TABLES = """
@@ -182,6 +182,8 @@ def _changes(folder: Path, there: Set[str], known: _Known, most: int | None) -> 
             continue
         try:
             found.append(_manifest(path))
+        except UnreadableError as error:  # without a version, so that the next scan reads it again
+            refused[stem] = "", str(error).removeprefix(f"{path}: ")
         except StorageError as error:
             if _version(path) is not None:
                 refused[stem] = version, str(error).removeprefix(f"{path}: ")
@@ -215,9 +217,7 @@ def _names(folder: Path) -> list[str]:
 
 def _version(path: Path) -> str | None:
     """A string that changes when a file is replaced; None if the file is missing."""
-    try:
-        state = path.stat()
-    except OSError:
+    if (state := stat_if_exists(path)) is None:
         return None
     return f"{state.st_size} {state.st_mtime_ns} {state.st_ino}"
 

@@ -7,6 +7,7 @@ repeats one.
 
 import fcntl
 import json
+import logging
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -22,11 +23,13 @@ from ringrift_core.selfplay.merge import BYTES_MAX
 from ringrift_core.selfplay.merge_limits import ROWS_MAX
 from ringrift_core.selfplay.shard import read_shard, write_columns
 from ringrift_core.selfplay.shard_folder import leftovers, shards_in
-from ringrift_core.storage import make_folder, move_whole, write_whole
+from ringrift_core.storage import exists, make_folder, move_whole, write_whole
 
 PACK_S = 60.0  # between two batches; a machine that vanishes loses the games of about this long
 DATE_LAG_S = 5 * PACK_S  # from games to the date of their shard, at most: audits match that date with their job
 LOCK, PACKING, PACKED = "lock", "packing.txt", "packed.txt"
+
+logger = logging.getLogger(__name__)
 
 
 def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False) -> list[Path]:
@@ -70,7 +73,7 @@ def _is_due(spool: Path, now: float) -> bool:
 def _finish_batch(spool: Path, out: Path, now: float) -> list[Path]:
     """Pack the batch that is stored, if there is one, and delete what has been packed."""
     packed = list[Path]()
-    if (spool / PACKING).exists():
+    if exists(spool / PACKING):
         for group in _group_alike(list(_read_batch(spool))):
             evaluations = sum(it.head.evaluations for it in group)
             made_at = min(now, max(manifest.head.created_at.timestamp() for manifest in group) + DATE_LAG_S)
@@ -90,6 +93,7 @@ def _read_batch(spool: Path) -> Iterator[Manifest]:
         try:
             yield read_shard(spool / name).manifest
         except ShardError as error:
+            logger.warning("moving a spooled shard to quarantine: %s", error)
             quarantine(spool / name, str(error))
 
 

@@ -8,6 +8,7 @@ shard and then its arrays (docs/formats/shard.md); the endings in it are placeho
 """
 
 import json
+import logging
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -24,10 +25,12 @@ from ringrift_core.selfplay.columns import Columns, offsets_of, restored
 from ringrift_core.selfplay.manifest import Manifest, ShardHead
 from ringrift_core.selfplay.played_game import FULL, Ending, PlayedGame
 from ringrift_core.selfplay.unfinished_files import BYTES_MAX, parts_of, store_unfinished, unfinished_in, written_at
-from ringrift_core.storage import read_bounded
+from ringrift_core.storage import UnreadableError, read_bounded
 
 FASTEST = 1  # compression level: the owner of a machine, or its provider, gives a job only seconds to end
 AGE_MAX_S = 3600.0  # then the nets that have judged them are too old
+
+logger = logging.getLogger(__name__)
 
 
 def no_ending(players: int) -> Ending:
@@ -57,6 +60,9 @@ def take_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s:
             path.unlink()
             manifest, arrays = parts_of(content)
             columns = Columns.unpack(arrays, manifest)
+        except UnreadableError as error:
+            logger.warning("leaving unfinished games to a later job: %s", error)
+            continue
         except (OSError, StorageError):  # taken by another job, damaged, or too large
             path.unlink(missing_ok=True)
             continue

@@ -8,7 +8,7 @@ from pathlib import Path
 from torch.utils.tensorboard import SummaryWriter
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import exists, read_bounded, write_whole
 from ringrift_core.training.run_folder import JOURNAL, JOURNAL_BYTES_MAX
 
 
@@ -18,7 +18,7 @@ class Journal:
     def __init__(self, folder: Path, step: int) -> None:
         """Remove the lines after `step`, because a resumed run makes these steps again."""
         self._path = folder / JOURNAL
-        if self._path.exists():
+        if exists(self._path):
             write_whole(self._path, b"".join(kept_lines(read_bounded(self._path, JOURNAL_BYTES_MAX), step)))
         with self._as_storage_errors():
             self._board = SummaryWriter(str(folder / "tensorboard"), purge_step=step + 1)

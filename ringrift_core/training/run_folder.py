@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import exists, read_bounded, write_whole
 
 RUN, WINDOW, STATE, CANDIDATE, LOCK = "run.json", "window.json", "state.pt", "candidate.pth", "lock"
 JOURNAL = "train.jsonl"  # losses
@@ -39,7 +39,7 @@ def fixed_settings(content: bytes) -> object:
 
 def begun_settings(path: Path) -> Mapping[str, Any]:
     """The spec in a run's `run.json`, empty if the file is missing; StorageError when it is damaged."""
-    if not path.exists():
+    if not exists(path):
         return {}
     try:
         match json.loads(read_bounded(path, RUN_BYTES_MAX)):
@@ -57,7 +57,7 @@ def window_shards(folder: Path) -> tuple[str, ...]:
     Without checking the rest of the window, which needs the compiler (window.py).
     """
     path = folder / WINDOW
-    if not path.exists():
+    if not exists(path):
         return ()
     try:
         return tuple(str(shard["sha256"]) for shard in json.loads(read_bounded(path, WINDOW_BYTES_MAX))["shards"])

@@ -15,6 +15,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import digest_of
 from tests.commanded import GAME, START
 from tests.full_disk import full_disk_at
+from tests.io_errors import unreadable
 from tests.unit.managers.verdicts import Gated
 from tests.unit.registry.nets import NOW, SavedNet, family
 
@@ -143,6 +144,8 @@ def test_the_history_is_a_file_newest_first_that_is_written_only_when_it_changes
     ]
     written = path.stat()
     installer.install(world.state, world.now)
+    with unreadable(path):
+        assert installer.install(world.state, world.now), "a read error is reported"
     assert path.stat().st_ino == written.st_ino
     path.write_text("Damaged")
     installer.install(world.state, world.now)

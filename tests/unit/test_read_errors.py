@@ -1,0 +1,202 @@
+"""A failed read never counts as "empty", "absent" or "damaged": nothing is deleted, replaced, forgotten or blamed."""
+
+import asyncio
+import errno
+import os
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import patch
+
+import pytest
+
+from managers.files.shard_table import ShardTable
+from managers.runtime.folder_formats import check_formats
+from managers.runtime.node_folder import NodeFolder
+from managers.state.ports import LaunchError
+from p2p.consensus.state_copy import read_copy
+from p2p.exchange.shard_reader import ShardReader
+from p2p.exchange.withdrawn_guests import WithdrawnGuests
+from p2p.net.node_client import NotRunning, fetch
+from p2p.net.node_socket import RECORD, socket_name, write_record
+from p2p.node.data_folder import has_group, has_local_log
+from ringrift_core.commands.paths import files_below
+from ringrift_core.errors import StorageError
+from ringrift_core.evaluation.unrated import read_unrated
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.jobs.contest import is_net
+from ringrift_core.jobs.evidence import run_evidence
+from ringrift_core.jobs.latest_ratings import latest_ratings
+from ringrift_core.jobs.spec import GauntletSpec
+from ringrift_core.registry.history import read_history
+from ringrift_core.selfplay.reading import Question
+from ringrift_core.selfplay.shard_folder import leftovers
+from ringrift_core.selfplay.shard_index import ShardIndex
+from ringrift_core.selfplay.unfinished import take_unfinished
+from ringrift_core.selfplay.unfinished_files import SUFFIX
+from ringrift_core.storage import UnreadableError
+from ringrift_core.training.run_folder import window_shards
+from tests.commanded import training
+from tests.e2e.exchange_world import run
+from tests.exchange_files import GAME, catalogue_of, fresh, put_shard
+from tests.io_errors import unreadable
+from tests.typed import typed
+
+KEY = ConfigKey.parse(GAME)
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> NodeFolder:
+    return NodeFolder(tmp_path)
+
+
+@pytest.fixture
+def manifest(folder: NodeFolder) -> Path:
+    return folder.shards(GAME) / f"{put_shard(folder.shards(GAME), b'games').stem}.json"
+
+
+def write(path: Path, text: str = "") -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+    return path
+
+
+@pytest.mark.parametrize("kind", ["manifest", "folder", "match"])
+def test_an_unreadable_file_is_reported_and_offered_once_it_can_be_read(folder, manifest, kind):
+    match = write(folder.results(GAME) / manifest.name, "games")
+    path, catalogue = (
+        {"manifest": manifest, "folder": manifest.parent, "match": match}[kind],
+        catalogue_of(folder, fresh()),
+    )
+    with unreadable(path, code=errno.EMFILE):
+        assert [len(catalogue.read_contents().refs) for _ in range(3)] == [1] * 3
+        (condition,) = catalogue.list_conditions("a")
+    assert "Too many open files" in condition.message
+    assert len(catalogue.read_contents().refs) == 2
+    assert not list(catalogue.list_conditions("a"))
+
+
+def test_games_are_counted_once_their_manifest_can_be_read(folder, manifest):
+    index = ShardIndex(folder.shard_index)
+    with unreadable(manifest):
+        assert index.scan(manifest.parent).refused
+    assert index.scan(manifest.parent).of(KEY).games == 2
+
+
+@pytest.mark.parametrize("name", ["", "training-1/run", "training-1/run/window.json"])
+def test_no_shard_is_deleted_while_a_training_window_is_unreadable(folder, manifest, name):
+    write(folder.run("training-1") / "window.json")
+    table = ShardTable(folder)
+    with unreadable(folder.jobs / name):
+        assert table.delete(table.read_refs()) == 0
+    assert manifest.exists()
+    assert "cannot be deleted" in table.io_errors[0]
+    assert table.delete(table.read_refs())
+    assert not table.io_errors
+
+
+def test_a_training_run_with_an_unreadable_window_is_not_removed(tmp_path):
+    async def test(world):
+        job = world.mesh.cluster.job(world.mesh.cluster.queued(training()))
+        window = write(world["n1"].folder.run(job.id) / "window.json")
+        with unreadable(window), pytest.raises(LaunchError, match="cannot be read"):
+            await world["n1"].exchange.inputs.fetch(job)
+        assert window.exists()
+
+    run(tmp_path, test, ("n1",))
+
+
+def test_unreadable_unfinished_games_are_not_deleted(tmp_path):
+    path = write(tmp_path / f"{GAME}-1{SUFFIX}")
+    with unreadable(path):
+        assert take_unfinished(tmp_path, KEY, [], 0.0) == []
+    assert path.exists()
+
+
+def test_an_unreadable_shard_is_reported_but_not_quarantined(manifest):
+    with unreadable(manifest):
+        assert typed("shards", "check", "--quarantine", manifest.parent).returncode == 1
+    assert manifest.exists()
+
+
+def test_arrays_with_an_unreadable_manifest_are_not_leftovers(manifest, monkeypatch):
+    monkeypatch.setattr(Path, "is_file", os.path.isfile)  # as since Python 3.14
+    with unreadable(manifest, can_stat=False), pytest.raises(UnreadableError):
+        leftovers(manifest.parent, 1e10)
+
+
+def test_a_guest_is_not_accused_when_the_auditor_cannot_read(manifest):
+    manifest.unlink()
+    manifest.symlink_to(manifest)  # fails in the child process too, even for root
+
+    async def audit():
+        reader = ShardReader()
+        try:
+            await reader.ask(Question(shard=manifest.with_suffix(".npz"), replay=True))
+        finally:
+            await reader.close()
+
+    with pytest.raises(UnreadableError):
+        asyncio.run(audit())
+
+
+def test_an_unreadable_list_of_withdrawn_guests_is_not_replaced(folder):
+    node = SimpleNamespace(folder=folder, clock=lambda: 1.0)
+    WithdrawnGuests(node).add("guest.0000000a", "false games")
+    with unreadable(folder.withdrawn):
+        withdrawn = WithdrawnGuests(node)
+        withdrawn.add("guest.0000000b", "false games")
+    withdrawn.add("guest.0000000c", "false games")
+    assert WithdrawnGuests(node).known.keys() == {"guest.0000000a", "guest.0000000b", "guest.0000000c"}
+
+
+def test_a_contest_does_not_start_over_when_its_net_is_unreadable(tmp_path):
+    with unreadable(write(tmp_path / "rival.pth")), pytest.raises(StorageError):
+        is_net(tmp_path / "rival.pth", "nano")
+
+
+def test_a_check_does_not_pass_by_skipping_an_unreadable_folder(tmp_path):
+    write(tmp_path / "a.json")
+    with unreadable(write(tmp_path / "more" / "b.json").parent), pytest.raises(UnreadableError):
+        files_below([tmp_path], (".json",))
+
+
+def test_the_node_of_another_user_is_not_said_to_be_stopped(tmp_path):
+    (tmp_path / RECORD).parent.mkdir(exist_ok=True)
+    write_record(tmp_path, tmp_path / socket_name(tmp_path))
+    with patch("socket.socket.connect", side_effect=PermissionError), pytest.raises(NotRunning, match="no permission"):
+        fetch(tmp_path, "GET", "/status")
+
+
+def test_a_gauntlet_that_cannot_be_read_is_not_refuted(folder):
+    asked = GauntletSpec(game=GAME, candidate=folder.net("a" * 64), out=folder.results(GAME), seed=1)
+    spec = SimpleNamespace(gauntlet=asked, result="0" * 16, verdict=None)
+    with unreadable(folder.gauntlet(GAME, spec.result)), pytest.raises(UnreadableError):
+        run_evidence(spec, pytest.fail, lambda: False)
+
+
+def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
+    with unreadable(tmp_path):
+        assert latest_ratings(tmp_path, KEY) == []
+    assert "Permission denied" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("name", "read"),
+    [
+        ("raft", has_local_log),
+        ("raft/group", has_group),
+        ("raft/copy/state", lambda folder: read_copy(folder.state_copy)),
+        ("data/formats.json", check_formats),
+        ("data/guests.txt", lambda folder: ShardTable(folder).guests.of(GAME)),
+        ("data/shards.sqlite", lambda folder: ShardIndex(folder.shard_index).totals(KEY)),
+        ("data/rollback_history.json", lambda folder: read_history(folder.rollback_history)),
+        ("unrated.txt", lambda folder: read_unrated(folder.root)),
+        ("window.json", lambda folder: window_shards(folder.root)),
+    ],
+)
+def test_a_file_whose_status_is_unknown_is_not_taken_for_a_missing_one(folder, name, read):
+    with (
+        unreadable(folder.root / name, can_stat=False, code=errno.EIO),
+        pytest.raises(StorageError, match="Input/output"),
+    ):
+        read(folder)
