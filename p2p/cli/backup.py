@@ -124,13 +124,17 @@ def _read_state(root: Path) -> "ClusterState":
     from p2p.membership.resting import facts_of
     from p2p.net.node_client import NotRunning, fetch
     from p2p.node.data_folder import ConsensusMode, kind_of, opened_state
+    from ringrift_core.errors import RingriftError
 
     try:
         return StateMachine().load(fetch(root, "GET", "/admin/state", timeout_s=STATE_S))
     except NotRunning:
         settings = settings_of(None, None, [], {"node.data_dir": str(root)}, None).settings
     folder = NodeFolder(root)
-    if folder.node_state.exists() and kind_of(folder, facts_of(folder)) is not ConsensusMode.ALONE:
+    mode = kind_of(folder, facts_of(folder)) if folder.node_state.exists() else ConsensusMode.ALONE
+    if mode is ConsensusMode.FOLLOWER and not folder.state_copy.exists():
+        raise RingriftError(f"{root} has no copy of the cluster's state yet: start its node, or back up another one")
+    if mode is not ConsensusMode.ALONE:
         with recoverable(root) as member:
             return member.state
     refuse_stranger(settings)

@@ -105,6 +105,7 @@ def test_stopped_voters_and_non_voters_are_backed_up_even_after_a_recovery(old: 
 
     non_voter.node_state.parent.mkdir(parents=True)
     keep_facts(non_voter, {FOLLOWS_FACT: True})
+    assert "start its node" in typed("backup", backup, "--data-dir", non_voter.root).stderr
     write_copy(non_voter.state_copy, 1, (backup / "state.json").read_bytes(), ("node-1",))
     assert backed_up(non_voter.root, backup, "--verify")["cluster_id"] == first["cluster_id"]
 

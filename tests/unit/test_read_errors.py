@@ -168,7 +168,9 @@ def test_the_node_of_another_user_is_not_said_to_be_stopped(tmp_path):
 
 
 def test_a_gauntlet_that_cannot_be_read_is_not_refuted(folder):
-    asked = GauntletSpec(game=GAME, candidate=folder.net("a" * 64), out=folder.results(GAME), seed=1)
+    asked = GauntletSpec(
+        kind="gauntlet", work=folder.root, game=GAME, candidate=folder.net("a" * 64), out=folder.results(GAME), seed=1
+    )
     spec = SimpleNamespace(gauntlet=asked, result="0" * 16, verdict=None)
     with unreadable(folder.gauntlet(GAME, spec.result)), pytest.raises(UnreadableError):
         run_evidence(spec, pytest.fail, lambda: False)
