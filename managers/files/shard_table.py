@@ -139,7 +139,7 @@ class ShardTable:
         try:
             used = self._read_window_stems() if refs else set()
         except (UnreadableError, OSError) as error:  # any shard may be in that window
-            refs, errors = [], [error]
+            refs, used, errors = [], set(), [error]
         for ref in refs:
             if ref.stem not in used:
                 try:

@@ -46,7 +46,7 @@ def backup(
 
     from p2p.backup.contents import verify_backup
 
-    source, result = context.get_parameter_source("data_dir"), {}
+    source, result = context.get_parameter_source("data_dir"), dict[str, object]()
     if not verify or games_gb is not None or (source is not None and source.name != "DEFAULT"):
         result |= asdict(_back_up(data_dir.absolute(), target.absolute(), games_gb, is_quiet=as_json))
     if verify:
