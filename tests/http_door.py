@@ -17,6 +17,7 @@ from managers.deciders.room import NodeCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from managers.files.ref import Kind, Ref
+from managers.jobs.log_tail_store import LogTailStore
 from managers.report.status import JobActivity, Sight, status_of
 from managers.report.status_records import Status, encode_status
 from managers.runtime.condition import Condition
@@ -35,6 +36,7 @@ from p2p.api.elsewhere import Elsewhere
 from p2p.api.event_stream import EventStreams
 from p2p.api.events_api import event_handlers
 from p2p.api.jobs_api import job_handlers
+from p2p.api.logs_api import LogsApi
 from p2p.api.models_api import model_handlers
 from p2p.api.node_api import node_app, table_handlers
 from p2p.api.nodes_api import NodeTable, nodes_handlers
@@ -174,7 +176,8 @@ def answering(
         **cluster_handlers(door, lambda: 1000.0),
         **nodes_handlers(door, elsewhere, machines),
         **curves_handlers(door),
-        **job_handlers(door, elsewhere, streams),
+        **job_handlers(door, elsewhere),
+        **LogsApi(door, elsewhere, streams, LogTailStore(door.folder.log_tails), tuple).handlers,
         **model_handlers(door, elsewhere, door, lambda: 1000.0),
         **admin_handlers(door),
         **event_handlers(door.journal, router, streams),

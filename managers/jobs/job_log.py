@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
+from managers.runtime.redaction import make_printable
 from ringrift_core.errors import StorageError
 
 PAGE_BYTES = 64 << 10
@@ -96,6 +97,23 @@ def read_log(path: Path, first: int, *, is_over: bool) -> LogPage | None:
     return LogPage(_lines(whole), first + len(whole), is_last and part is latest)
 
 
+def read_tail(path: Path, bytes_max: int, line_chars_max: int = LINE_CHARS_MAX) -> LogPage | None:
+    """The lines in the last bytes of a log; None without a log. StorageError if it cannot be read."""
+    content = b""
+    try:
+        with ExitStack() as opened:
+            parts = list(_parts(path, opened))
+            for part in reversed(parts):
+                size = min(part.end - part.begin, bytes_max + 1 - len(content))
+                part.file.seek(part.end - part.begin - size)
+                content = part.file.read(size) + content
+    except OSError as error:
+        raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
+    if len(content) > bytes_max:  # the first line is incomplete, and half a secret would not be masked
+        content = content.partition(b"\n")[2] or content[-line_chars_max:].partition(b" ")[2]
+    return LogPage(_lines(content, line_chars_max), parts[-1].end, is_end=True) if parts else None
+
+
 def prune(folder: Path, logs_max: int) -> None:
     """Remove the oldest logs until `logs_max` files are left."""
     with suppress(OSError):
@@ -135,13 +153,13 @@ def _beginning_of(first_line: bytes) -> int:
     return 0 if found is None else int(found[1])
 
 
-def _lines(content: bytes) -> tuple[str, ...]:
+def _lines(content: bytes, chars_max: int = LINE_CHARS_MAX) -> tuple[str, ...]:
     """Lines for people: without control characters, which could change a terminal."""
     found = (line for line in content.split(b"\n") if not LATER_PART.fullmatch(line + b"\n"))
-    lines = [line.decode(errors="replace").rstrip("\r").expandtabs(4)[:LINE_CHARS_MAX] for line in found]
+    lines = [line.decode(errors="replace").rstrip("\r").expandtabs(4)[:chars_max] for line in found]
     if content.endswith(b"\n") or not content:
         lines = lines[:-1]
-    return tuple("".join(it if it.isprintable() else "?" for it in line) for line in lines)
+    return tuple(map(make_printable, lines))
 
 
 def _dated(paths: Iterable[Path]) -> Iterable[tuple[float, Path]]:

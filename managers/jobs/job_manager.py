@@ -11,7 +11,7 @@ import asyncio
 import logging
 import shutil
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
@@ -227,6 +227,7 @@ class JobManager:
         self.selfplay_pause = ""  # why no selfplay runs here, set by OwnSelfplay; "" when it may run
         self._running: dict[str, ActiveJob] = {}
         self.own_trainings: dict[str, Job] = {}  # those that are not in the state, set by OwnTraining
+        self.failure_listeners: list[Callable[[Job, str, str], Awaitable[None]]] = []  # get job, process and reason
         self._numbers = count(1)
         self._closing = False
 
@@ -571,6 +572,7 @@ class JobManager:
             await self._propose_failure(proposer, job, reason, cause)
             return
         logger.warning("job %s could not run here and was returned to the queue: %s", job.id, reason)
+        await self._announce_failure(job, reason)
         await asyncio.sleep(max(PAUSE_LEAST_S, self.host.settings.jobs.backoff_seconds))
         await proposer.propose(Release(job=job.id, fence=job.fence, reason=reason, cause=cause))
 
@@ -579,11 +581,17 @@ class JobManager:
         available: DataCount | None = None,
     ) -> None:  # fmt: skip
         logger.warning("job %s failed: %s", job.id, reason)
+        await self._announce_failure(job, reason)
         doubled_s = self.host.settings.jobs.backoff_seconds * 2 ** min(job.attempts, BACKOFF_DOUBLINGS_MAX)
         wait_s = min(doubled_s, BACKOFF_MAX_S) if retry else None
         await proposer.propose(
             Fail(job=job.id, fence=job.fence, reason=reason, cause=cause, retry_after_s=wait_s, available=available)
         )
+
+    async def _announce_failure(self, job: Job, reason: str) -> None:
+        child = self._running[job.id].child
+        for listener in self.failure_listeners:
+            await listener(job, child.first_ended.name if isinstance(child, Team) else job.id, reason)
 
     async def _give_back(self, running: ActiveJob, proposer: Proposer) -> None:
         """Put a stopped job back into the queue; the state refuses that if the job is no longer this node's."""

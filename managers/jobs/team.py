@@ -44,6 +44,11 @@ class Team:
         """The id of the first process."""
         return self._children[0].pid
 
+    @property
+    def first_ended(self) -> Child:
+        """The process whose end has stopped the others."""
+        return self._first_ended or self._children[0]
+
     async def reports(self) -> AsyncIterator[Report]:
         """Yield the reports of all processes as they come, with the totals of the whole team."""
         streams = {child: child.reports() for child in self._children}
@@ -70,7 +75,7 @@ class Team:
     async def wait(self) -> Ending:
         """Wait until all processes have ended; return how the first of them ended, with the CPU time of all."""
         endings = await asyncio.gather(*(child.wait() for child in self._children))
-        first = endings[self._children.index(self._first_ended or self._children[0])]
+        first = endings[self._children.index(self.first_ended)]
         return replace(first, cpu_s=sum(it.cpu_s for it in endings))
 
     async def stop(self, grace_s: float) -> None:

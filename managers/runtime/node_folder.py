@@ -5,6 +5,8 @@ from pathlib import Path
 
 from ringrift_core.evaluation.gauntlet_result import FOLDER
 
+NODE_LOG = "coordination.log"
+
 
 @dataclass(frozen=True, slots=True)
 class NodeFolder:
@@ -51,6 +53,16 @@ class NodeFolder:
     def logs(self) -> Path:
         """Log files for people."""
         return self.root / "logs"
+
+    @property
+    def node_log(self) -> Path:
+        """What the node itself has logged."""
+        return self.logs / NODE_LOG
+
+    @property
+    def log_tails(self) -> Path:
+        """The last lines of the logs of jobs on any node, a file for each attempt."""
+        return self.logs / "tails"
 
     @property
     def job_logs(self) -> Path:

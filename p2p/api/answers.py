@@ -2,7 +2,9 @@
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from managers.cluster.usage_history import Usage, UsageSeries
 from managers.events.event_journal import EventRow
+from managers.jobs.log_tail_store import LogTail
 from managers.promotion.promotion_result import GatePlan, PromotionResult
 from managers.promotion.promotion_ticket import Ticket
 from managers.report.job_view import JobDetail
@@ -11,6 +13,7 @@ from managers.report.model_rows import EloRow, ModelRow
 from managers.report.status_records import DaemonRow, Distribution, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
+from managers.state.line import Line
 from managers.state.record import StateRecord
 from p2p.exchange.planned_file import PlannedFile
 from ringrift_core.registry import RollbackEvent
@@ -86,6 +89,45 @@ class JobLogAnswer(StateRecord):
     next: int  # `from` for the lines after these
     ended: bool  # no more lines will come
     node: str  # that has the log; a different node has its own log, starting at byte 0
+    note: Line = Field(default="", exclude_if=lambda note: not note)  # set if the lines come from a saved tail
+
+
+class LogTailsResponse(StateRecord):
+    """The saved ends of the logs of a job's latest attempts, the oldest first."""
+
+    tails: tuple[LogTail, ...]
+    unavailable: tuple[Line, ...] = ()  # nodes that may have more, but did not respond
+
+
+class NodeLogResponse(StateRecord):
+    """The last lines of a node's own log."""
+
+    node: str
+    lines: tuple[str, ...]
+
+
+class NodeUsageRow(StateRecord):
+    """What a member is, and what it is doing."""
+
+    role: str  # leader, voter, worker, guest or rented
+    jobs: dict[str, int]  # assigned jobs, by kind
+    now: Usage
+    recent: dict[str, list[int | None]]  # by resource, a percentage for each minute up to now
+
+
+class ClusterUsageResponse(StateRecord):
+    """The use of all machines."""
+
+    nodes: dict[str, NodeUsageRow]
+    recent_minutes: int  # the most that a row has
+    mean: UsageSeries  # of the machines that were reporting
+    note: Line = ""  # why figures are missing
+
+
+class NodeUsageResponse(UsageSeries):
+    """The use of one machine over time."""
+
+    note: Line = ""  # set if the samples do not come from the machine itself
 
 
 class CurveRow(StateRecord):

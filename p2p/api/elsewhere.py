@@ -44,9 +44,9 @@ class Elsewhere:
         except CallError as error:
             raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None
 
-    async def read(self, node: str, path: str, form: type[Answer]) -> Answer:
+    async def read(self, node: str, path: str, form: type[Answer], timeout_s: float = ASK_S) -> Answer:
         """The same as a record; fields that only newer nodes send are ignored."""
-        content = await self.ask(node, path)
+        content = await self.ask(node, path, timeout_s)
         try:
             return form.model_validate_json(content, extra="ignore")
         except ValidationError:

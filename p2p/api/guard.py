@@ -93,7 +93,10 @@ def guard(gate: Gate) -> Middleware:
             await _admit(gate, request, peer, host)
             return await (_fenced(gate.fence, request, handler) if SENDER in request else handler(request))
         except RequestRefused as error:
-            gate.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
+            # A closed connection cannot be recognized as local, so a client that timed out seems to lack a token
+            is_abandoned = request.transport is None or request.transport.is_closing()
+            if not (is_abandoned and error.refusal.code == NO_CREDENTIAL):
+                gate.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
             return _answer(error, peer)
 
     return guarded

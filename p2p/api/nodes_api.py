@@ -98,6 +98,14 @@ def nodes_handlers(source: NodeFacade, elsewhere: Elsewhere, table: NodeTable) -
     return {"GET /nodes": nodes}
 
 
+def require_member(source: NodeFacade, request: web.Request) -> str:
+    """The node that the path names; RequestError if it is not a member."""
+    node = request.match_info["node"]
+    if node not in source.state.members:
+        raise RequestError(f"unknown node {node}; `ringrift-p2p nodes` lists the members", 404)
+    return node
+
+
 def seen_by(rows: Sequence[NodeRow], node: str) -> Sequence[NodeRow]:
     """The rows with `self` as it is on the node that asks, which passes them on."""
     return [row if row.self is (row.node_id == node) else row.model_copy(update={"self": not row.self}) for row in rows]

@@ -14,6 +14,7 @@ from pydantic import BaseModel
 from managers.cluster.sightings import NodeReport
 from managers.deciders.audit_schedule import AuditRequest, AuditResult
 from managers.files.ref import Ref
+from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_ticket import Ticket
 from managers.rental.costs import BudgetForm, Costs
@@ -265,11 +266,19 @@ ROUTES = (
     # machines, jobs and models
     get("/nodes", "cluster members, with their expected speed and the reasons for any slowdown", answers.NodesAnswer,
         queries=MACHINES),
+    get("/usage", "each member's role, jobs and use of CPU, memory, disk and GPUs, and the mean use over time",
+        answers.ClusterUsageResponse),
+    get("/nodes/{node}/usage", "one machine's use of CPU, memory, disk and GPUs over time", answers.NodeUsageResponse,
+        queries=(Query("hours", "how far back, 1 to 48 (default 24)", number=True),)),
+    without_guests(get("/nodes/{node}/log", "the end of any node's own log", answers.NodeLogResponse, READERS,
+                       (Query("lines", "1 to 5000 (default 200), within the last MiB", number=True),))),
     get("/jobs", "jobs: running ones first, then waiting ones, then the most recently finished", answers.JobsAnswer,
         queries=JOBS),
     get("/jobs/{id}", "one job in detail, with the reasons for its state", answers.JobAnswer),
     get("/jobs/{id}/log", "a job's output, from any node, 64 KiB at a time; a live stream for `Accept: "
         "text/event-stream`", answers.JobLogAnswer, queries=BYTE),
+    get("/jobs/{id}/log-tails", "the last lines of each attempt, saved on other nodes", answers.LogTailsResponse,
+        queries=(Query("previous", "1: only failed, lost and earlier attempts", number=True),)),
     get("/jobs/{id}/curve", "losses and speed of a training run, at most 500 points", answers.CurveAnswer),
     post("/admin/jobs/{id}/cancel", "cancel a job; `why` says what is kept and what the cluster does next",
          forms.CancelForm, answers.JobAnswer),
@@ -387,6 +396,8 @@ ROUTES = (
         (Query("game", "only of this game"), Query("after", "only those made since this unix time", number=True))),
     without_guests(Route("POST", "/cluster/handover", NODES, "have an audited guest's shards copied and counted before "
                          "it leaves; lists those that still wait", ShardListing)),
+    Route("POST", "/cluster/log-tails/{id}", NODES, "save the last lines of the log of the caller's job", None,
+          LogTailUpload, status=204, body_bytes_max=UPLOAD_BYTES_MAX),
     get("/cluster/audit-policy", "which guests are audited, and whose games are withdrawn", AuditPolicy, NODES),
     without_guests(Route("POST", "/cluster/audits", NODES, "check a sample of a guest's games", AuditResult,
                          AuditRequest)),

@@ -29,8 +29,9 @@ def _group(
     as_json: AsGivenOption = False,
 ) -> None:
     """List the jobs, or show one: its task, its result, and the reason for its state."""
-    from p2p.api.answers import JobsAnswer
-    from p2p.cli.node_view import job_lines, jobs_table
+    from p2p.api.answers import JobAnswer, JobsAnswer
+    from p2p.cli.job_view import describe_job
+    from p2p.cli.node_view import jobs_table
 
     if context.invoked_subcommand is not None:
         return
@@ -39,7 +40,7 @@ def _group(
     if as_json:
         typer.echo(content)
     elif job_id is not None:
-        typer.echo("\n".join(job_lines(as_object(content))))
+        typer.echo("\n".join(describe_job(read(JobAnswer, content))))
     else:
         found = read(JobsAnswer, content)
         console().print(jobs_table(found.jobs, found.total))
@@ -51,11 +52,19 @@ def log(
     follow: Annotated[
         bool, typer.Option("--follow", help="Keep printing new lines until the job has finished.")
     ] = False,
+    previous: Annotated[
+        bool, typer.Option("--previous", help="Print the saved last lines of failed and earlier attempts.")
+    ] = False,
     url: UrlOption = None,
     data_dir: FolderOption = None,
     as_json: AsGivenOption = False,
 ) -> None:
-    """Print the output of a job, from whichever node is running it or ran it last."""
+    """Print the output of a job, from the node that ran it last; if that node is gone, the saved last lines."""
+    if previous:
+        if follow:
+            raise typer.BadParameter("--previous cannot be combined with --follow")
+        _print_tails(choose_node(url, data_dir), job_id, as_json=as_json)
+        return
     try:
         _print_log(choose_node(url, data_dir), job_id, follow=follow, as_json=as_json)
     except KeyboardInterrupt:
@@ -85,11 +94,29 @@ def checked(job_id: str) -> str:
     return job_id
 
 
+def _print_tails(node: NodeTarget, job_id: str, *, as_json: bool) -> None:
+    from p2p.api.answers import LogTailsResponse
+    from p2p.cli.job_view import describe_tail
+
+    content = answer(node, f"/jobs/{checked(job_id)}/log-tails?previous=1")
+    if as_json:
+        typer.echo(content)
+        return
+    response = read(LogTailsResponse, content)
+    for tail in response.tails:
+        typer.echo("\n".join(describe_tail(tail)))
+    if not response.tails:
+        typer.echo(f"note: no output of a failed or earlier attempt of {job_id} was found", err=True)
+    if response.unavailable:
+        typer.echo(f"note: could not search {', '.join(response.unavailable)} for saved output", err=True)
+
+
 def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) -> None:
     """Fetch page by page; a job that has moved continues with the log of its new node."""
     from p2p.api.answers import JobLogAnswer
 
     path, at, place, away_s = f"/jobs/{checked(job_id)}/log", 0, "", 0.0
+    note = ""
     while True:
         try:
             content = answer(node, f"{path}?{urlencode({'from': at})}")
@@ -109,6 +136,9 @@ def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) ->
         if as_json:
             typer.echo(content)
         else:
+            if page.note and not note:
+                typer.echo(f"note: {page.note}", err=True)
+            note = page.note
             for line in page.lines:
                 typer.echo(line)
         if page.ended or not (page.lines or follow):

@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p status`, `nodes` and `models`, which ask a running node."""
+"""The commands `ringrift-p2p status` and `models`, which ask a running node."""
 
 import time
 from collections.abc import Callable
@@ -35,21 +35,6 @@ def status(
         typer.echo(content)
     else:
         console().print(status_view(content))
-
-
-def nodes(url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False) -> None:
-    """List the nodes of the cluster with their state, resources and GPUs, and why some are slower than expected."""
-    from p2p.api.answers import NodesAnswer
-    from p2p.cli.node_view import members_view
-
-    content = answer(choose_node(url, data_dir), "/nodes")
-    if as_json:
-        typer.echo(content)
-    else:
-        first, *rest = members_view(read(NodesAnswer, content).nodes)
-        console().print(first)
-        for more in rest:
-            console().print("", more)
 
 
 def models(

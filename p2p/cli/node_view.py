@@ -1,15 +1,18 @@
 """Renders the answers of a node as tables and lines for a terminal."""
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
+from statistics import fmean
 
+from managers.cluster.usage_history import RESOURCES
 from managers.events.event_journal import EventRow
 from managers.events.events import INCIDENT_TYPES
 from managers.report.milestones import span
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, Status
 from managers.state.line import one_line
+from p2p.api.answers import NodeUsageRow
 from p2p.cli.table import Table
 from p2p.membership.voter_report import VoterRow, VotersAnswer
 
@@ -21,6 +24,8 @@ PAYLOAD_CHARS_MAX = 200
 LISTED_MAX = 30  # nodes that get a line each
 CAUSES_MAX = 50  # lines; the dashboard has all
 WORDS_CHARS_MAX = 1000  # of a line
+USAGE_HEADINGS = ("CPU", "memory", "disk", "GPU")
+NUMBERS = ("cores", *USAGE_HEADINGS)
 
 
 def place_line(status: Status) -> str:
@@ -47,50 +52,79 @@ def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> Table:
     return table
 
 
-def job_lines(content: Mapping[str, object]) -> list[str]:
-    """Format all fields of a job, a line each; id, status and reason come first."""
-    first = [name for name in ("id", "status", "why") if name in content]
-    return [f"{one_line(name)}: {value_text(content[name])}" for name in dict.fromkeys((*first, *content))]
-
-
-def nodes_table(nodes: Iterable[NodeRow]) -> Table:
-    """Members, a line each."""
-    table = Table("node", "alive", "cores", "GPUs", "memory", "session", "versions")
-    for node in sorted(nodes, key=lambda it: (not it.self, it.node_id)):
-        name = f"{node.node_id} (this one)" if node.self else node.node_id
-        state = "yes" if node.alive else "no"
-        state = f"{state}, draining" if node.draining else state
-        state = f"{state}, unfit: {node.unfit}" if node.unfit else state
-        memory = f"{node.memory_bytes / GIB:.0f} GiB"
-        versions = ", ".join(
-            f"{part} {value[:DIGEST_CHARS] if part == 'rules' else value}" for part, value in node.versions or ()
+def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> Table:
+    """Members, a line each; the leader and the voters come first."""
+    table = Table("node", "state", "role", "version", "address", "cores", *USAGE_HEADINGS, "jobs", right=NUMBERS)
+    roles = {node: row.role for node, row in usage.items()}
+    for node in sorted(nodes, key=lambda node: (roles.get(node.node_id) != "leader", not node.voter, node.node_id)):
+        row = usage.get(node.node_id)
+        table.add(
+            f"{node.node_id} (this one)" if node.self else node.node_id,
+            _describe_state(node),
+            roles.get(node.node_id, "voter" if node.voter else None),
+            node.versions and node.versions.ringrift,
+            node.addresses[0] if node.addresses else None,
+            node.cores,
+            *_format_usage([node], usage),
+            (row and ", ".join(f"{count} {kind}" for kind, count in sorted(row.jobs.items()))) or None,
         )
-        table.add(name, state, node.cores, node.gpus, memory, node.session, versions or None)
     return table
 
 
-def groups_table(nodes: Iterable[NodeRow]) -> Table:
+def _describe_state(node: NodeRow) -> str:
+    if not node.alive:
+        return "down" if node.heard_ago_s is None else f"down for {span(node.heard_ago_s)}"
+    state = "draining" if node.draining else "up"
+    return f"{state}, no new jobs: {node.unfit}" if node.unfit else state
+
+
+def _format_usage(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> Iterator[str | None]:
+    """The mean use of each resource on the machines that are up."""
+    samples = [dict(usage[node.node_id].now) for node in nodes if node.alive and node.node_id in usage]
+    for resource in RESOURCES:
+        values = [sample[resource] for sample in samples if sample[resource] is not None]
+        yield f"{fmean(values):.0f}%" if values else None
+
+
+def groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> Table:
     """Machines that are alike, a line for each group; the largest first."""
     groups: dict[tuple[str, int, int], list[NodeRow]] = {}
     for node in nodes:
         groups.setdefault((node.hardware, node.cores, node.gpus), []).append(node)
-    table = Table("machines", "alive", "hardware", "cores each", "GPUs each", "games per hour")
+    table = Table(
+        "machines", "up", "hardware", "cores each", "GPUs each", "games per hour", *USAGE_HEADINGS, right=NUMBERS
+    )
     for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda it: -len(it[1])):
         games = f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
-        table.add(len(group), sum(it.alive for it in group), hardware or UNKNOWN, cores, gpus, games)
+        table.add(
+            len(group),
+            sum(it.alive for it in group),
+            hardware or UNKNOWN,
+            cores,
+            gpus,
+            games,
+            *_format_usage(group, usage),
+        )
     return table
 
 
-def members_view(nodes: Sequence[NodeRow]) -> list[Table | str]:
-    """What `ringrift-p2p nodes` prints; of many nodes, those that stand out and then groups of alike machines."""
-    if len(nodes) <= LISTED_MAX:
-        return [it for it in (nodes_table(nodes), gpus_table(nodes), causes_table(nodes)) if it is not None]
+def members_view(
+    nodes: Sequence[NodeRow], usage: Mapping[str, NodeUsageRow], *, list_all: bool = False
+) -> list[Table | str]:
+    """What `ringrift-p2p nodes` prints; of many nodes, the voters, those with a problem, and groups by hardware."""
+    if list_all or len(nodes) <= LISTED_MAX:
+        return [it for it in (nodes_table(nodes, usage), gpus_table(nodes), causes_table(nodes)) if it is not None]
     odd = [it for it in nodes if not it.alive or it.draining or it.unfit or any(gpu.trouble for gpu in it.gpu_devices)]
-    shown = odd[:LISTED_MAX]
-    tables = (nodes_table(shown) if shown else None, gpus_table(shown), causes_table(nodes), groups_table(nodes))
-    summary = (
-        f"{len(nodes)} nodes; unresponsive, draining or unable to work: {len(odd)}. Use --json to list every node."
+    leaders = {name for name, row in usage.items() if row.role == "leader"}
+    names = leaders | {node.node_id for node in odd[:LISTED_MAX]}
+    shown = [node for node in nodes if node.voter or node.node_id in names]
+    tables = (
+        nodes_table(shown, usage) if shown else None,
+        gpus_table(shown),
+        causes_table(nodes),
+        groups_table(nodes, usage),
     )
+    summary = f"{len(nodes)} nodes; unresponsive, draining or unable to work: {len(odd)}. Use --all to list every node."
     return [summary, *(it for it in tables if it is not None)]
 
 
@@ -166,7 +200,7 @@ def daemons_table(daemons: Mapping[str, DaemonRow]) -> Table:
 
 def event_line(event: EventRow) -> str:
     """Format an event as a line, with its time in this machine's time zone."""
-    time = _at(event.timestamp).strftime("%Y-%m-%d %H:%M:%S")
+    time = format_time(event.timestamp)
     if event.type in INCIDENT_TYPES:
         return f"{event.seq} {time} {event.type} {event.text}"
     payload = value_text(dict(event.payload)) if event.payload else ""
@@ -178,6 +212,11 @@ def value_text(value: object) -> str:
     """Format any JSON value in one line."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     return one_line(text)
+
+
+def format_time(seconds: float) -> str:
+    """Unix seconds as date and time in this machine's time zone."""
+    return _at(seconds).strftime("%Y-%m-%d %H:%M:%S")
 
 
 def _at(seconds: float) -> datetime:

@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p nodes`: list the nodes, and drain, pause, resume or remove one."""
+"""The commands `ringrift-p2p nodes`: list the nodes, read a node's log, and drain, pause, resume or remove one."""
 
 import time
 from collections.abc import Mapping
@@ -9,14 +9,15 @@ from urllib.parse import quote
 import typer
 
 from p2p.cli.duration import seconds_of
-from p2p.cli.node_questions import nodes as list_nodes
-from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, as_object, choose_node
+from p2p.cli.node_questions import console
+from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, as_object, choose_node, read
 
 POLL_S = 1.0
 PATIENCE_S = 30.0  # for a new leader, once an order has been accepted
 
 nodes = typer.Typer(
-    help="List the nodes of the cluster; drain, pause, resume or remove one.", invoke_without_command=True
+    help="List the nodes of the cluster; drain, pause, resume or remove one, or read its log.",
+    invoke_without_command=True,
 )
 
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Name of the node, as ringrift-p2p nodes shows it.")]
@@ -26,17 +27,23 @@ ForOption = Annotated[
     typer.Option("--for", metavar="TIME", help="Resume automatically after this time, such as 90m, 2h or 1h30m."),
 ]
 
+AllOption = Annotated[bool, typer.Option("--all", help="List every node, also in a large cluster.")]
+LinesOption = Annotated[int, typer.Option("--lines", "-n", min=1, max=5000, help="How many lines to print.")]
 ResultsOption = Annotated[bool, typer.Option("--with-results", help="Also delete the guest's games from all nodes.")]
 
 
 @nodes.callback()
 def _group(
-    context: typer.Context, url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False
+    context: typer.Context,
+    list_all: AllOption = False,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    as_json: AsGivenOption = False,
 ) -> None:
-    """List the nodes of the cluster with their state, resources and GPUs, and why some are slower than expected."""
+    """List the nodes with their role, version, address, use and jobs, and why some are slower than expected."""
     if context.invoked_subcommand is None:
-        list_nodes(url, data_dir, as_json=as_json)
-    elif url is not None or data_dir is not None or as_json:
+        _list_nodes(choose_node(url, data_dir), list_all=list_all, as_json=as_json)
+    elif url is not None or data_dir is not None or as_json or list_all:
         raise typer.BadParameter(f"put options after {context.invoked_subcommand}")
 
 
@@ -89,6 +96,51 @@ def remove(
     _order(choose_node(url, data_dir), node, "remove", body, wait=True, as_json=as_json)
 
 
+@nodes.command()
+def log(
+    node: NodeArgument,
+    lines: LinesOption = 200,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    as_json: AsGivenOption = False,
+) -> None:
+    """Print the end of the log of any node that is running."""
+    from p2p.api.answers import NodeLogResponse
+
+    content = answer(choose_node(url, data_dir), f"/nodes/{_check_name(node)}/log?lines={lines}")
+    typer.echo(content if as_json else "\n".join(read(NodeLogResponse, content).lines))
+
+
+def _list_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
+    from p2p.api.answers import ClusterUsageResponse, NodesAnswer
+    from p2p.cli.node_view import members_view
+    from ringrift_core.errors import RingriftError
+
+    content = answer(target, "/nodes")
+    if as_json:
+        typer.echo(content)
+        return
+    rows = read(NodesAnswer, content).nodes
+    try:
+        response = read(ClusterUsageResponse, answer(target, "/usage"))
+        usage, note = response.nodes, response.note
+    except RingriftError as error:
+        usage, note = {}, f"roles, use and jobs are not available: {error}"
+    first, *rest = members_view(rows, usage, list_all=list_all)
+    console().print(first)
+    for more in rest:
+        console().print("", more)
+    if note:
+        typer.echo(f"note: {note}", err=True)
+
+
+def _check_name(node: str) -> str:
+    """The name of a node if it is safe to use in a path; BadParameter if not."""
+    if not node.strip(".") or quote(node, safe="") != node:
+        raise typer.BadParameter(f"{node[:100]!r} is not a node name; `ringrift-p2p nodes` lists them")
+    return node
+
+
 def _order(
     target: NodeTarget,
     node: str,
@@ -99,9 +151,7 @@ def _order(
     as_json: bool,
 ) -> None:
     """Send an order, again and again until it is done if `wait` is set; print how it goes."""
-    if not node.strip(".") or quote(node, safe="") != node:
-        raise typer.BadParameter(f"{node[:100]!r} is not a node name; `ringrift-p2p nodes` lists them")
-    path, shown = f"/admin/nodes/{node}/{order}", ""
+    path, shown = f"/admin/nodes/{_check_name(node)}/{order}", ""
     content = answer(target, path, "POST", dict(body))
     while True:
         progress = as_object(content)

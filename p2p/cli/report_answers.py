@@ -18,6 +18,7 @@ from managers.report.curves import Curves
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import JobStatusRow, Status
 from p2p.api.answers import (
+    ClusterUsageResponse,
     CurveAnswer,
     EventsAnswer,
     GateAnswer,
@@ -94,6 +95,7 @@ def record_views(recorder: Recorder, status: Status) -> None:
     models = recorder.take(ModelsAnswer, "models")
     jobs = recorder.take(JobsAnswer, "jobs", f"?limit={ROWS_MAX}")
     recorder.take(NodesAnswer, "nodes", f"?limit={ROWS_MAX}")
+    recorder.take(ClusterUsageResponse, "usage")
     record_events(recorder)
     recorder.take(Costs, "costs")
     for game in games:

@@ -5,7 +5,7 @@ import { Act } from './dialog.js';
 import { GauntletGames } from './links.js';
 import { Refused, ask, useAnswer } from './node.js';
 import { Ago, Bar, Head, Lead, Missing, html, useCalm } from './parts.js';
-import { capital, count, isKnown, listed, netName, num, percent, span } from './words.js';
+import { capital, clock, count, isKnown, listed, netName, num, percent, span } from './words.js';
 
 const LOG_MS = 2000;
 const LINES_MAX = 2000; // of a log that are kept
@@ -89,7 +89,7 @@ function Log({ id }) {
         if (hasMoved) setLines([]);
         else if (answer.lines.length) setLines((known) => [...known, ...answer.lines].slice(-LINES_MAX));
         hasMore = answer.lines.length > 0;
-        setNote(answer.ended ? 'ended' : `live from ${answer.node}`);
+        setNote(answer.note ?? (answer.ended ? 'ended' : `live from ${answer.node}`));
         if (answer.ended && answer.lines.length === 0) return;
       } catch (error) {
         if (!(error instanceof Refused)) throw error;
@@ -114,6 +114,17 @@ function Log({ id }) {
   return html`<${Head} title="Log" note=${note} />
     <pre class="mono log" ref=${box} tabindex="0" aria-label="Log"
       onScroll=${scroll}>${lines.join('\n') || 'No log output yet.'}</pre>`;
+}
+
+/** The saved last lines of failed, lost and earlier attempts. */
+function PreviousAttempts({ id }) {
+  const tails = useAnswer(`jobs/${id}/log-tails?previous=1`, 30).data?.tails ?? [];
+  return tails.length > 0 && html`<${Head} title="Previous attempts" note="last lines" />
+    ${tails.map((tail) => html`<details key=${tail.fence} class="attempt">
+      <summary>${isKnown(tail.failure) ? `Failed on ${tail.node}: ${tail.failure}` : `Interrupted on ${tail.node}`} <span
+        class="t f">saved at ${clock(tail.saved_at)}</span></summary>
+      <pre class="mono log" tabindex="0">${tail.lines.join('\n') || 'No output.'}</pre>
+    </details>`)}`;
 }
 
 /** The losses of a training that its answer has. */
@@ -189,6 +200,7 @@ function Detail({ id }) {
       class="t f"><${Ago} at=${it.timestamp}
       /></span>${it.text || it.type.toLowerCase().replaceAll('_', ' ')}</li>`)}</ul>`}
     <${Log} key=${id} id=${id} />
+    ${job.attempts + job.losses > 0 && html`<${PreviousAttempts} id=${id} />`}
   </section>`;
 }
 

@@ -4,14 +4,16 @@ import { Act, Remedy, confirm } from './dialog.js';
 import { freshness, useAnswer } from './node.js';
 import { Ago, Bar, Head, Lead, Missing, Sign, html, useCalm } from './parts.js';
 import { record } from './recorded.js';
+import { ClusterUsage, MachineUsage, UsageCell } from './usage.js';
 import { capital, count, isKnown, num, percent, span } from './words.js';
 
 const MOST = 1000;
 const FIELDS = [
   'node_id', 'self', 'hardware', 'cores', 'alive', 'draining', 'voter', 'unfit', 'health', 'heard_ago_s', 'games_per_h',
-  'expected_per_h', 'speed', 'causes', 'addresses', 'versions', 'joined_at', 'clock_ahead_s',
+  'expected_per_h', 'speed', 'causes', 'addresses', 'versions', 'joined_at', 'clock_ahead_s', 'memory_bytes',
 ];
 const ROWS = 60;
+const UNFOLDED_MAX = 12; // machines; of more, those without a problem are folded
 const MANY = 20; // reasons, from which on there is a row for each cause
 const ADD = '+'; // in the address, in place of a name: how to add a machine
 const LOW = 0.9; // share of the expected speed that needs no explanation
@@ -38,6 +40,9 @@ const isMeasured = (node) => node.alive === false || isKnown(node.games_per_h);
 const shareOf = (node) => (node.alive === false ? 0 : !node.expected_per_h ? (node.speed ?? null)
   : isMeasured(node) ? node.games_per_h / node.expected_per_h : null);
 const lostOf = (node) => (isMeasured(node) ? Math.max(0, (node.expected_per_h ?? 0) - (node.games_per_h ?? 0)) : 0);
+const roleName = (node) => node.usage?.role ?? (node.voter ? 'voter' : '');
+const roleRank = (node) => (roleName(node) === 'leader' ? 0 : node.voter ? 1 : 2);
+const describeJobs = (node) => Object.entries(node.usage?.jobs ?? {}).map(([kind, jobs]) => `${jobs} ${kind}`).join(', ');
 const sum = (rows, value) => rows.reduce((total, row) => total + value(row), 0);
 
 /** Games per hour that are lost, by the first cause of each machine. */
@@ -114,13 +119,15 @@ const ORDERS = [
 /** All about one machine, and what can be done with it. */
 function show(node) {
   const facts = [
+    ['Role', roleName(node)],
+    ['Jobs', node.usage && (describeJobs(node) || 'none')],
     ['Hardware', node.hardware],
+    ['Memory', node.memory_bytes && `${num(node.memory_bytes / 2 ** 30)} GiB`],
     ['Games per hour', isKnown(node.games_per_h)
       && `${num(node.games_per_h)}${node.expected_per_h ? ` of ${num(node.expected_per_h)} expected` : ''}`],
     ['Last contact', node.self ? 'this node' : isKnown(node.heard_ago_s) ? `${span(node.heard_ago_s)} ago`
       : 'unknown'],
     ['Health', node.health],
-    ['Voter', node.voter ? 'yes' : 'no'],
     ['Version', node.versions?.ringrift],
     ['Addresses', node.addresses?.join(', ')],
     ['Clock', isKnown(node.clock_ahead_s) && Math.abs(node.clock_ahead_s) >= 1
@@ -138,7 +145,8 @@ function show(node) {
           request=${{ title: `${verb} ${name}`, verb, text, path: `admin/nodes/${name}/${order}`,
           after: `${name}: done.` }} />`,
       )}<a class="b q" href="#jobs/on/${name}"
-        onClick=${(event) => event.target.closest('dialog').close()}>Show its jobs</a></div>`,
+        onClick=${(event) => event.target.closest('dialog').close()}>Show its jobs</a></div>
+      ${!record && html`<${MachineUsage} key=${name} name=${name} />`}`,
   });
 }
 
@@ -165,16 +173,19 @@ function remarkOn(node, share) {
   return share < LOW ? 'slower than comparable machines; no cause was found' : 'as expected';
 }
 
-function Row({ node }) {
+function Row({ node, minutes }) {
   const causes = causesOf(node);
   const [first] = causes;
   const share = shareOf(node);
   return html`<tr>
     <td><button class="name" onClick=${() => show(node)}
-      aria-haspopup="dialog">${node.node_id}</button>${node.draining && html` <span class="t s">draining</span>`}<br
-      /><span class="t f">${node.hardware || `${num(node.cores)} cores`}</span></td>
+      aria-haspopup="dialog">${node.node_id}</button> <span class="t s">${[roleName(node),
+        node.alive === false && 'down', node.draining && 'draining'].filter(Boolean).join(', ')}</span>
+      <p class="t f">${[node.versions?.ringrift, node.addresses?.[0]].filter(Boolean).join(' · ')}</p>
+      <p class="t f">${node.hardware || `${num(node.cores)} cores`}</p></td>
     ${node.cores === 0 ? html`<td class="speed r f">–</td>`
       : html`<${Speed} actual=${node.games_per_h} expected=${node.expected_per_h} share=${share} />`}
+    <${UsageCell} usage=${node.usage} minutes=${minutes} />
     <td class="wy">${causes.length
       ? causes.map((cause) => html`<${Cause} cause=${cause} isCostly=${share === null || share < LOW} />`)
       : html`<span class="s">${remarkOn(node, share)}</span>`}</td>
@@ -191,7 +202,7 @@ function CauseRow({ kind, nodes, onPick }) {
     <td><b>${count(nodes.length, 'machine')}</b><br /><span
       class="t f">${names}${nodes.length > 2 ? ' …' : ''}</span></td>
     <${Speed} actual=${actual} expected=${expected} share=${expected ? actual / expected : null} />
-    <td class="wy"><${Cause} cause=${causesOf(nodes[0])[0]} isCostly /></td>
+    <td class="wy" colspan="2"><${Cause} cause=${causesOf(nodes[0])[0]} isCostly /></td>
     <td class="r act"><button class="b" onClick=${() => onPick(CAUSES[kind] ?? kind)}>Show machines</button></td>
   </tr>`;
 }
@@ -242,11 +253,19 @@ export function Machines({ place, status }) {
   const answer = useAnswer(`nodes?limit=${MOST}&fields=${FIELDS}`, 10);
   const [text, setText] = useState(place[1] === ADD ? '' : (place[1] ?? ''));
   const [isOpen, open] = useState(false);
-  const nodes = answer.data?.nodes ?? [];
+  const usage = useAnswer('usage', 10);
+  const nodes = useMemo(() => {
+    const rows = new Map(Object.entries(usage.data?.nodes ?? {}));
+    return (answer.data?.nodes ?? []).map((node) => ({ ...node, usage: rows.get(node.node_id) }));
+  }, [answer.data, usage.data]);
+  const minutes = usage.data?.recent_minutes;
+  const usageNote = usage.error && !record ? `Could not load the use of the machines. ${usage.error.message}` : usage.data?.note;
+  const leader = nodes.find((node) => roleName(node) === 'leader');
   const { isOld } = freshness();
-  const fleet = useMemo(() => html`<${Fleet} nodes=${nodes} isOld=${isOld} />`, [answer.data, isOld]); // up to 1,000 bars
+  const fleet = useMemo(() => html`<${Fleet} nodes=${nodes} isOld=${isOld} />`, [nodes, isOld]); // up to 1,000 bars
   const wanted = text.trim().toLowerCase();
-  const isFound = (it) => !wanted || [it.node_id, it.hardware, ...causesOf(it).flatMap((cause) => [CAUSES[cause.kind],
+  const isFound = (it) => !wanted || [it.node_id, it.hardware, roleName(it), it.versions?.ringrift, it.addresses,
+    ...causesOf(it).flatMap((cause) => [CAUSES[cause.kind],
     cause.text])].join(' ').toLowerCase().includes(wanted);
   const withReason = nodes.filter(hasReason).sort((a, b) => lostOf(b) - lostOf(a));
   const [reasons, calm] = useCalm(withReason.filter(isFound), (it) => it.node_id);
@@ -255,7 +274,7 @@ export function Machines({ place, status }) {
   const expected = sum(compared, (it) => it.expected_per_h);
   const actual = sum(compared, (it) => it.games_per_h ?? 0);
   const slow = withReason.filter((it) => (shareOf(it) ?? 1) < LOW);
-  const fine = nodes.filter((it) => !hasReason(it) && isFound(it));
+  const fine = nodes.filter((it) => !hasReason(it) && isFound(it)).sort((a, b) => roleRank(a) - roleRank(b));
   const groups = Map.groupBy(reasons, (it) => causesOf(it)[0].kind);
   const isGrouped = reasons.length > MANY && !wanted;
   const total = answer.data.total ?? nodes.length;
@@ -267,22 +286,26 @@ export function Machines({ place, status }) {
       note="height: speed compared with the same hardware · outlined: explained below" />
       ${fleet}`}
     ${total > nodes.length && html`<p class="t f">Showing the first ${num(nodes.length)}.</p>`}
-    <div class="head"><h2>Machines</h2>${reasons.length > 0 && html`<span class="t f">those with a problem first</span>`}
+    <div class="head"><h2>Machines</h2>${leader && nodes.length > UNFOLDED_MAX && html`<span
+      class="t s">leader: ${leader.node_id}</span>`}${reasons.length > 0 && html`<span class="t f">those with a problem first</span>`}
       <input type="search" aria-label="Find a machine" placeholder="Find a machine" value=${text}
         onInput=${(event) => setText(event.target.value)} /></div>
-    <section class="panel rows" ...${calm}><table>
-      <thead><tr><th>Machine</th><th class="r">Speed</th><th>Why</th><th><span
+    <section class="panel rows machines" ...${calm}><table>
+      <thead><tr><th>Machine</th><th class="r">Speed</th><th>Use${minutes && `, last ${minutes} minutes`}</th><th>Why</th><th><span
         class="vh">What to do</span></th></tr></thead>
       <tbody>
         ${isGrouped
           ? [...groups].map(([kind, group]) => html`<${CauseRow} key=${kind} kind=${kind} nodes=${group}
           onPick=${setText} />`)
-          : reasons.slice(0, ROWS).map((node) => html`<${Row} key=${node.node_id} node=${node} />`)}
-        ${(isOpen || wanted || nodes.length <= 3) && fine.slice(0, ROWS).map((node) => html`<${Row} key=${node.node_id}
-          node=${node} />`)}
-        ${nodes.length > 3 && html`<tr class="group"><td colspan="4"><button class="b q" aria-expanded=${isOpen}
+          : reasons.slice(0, ROWS).map((node) => html`<${Row} key=${node.node_id} node=${node} minutes=${minutes} />`)}
+        ${(isOpen || wanted || nodes.length <= UNFOLDED_MAX) && fine.slice(0, ROWS).map((node) => html`<${Row} key=${node.node_id}
+          node=${node} minutes=${minutes} />`)}
+        ${nodes.length > UNFOLDED_MAX && html`<tr class="group"><td colspan="5"><button class="b q" aria-expanded=${isOpen}
           onClick=${() => open(!isOpen)}>${isOpen ? '▾' : '▸'} ${num(fine.length)} without a problem</button></td></tr>`}
       </tbody>
     </table></section>
+    ${(isOpen || wanted) && fine.length > ROWS && html`<p class="t f">Showing ${ROWS} of ${num(fine.length)}. Search to find the others.</p>`}
+    ${usageNote && html`<p class="t f">${usageNote}</p>`}
+    <${ClusterUsage} series=${usage.data?.mean} />
     ${!record && html`<${AddOne} status=${status.data} isAsked=${place[1] === ADD} />`}`;
 }

@@ -22,10 +22,11 @@ from os.path import samestat
 from pathlib import Path
 from urllib.parse import quote
 
+from managers.runtime.node_folder import NODE_LOG
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import prepare_folder
 
-NAME = "coordination.log"
+NAME = NODE_LOG
 BYTES_MAX = 5 << 20  # of one file
 FILES_MAX = 4  # older files that are kept
 WAITING_MAX = 10_000  # lines in the queue

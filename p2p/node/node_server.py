@@ -6,12 +6,15 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
+from config.environment import SECRETS, process_environment, secret_of
 from config.node_section import NodeSettings
 from managers.events.outcomes import OutcomeLine
+from managers.jobs.log_tail_store import LogTailStore
 from managers.jobs.move_workers import MoveWorkers
 from managers.jobs.play_process import play_process
 from managers.report.status_board import StatusBoard
 from managers.runtime.every import every
+from managers.runtime.redaction import find_secrets
 from managers.runtime.service import Beat, Service
 from managers.state.machine import StateMachine
 from p2p.api.access import Access
@@ -36,6 +39,7 @@ from p2p.api.guard import Gate
 from p2p.api.heartbeat_api import heartbeat_handlers
 from p2p.api.jobs_api import job_handlers
 from p2p.api.learning_api import LearningApi
+from p2p.api.logs_api import LogsApi
 from p2p.api.members_api import member_handlers, own_first
 from p2p.api.models_api import model_handlers
 from p2p.api.new_shards_api import new_shards_handlers
@@ -62,8 +66,10 @@ from p2p.api.tokens_api import token_handlers
 from p2p.api.training_api import training_handlers
 from p2p.api.unfinished_games_api import unfinished_games_handlers
 from p2p.api.upgrade_api import schema_handlers, upgrade_handlers, upgrade_translations
+from p2p.api.usage_api import UsageApi
 from p2p.client.attached import attach, detach
 from p2p.consensus.watch import WatchFeed
+from p2p.exchange.log_shipper import LogShipper
 from p2p.membership.admin_token import AdminToken
 from p2p.membership.heartbeat import Clocks
 from p2p.membership.peer_calls import PeerCalls, ProofCalls
@@ -104,6 +110,11 @@ class NodeServer:
         self._forwarder = Forwarder(local, node.voters, node.link.calls.tls, access.credentials, self._tokens)
         self._streams = EventStreams(local.router.journal)
         self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
+        self._elsewhere = Elsewhere(local.name, node.link.file_calls)
+        self._usage = UsageApi(self._facade, self._elsewhere, node.link.basics.kept.samples)
+        self._log_tails = LogTailStore(local.folder.log_tails)
+        self._log_shipper = LogShipper(local, node.link.file_calls, self._log_tails, self._list_secrets)
+        local.jobs.failure_listeners.append(self._log_shipper.save_failure)
         self.play = play_process(local.settings, local.folder)
         self.moves = MoveWorkers(1, log=local.folder.logs / "moves.log", on_demand=True)
         local.conditions.add_source(lambda: access.conditions(local.name, wall()))
@@ -165,7 +176,7 @@ class NodeServer:
 
     def _for_users(self, gate: Gate, metrics: RequestMetrics) -> Handlers:
         node, facade = self.node, self._facade
-        elsewhere, machines = Elsewhere(node.local.name, node.link.file_calls), NodeTable(facade, time.monotonic)
+        elsewhere, machines = self._elsewhere, NodeTable(facade, time.monotonic)
         games = Games(self.play, node.exchange, facade)
         return {
             **status_handlers(facade, metrics),
@@ -174,7 +185,9 @@ class NodeServer:
             **cluster_handlers(facade, time.monotonic),
             **nodes_handlers(facade, elsewhere, machines),
             **curves_handlers(facade),
-            **job_handlers(facade, elsewhere, self._streams),
+            **job_handlers(facade, elsewhere),
+            **LogsApi(facade, elsewhere, self._streams, self._log_tails, self._list_secrets).handlers,
+            **self._usage.handlers,
             **model_handlers(facade, elsewhere, node.exchange.peers, time.monotonic),
             **admin_handlers(facade),
             **promotion_handlers(facade),
@@ -230,6 +243,8 @@ class NodeServer:
             HttpWatch(metrics, gate.refusals, node.link.basics.kept).service,
             self.play.service,
             self.moves.service,
+            self._usage.service,
+            self._log_shipper.service,
             *node.services,
             *self.incidents.services,
             AdminToken(local, node.voters, self._tokens).service,
@@ -256,6 +271,12 @@ class NodeServer:
     async def _watch_peers(self, beat: Beat) -> None:
         async with PeerCalls(self._access.credentials, self._access.trust) as calls:
             await self.node.peer_watch.run(calls, beat)
+
+    def _list_secrets(self) -> list[str]:
+        """The values that no log may show when it leaves this node."""
+        environment = process_environment()
+        variables = filter(None, (secret_of(name, environment) for name in SECRETS))
+        return [*self._access.credentials.secret_texts(), *variables, *find_secrets(self._local.settings)]
 
     def _url(self) -> str:
         """The URL at which people reach this node; "" if it has no port."""

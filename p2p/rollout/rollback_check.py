@@ -4,14 +4,18 @@ python -m p2p.rollout.rollback_check DATA_DIR PYTHON_OF_THE_RELEASE
 """
 
 import json
+import shutil
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from managers.log.log_files import DiskFiles
 from managers.log.log_recovery import read_back
 from managers.runtime.node_folder import NodeFolder
+from managers.runtime.node_store import NodeStore
+from p2p.membership.resting import SCHEMA_FACT
 from p2p.net.node_client import fetch
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import exists
@@ -27,7 +31,21 @@ def read_needed_schema(root: Path) -> int:
         return int(json.loads(fetch(root, "GET", "/status")).get("schema_version", 1))
     folder = NodeFolder(root)
     logs = (read_back(DiskFiles(path)) for path in (folder.log, folder.group) if exists(path))
-    return max((log.tail.content.version for log in logs if log is not None), default=1)
+    return max([_read_last_schema(folder), *(log.tail.content.version for log in logs if log is not None)])
+
+
+def _read_last_schema(folder: NodeFolder) -> int:
+    """The schema that a node has last seen; non-voters and guests have no log that shows it."""
+    database = folder.node_state
+    # A copy is read, because opening the database may migrate it, or leave files that belong to root
+    with TemporaryDirectory() as scratch, closing(NodeStore(Path(scratch, database.name))) as store:
+        for suffix in ("", "-wal"):
+            with suppress(FileNotFoundError):
+                shutil.copy(f"{database}{suffix}", scratch)
+        if store.open():
+            sys.stderr.write(f"warning: {database} is damaged, so the schema of the cluster may be unknown\n")
+        schema = store.facts().get(SCHEMA_FACT)
+    return schema if isinstance(schema, int) else 1
 
 
 def query_supported_schema(python: str) -> int:

@@ -10,8 +10,11 @@ from pydantic import BaseModel
 from config.rental import RentalPlan
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.usage_history import Usage, UsageSample
+from managers.cluster.versions import PRESENT
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import OutcomeLine, Weight
+from managers.jobs.log_tail_store import LogTail
 from managers.rental.costs import Costs, KindCosts, MachineCosts
 from managers.rental.ledger import Phase
 from managers.report.advice_records import Advice, AdviceRow, Headline, Remedy
@@ -33,6 +36,7 @@ from managers.report.status_records import (
 )  # fmt: skip
 from p2p.api.answers import (
     CallerAnswer,
+    ClusterUsageResponse,
     CurveAnswer,
     CurveRow,
     EventsAnswer,
@@ -41,8 +45,11 @@ from p2p.api.answers import (
     JobLogAnswer,
     JobsAnswer,
     LineageAnswer,
+    LogTailsResponse,
     ModelsAnswer,
     NodesAnswer,
+    NodeUsageResponse,
+    NodeUsageRow,
 )  # fmt: skip
 from tests.http_door import FakeDoor
 
@@ -135,7 +142,7 @@ class Cluster:
     def answer(self, path: str, query: Query) -> BaseModel | None:
         """The answer to a GET request; None if there is none."""
         first, *rest = path.strip("/").split("/")
-        answer = getattr(self, f"on_{'_'.join([first, *rest[1:2]])}", None)
+        answer = getattr(self, f"on_{'_'.join([first, *rest[1:2]])}".replace("-", "_"), None)
         if answer is None or (self.state == "failing" and first != "session"):
             return None
         found: BaseModel | None = answer(rest[0] if rest else "", query)
@@ -263,6 +270,30 @@ class Cluster:
             games_per_h=sum(node.games_per_h or 0 for node in nodes),
         )
 
+    def on_usage(self, _name: str, _query: Query) -> BaseModel:
+        """The same hour on all machines."""
+        minutes = min(60, 10_000 // max(1, self.machines))
+        recent = {"cpu": [60 + minute * 7 % 30 for minute in range(minutes)], "gpu": [95, 90, None, 10, 97]}
+        roles = dict(enumerate(("voter", "leader", "voter")))
+        now = Usage(cpu=83, memory=41, disk=67, gpu=97)
+        nodes = {
+            name_of(number): NodeUsageRow(
+                role=roles.get(number, "rented"), jobs={"selfplay": 2}, now=now, recent=recent
+            )
+            for number in range(self.machines)
+        }
+        return ClusterUsageResponse(nodes=nodes, recent_minutes=minutes, mean=self.on_nodes_usage("", {"hours": "6"}))
+
+    def on_nodes_usage(self, _name: str, query: Query) -> NodeUsageResponse:
+        """A disk that fills up, and one outage."""
+        step_s = 60 * int(query["hours"])
+        samples = (
+            UsageSample(at=self.now - ago * step_s, cpu=83 - ago % 9, memory=41, disk=67 - ago, gpu=97 - ago % 4)
+            for ago in reversed(range(60))
+            if not 20 < ago < 30
+        )
+        return NodeUsageResponse(samples=tuple(samples), step_s=step_s)
+
     def _node(self, number: int) -> NodeRow:
         hardware, _, expected = FLEET[number % len(FLEET)]
         cause = CAUSES.get(number % 50) if self.machines > 3 else HEAT if number == 2 else None
@@ -278,7 +309,8 @@ class Cluster:
             causes = (CauseRow(kind="work", text="paused for its owner", remedy=resume),)
         return NodeRow(
             node_id=name, self=number == 3, session=1, cores=16, gpus=1, memory_bytes=1 << 36, alive=share > 0,
-            draining=False, joined_at=self.now - DAY_S, public_key="", versions=None, voter=number < 3, health="ok",
+            draining=False, joined_at=self.now - DAY_S, public_key="", versions=PRESENT, voter=number < 3,
+            health="ok",
             addresses=(f"10.0.0.{number % 250 + 1}:8770",), heard_ago_s=1.0 if share else 840.0, hardware=hardware,
             games_per_h=round(expected * share), expected_per_h=expected, speed=share, causes=causes,
         )  # fmt: skip
@@ -352,7 +384,7 @@ class Cluster:
         claimed = {"type": "WORK_CLAIMED", "weight": "step", "text": f"{name} was assigned to node-020"}
         event = self._event(1).model_copy(update=claimed)
         return JobAnswer(
-            **dict(found), priority=1, cores=4, attempts_max=3, losses=0, fence=7, spec={}, outcome=None,
+            **dict(found), priority=1, cores=4, attempts_max=3, losses=1, fence=7, spec={}, outcome=None,
             history=(event,), why="runs on node-020, the fastest that was free",
         )  # fmt: skip
 
@@ -360,6 +392,12 @@ class Cluster:
         """A log that does not grow."""
         lines = [f"04:37:{second:02}  step {4000 + second}  loss 2.081" + self.stranger for second in range(60)]
         return JobLogAnswer(lines=() if "from" in query else tuple(lines), next=4000, ended=False, node="node-020")
+
+    def on_jobs_log_tails(self, _name: str, _query: Query) -> BaseModel:
+        """One failed attempt."""
+        lines = ("RuntimeError: CUDA error" + self.stranger,)
+        tail = LogTail(fence=3, lines=lines, end=25, failure="exit code 1", node="node-009", saved_at=self.now)
+        return LogTailsResponse(tails=(tail,))
 
     def on_jobs_curve(self, _name: str, _query: Query) -> BaseModel:
         """The losses of a training."""

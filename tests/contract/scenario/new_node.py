@@ -17,7 +17,7 @@ def run(user):
         if user.has("0.3.0"):
             user.follow(lessons, moves)
         if user.has("0.4.0"):
-            user.follow(cluster_settings, upgrade)
+            user.follow(machine_views, cluster_settings, upgrade)
     user.follow(without_node)
 
 
@@ -224,6 +224,12 @@ def upgrade(user):
     user.post("/admin/upgrade/finalize")
     user.run(f"ringrift-p2p upgrade status {NODE}")
     user.run(f"ringrift-p2p upgrade finalize {NODE}")
+
+
+def machine_views(user):
+    for path in ("/usage", "/nodes/one/usage", "/nodes/one/log", "/nodes/none/log", "/jobs/none/log-tails"):
+        user.get(path)
+    user.run(f"ringrift-p2p nodes log one {NODE}", values="node")
 
 
 def without_node(user):

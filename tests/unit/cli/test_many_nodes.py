@@ -17,11 +17,11 @@ def test_nodes_that_stand_out_come_first_and_the_others_in_groups():
     ]  # fmt: skip
     console = Console(width=200)
     with console.capture() as printed:
-        console.print(*members_view(rows))
+        console.print(*members_view(rows, {}))
     summary, _, silent, _, *groups = printed.get().splitlines()
     assert summary.startswith("1000 nodes; unresponsive, draining or unable to work: 1.")
-    assert silent.split()[:2] == ["n777", "no"]
-    assert [it.split() for it in groups] == [
+    assert silent.split()[:2] == ["n777", "down"]
+    assert [it.split()[:6] for it in groups] == [
         ["900", "899", "EPYC", "16", "0", "1800"],
         ["100", "100", "EPYC", "8", "0", "200"],
     ]

@@ -31,7 +31,12 @@ from tests.recorded_node import RecordedNode
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 STATUS = encode_status(status_of(Sight(alone().state, SETTINGS, 1.0, (GAME,))))
-JOB = {"spec": {"steps": 5}, "id": "training-2", "why": "waits for 20 games", "status": "queued"}
+JOB = {
+    "id": "training-2", "kind": "training", "game": GAME, "status": "queued", "why": "waits for 20 games", "node": None,
+    "queued_at": 1_000_030_000.4283845, "started_at": None, "attempts": 1, "attempts_max": 3, "losses": 0, "fence": 82,
+    "progress": "", "reason": "", "cpu_s": 55.14999999999999, "rss_bytes": None, "priority": 1, "cores": 1,
+    "spec": {"steps": 5000, "gate": {"asked": False}}, "outcome": {"rows": [{"share": 1 / 3}]}, "history": [],
+}  # fmt: skip
 GIB = 1 << 30
 
 
@@ -135,9 +140,9 @@ def test_options_of_the_list_of_voters_stand_behind_what_they_are_for():
             ["jobs", "training-2"],
             "/jobs/training-2",
             JOB,
-            ["id: training-2", "why: waits for 20 games", '{"steps": 5}'],
+            ["queued: waits for 20 games", "2001-09-09", " 55 s\n", "steps  5,000", "asked  no", "share 0.3333\n"],
         ),
-        (["nodes"], "/nodes", NODES, ["here (this one)", "yes", "8", "ringrift 0.1.0, protocol 0, rules ababababab"]),
+        (["nodes"], "/nodes", NODES, ["here (this one)", "up", "8", "0.1.0", "use and jobs are not available"]),
         (["nodes"], "/nodes", NODES, ["H100", "37 %", "60.0 of 80.0 GiB", "selfplay-1", "MIG 1g", "unknown"]),
         (["nodes"], "/nodes", NODES, ["expected", "412", "800", "GPU 0 is 91 °C hot"]),
         (
@@ -166,7 +171,7 @@ def test_options_of_the_list_of_voters_stand_behind_what_they_are_for():
 def test_a_question_is_one_request_and_a_picture(command: list[str], path: str, answer: object, words: list[str]):
     with RecordedNode({f"GET {path}": answer}) as node:
         shown = run(node, *command)
-        assert {f"{asked.method} {asked.path}" for asked in node.asked} == {f"GET {path}"}
+        assert {f"{asked.method} {asked.path}" for asked in node.asked} - {"GET /usage"} == {f"GET {path}"}
         assert [word for word in words if word not in shown] == [], shown
         if command not in (["events"], ["config", "training"]):
             given = answer if isinstance(answer, bytes) else json.dumps(answer).encode()
@@ -206,7 +211,7 @@ def test_a_node_of_another_version_is_said_to_be_one(command: list[str], answer:
 
 def test_what_a_node_says_does_not_steer_the_terminal():
     steering = JOBS.replace(b'"selfplay-1"', b'"\\u001b[31mred"')
-    with RecordedNode({"GET /jobs": steering, "GET /jobs/x": {"id": "\x1b[31mred"}}) as node:
+    with RecordedNode({"GET /jobs": steering, "GET /jobs/x": JOB | {"id": "\x1b[31mred"}}) as node:
         for command in (["jobs"], ["jobs", "x"]):
             shown = run(node, *command)
             assert "?[31mred" in shown

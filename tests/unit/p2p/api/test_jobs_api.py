@@ -11,7 +11,7 @@ from managers.jobs.job_log import JobLog
 from managers.report.status import JobActivity
 from managers.state.commands import Assign, Complete, Fail, Join, Start
 from managers.state.tasks import TrainingOutcome
-from p2p.api import jobs_api
+from p2p.api import logs_api
 from p2p.net.node_calls import CallRefused
 from tests.commanded import NODE, Commanded, alone, digest
 from tests.http_door import Client, FakeDoor, answering, ask
@@ -104,13 +104,13 @@ def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
                     door.journal.append(event)
         assert loop.state.jobs.active[job].node is None
         await client.get(f"/jobs/{job}/log")
-        assert door.asked == [("b", f"/jobs/{job}/log?from=0")]
+        assert door.asked[0] == ("b", f"/jobs/{job}/log?from=0")
 
     ask(answering(door), use)
 
 
 def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(jobs_api, "FOLLOW_S", 0.01)
+    monkeypatch.setattr(logs_api, "FOLLOW_S", 0.01)
     loop = alone()
     job = loop.queued_training()
     fence = loop.running(job)

@@ -30,10 +30,11 @@ VIEWERS = (
     "/config/cluster", "/config/history",
     "/status", "/metrics", "/events", "/jobs", "/jobs/17", "/models", f"/models/{'a' * 64}", "/nodes", "/elo",
     "/openapi.json", "/advice", "/jobs/17/log", "/jobs/17/curve", "/games", "/games/live", "/games/live/1",
+    "/usage", "/nodes/n/usage", "/jobs/17/log-tails",
     "/games/1", "/costs", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
     f"/models/{'a' * 64}/against/{'b' * 64}", "/curves", "/lessons", "/upgrade",
 )  # fmt: skip
-READERS = ("/config", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")
+READERS = ("/config", "/nodes/n/log", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")
 PLAYERS = (
     *(("POST", path) for path in ("/move", "/analysis", "/position")),
     ("POST", "/play"),
@@ -75,7 +76,7 @@ PATHS = (
     | {("POST", "/cluster/notifications"): {V, W}}
     | {("POST", f"/cluster/games/{'a' * 64}"): {V, W}, ("POST", "/cluster/shards"): {V, W}}
     | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "audit-policy")}
-    | {("POST", f"/cluster/{what}"): {V, W} for what in ("handover", "audits")}
+    | {("POST", f"/cluster/{what}"): {V, W} for what in ("handover", "audits", "log-tails/17")}
     | {(method, "/cluster/runs/training-1"): {V, W} for method in ("GET", "POST")}
     | {("GET", "/cluster/runs/training-1/group"): {V, W}}
     | {("POST", f"/cluster/runs/training-1/{what}"): {V, W} for what in ("helpers", "rounds", "team")}

@@ -1,0 +1,146 @@
+"""Handlers of `GET /usage` and `GET /nodes/{node}/usage`: roles, jobs and the use of machines over time.
+
+Each node stores two days of its own samples. The leader's record of heartbeats serves the overview of all machines, and
+stands in for a node that is down or too old to be asked.
+"""
+
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from aiohttp import web
+
+from managers.cluster.usage_history import CLUSTER, GAP, UsageHistory, downsample, pack_report, pack_stored, unpack
+from managers.runtime.every import periodic
+from managers.runtime.node_store import HOUR_S, SAMPLES_S, ResourceSample
+from managers.runtime.service import Service
+from managers.state.cluster_state import ClusterState
+from managers.state.members import LEADER, Member, Origin
+from p2p.api.answers import ClusterUsageResponse, NodesAnswer, NodeUsageResponse, NodeUsageRow
+from p2p.api.cluster_api import in_thread, made
+from p2p.api.elsewhere import Elsewhere
+from p2p.api.node_facade import NodeFacade
+from p2p.api.nodes_api import LEADER_S, require_member
+from p2p.api.shared_answers import SharedAnswers
+from p2p.net.errors import RequestError
+from p2p.net.json_answer import Handlers, json_answer, number_of, serialized_answer
+
+SAMPLE_S = 10.0
+FRESH_S = 1.0
+RECENT_MINUTES_MAX = 60
+RECENT_SAMPLES_MAX = 10_000  # of all machines in one response
+DEFAULT_HOURS = 24
+NON_VOTER_ROLES = {Origin.OWN: "worker", Origin.RENTED: "rented", Origin.INVITED: "guest"}
+
+
+class UsageApi:
+    """Records the use of machines, and serves it."""
+
+    def __init__(
+        self,
+        source: NodeFacade,
+        elsewhere: Elsewhere,
+        read_samples: Callable[[float], Awaitable[Sequence[ResourceSample]]],
+    ) -> None:
+        """`read_samples` returns this node's stored samples since a time."""
+        self._source, self._local = source, source.local
+        self._elsewhere = elsewhere
+        self._read_samples = read_samples
+        self._history = UsageHistory()
+        self._responses = SharedAnswers[str | bytes](FRESH_S)
+
+    @property
+    def handlers(self) -> Handlers:
+        """The handlers, by route."""
+        return {"GET /usage": self._get_cluster, "GET /nodes/{node}/usage": self._get_node}
+
+    @property
+    def service(self) -> Service:
+        """The service that records heartbeats while this node leads."""
+        return periodic("USAGE_HISTORY", SAMPLE_S, self._record, timeout_s=6 * SAMPLE_S)
+
+    async def _record(self) -> None:
+        local = self._local
+        self._history.record(local.clock(), self._measure() if local.leads else {}, local.state.members)
+
+    def _measure(self) -> dict[str, bytes]:
+        """The samples of this node, and of those whose heartbeat it has received within a lease period."""
+        local = self._local
+        oldest = time.monotonic() - local.settings.jobs.lease_seconds
+        reports = {node: beat.report for node, beat in local.membership.sightings.latest.items() if beat.at >= oldest}
+        return {
+            node: pack_report(report.resources, report.gpus.devices if report.gpus else ())
+            for node, report in (reports | {local.name: local.report}).items()
+            if report.resources is not None
+        }
+
+    def _find_remote_leader(self, request: web.Request) -> str | None:
+        lease = self._local.state.roles.get(LEADER)
+        return lease.node if lease is not None and self._elsewhere.must_ask(request, lease.node) else None
+
+    async def _get_cluster(self, request: web.Request) -> web.Response:
+        leader = self._find_remote_leader(request)
+        return serialized_answer(await self._responses.get(leader, partial(self._query_cluster, leader)))
+
+    async def _query_cluster(self, leader: str | None) -> str | bytes:
+        samples, note = self._measure(), ""
+        if not self._local.leads:
+            note = "The use of other machines is unknown, because no leader is responding."
+        if leader is not None:
+            with suppress(RequestError):
+                return await self._elsewhere.ask(leader, "/usage", LEADER_S)
+            with suppress(RequestError):
+                rows = (await self._elsewhere.read(leader, "/nodes", NodesAnswer, LEADER_S)).nodes
+                samples |= {
+                    row.node_id: pack_report(row.resources, row.gpu_devices)
+                    for row in rows
+                    if row.alive and row.resources is not None
+                }
+                note = f"The leader {leader} did not provide a history; it may be running an older version."
+        build = partial(build_cluster_usage, self._local.state, samples, self._history, note)
+        return await in_thread(lambda: build().model_dump_json())
+
+    async def _get_node(self, request: web.Request) -> web.Response:
+        local, node = self._local, require_member(self._source, request)
+        hours = number_of(request, "hours", 1, SAMPLES_S // HOUR_S, DEFAULT_HOURS)
+        path, since = f"/nodes/{node}/usage?hours={hours}", local.clock() - hours * HOUR_S
+        if node == local.name:
+            stored, totals = await self._read_samples(since), local.report.resources
+            return await made(
+                lambda: NodeUsageResponse(**dict(downsample(pack_stored(stored, totals) if totals else ())))
+            )
+        if self._elsewhere.must_ask(request, node) and node not in local.silent:
+            with suppress(RequestError):
+                return json_answer(await self._elsewhere.read(node, path, NodeUsageResponse))
+        if (leader := self._find_remote_leader(request)) is not None:
+            return json_answer(await self._elsewhere.read(leader, path, NodeUsageResponse))
+        timeline = self._history.timeline(node, since)
+        note = f"Recorded by {local.name} while it was the leader: {node} is down or running an older version."
+        return await made(lambda: NodeUsageResponse(**dict(downsample(timeline)), note=note))
+
+
+def build_cluster_usage(
+    state: ClusterState, samples: Mapping[str, bytes], history: UsageHistory, note: str = ""
+) -> ClusterUsageResponse:
+    """A row for each member; the larger the cluster, the fewer recent minutes each row has."""
+    jobs = state.jobs.by_node()
+    minutes = min(RECENT_MINUTES_MAX, max(2, RECENT_SAMPLES_MAX // max(1, len(state.members))))
+    nodes = {
+        node: NodeUsageRow(
+            role=_name_role(state, member),
+            jobs=Counter(job.kind for job in jobs.get(node, ())),
+            now=unpack(samples.get(node, GAP)),
+            recent=history.recent(node, minutes),
+        )
+        for node, member in state.members.items()
+    }
+    mean = downsample(history.timeline(CLUSTER, 0.0))
+    return ClusterUsageResponse(nodes=nodes, recent_minutes=minutes, mean=mean, note=note)
+
+
+def _name_role(state: ClusterState, member: Member) -> str:
+    if (lease := state.roles.get(LEADER)) is not None and lease.node == member.node:
+        return "leader"
+    return "voter" if member.node in state.voters else NON_VOTER_ROLES[member.origin]

@@ -1,0 +1,183 @@
+"""LogShipper: copies the end of this node's job logs to other nodes (docs/design/jobs.md#logs)."""
+
+import asyncio
+import logging
+import time
+import zlib
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from http import HTTPStatus
+
+from managers.jobs.job_log import read_tail
+from managers.jobs.log_tail_store import LINES_MAX, UPLOAD_BYTES_MAX, LogTail, LogTailStore, LogTailUpload
+from managers.local_node import LocalNode
+from managers.runtime.every import periodic
+from managers.runtime.redaction import redact_lines
+from managers.runtime.service import Service
+from managers.state.cluster_state import ClusterState
+from managers.state.jobs import Job
+from managers.state.members import LEADER
+from p2p.consensus.following import Calls
+from p2p.net.node_calls import CallError, CallRefused
+from ringrift_core.errors import StorageError
+
+COPIES = 3
+FAILED_BYTES = 16 << 10
+RUNNING_BYTES = 4 << 10
+TICK_S = 5.0
+INTERVAL_PER_JOB_S = 2.0  # so a holder gets one tail of a running job in this time, in a cluster of any size
+INTERVAL_MIN_S = 10.0
+RARE_KINDS = frozenset({"training", "gauntlet"})  # their number does not grow with the cluster
+FAILURE_WAIT_S = 2.0  # by which the report of a failure may be delayed
+RETRY_MAX_S = 120.0  # between two tries
+PENDING_MAX = 16  # failures that wait for a holder, such as a laptop that is asleep
+CALL_S = 15.0
+ROUND_S = 120.0
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class PendingFailure:
+    """A failed attempt whose tail some holder still lacks."""
+
+    job: str
+    upload: LogTailUpload
+    settled: set[str] = field(default_factory=set)  # holders that have stored or rejected the tail
+    tried: asyncio.Event = field(default_factory=asyncio.Event)
+    retry_at: float = 0.0
+    backoff_s: float = TICK_S / 2
+
+
+def rank_holders(state: ClusterState, silent: Collection[str]) -> list[str]:
+    """The online nodes that may store tails, the most permanent first; never guests."""
+    leader = state.roles[LEADER].node if LEADER in state.roles else None
+    members = [member for member in state.members.values() if not member.is_guest and member.node not in silent]
+    members.sort(key=lambda member: (member.node not in (*state.voters, leader), member.spot, member.node))
+    return [member.node for member in members]
+
+
+def shipping_interval_s(kind: str, active_jobs: int) -> float:
+    """The time between two copies of a running job's tail."""
+    return INTERVAL_MIN_S if kind in RARE_KINDS else max(INTERVAL_MIN_S, INTERVAL_PER_JOB_S * active_jobs)
+
+
+class LogShipper:
+    """Sends a tail when an attempt fails, and now and then while it runs, because its machine may vanish."""
+
+    def __init__(
+        self,
+        local: LocalNode,
+        calls: Calls,
+        store: LogTailStore,
+        secrets: Callable[[], Iterable[str]],
+        monotonic: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._local = local
+        self._calls = calls
+        self._store = store
+        self._secrets = secrets
+        self._monotonic = monotonic
+        self._wake = asyncio.Event()
+        self._failures: list[PendingFailure] = []
+        self._due_at: dict[int, float] = {}  # by fence, as is the next
+        self._sent_bytes: dict[int, int] = {}
+        self._outdated: dict[str, int] = {}  # the session in which a holder lacked the route
+
+    @property
+    def service(self) -> Service:
+        """The service that does all sending."""
+        return periodic("LOG_SHIPPER", TICK_S, self.ship, timeout_s=ROUND_S, wake=self._wake)
+
+    async def save_failure(self, job: Job, process: str, reason: str) -> None:
+        """Queue the tail of the process that failed, and wait briefly: a failure may get this machine returned."""
+        with suppress(TimeoutError):  # the service keeps trying
+            async with asyncio.timeout(FAILURE_WAIT_S):
+                failure = PendingFailure(job.id, await self._read_upload(job, process, reason))
+                self._failures = [*self._failures, failure][-PENDING_MAX:]
+                self._wake.set()
+                await failure.tried.wait()
+
+    async def ship(self) -> None:
+        """Send the tails that are due."""
+        now = self._monotonic()
+        failures = [failure for failure in self._failures if failure.retry_at <= now]
+        jobs = self._take_due_jobs(now)
+        if not failures and not jobs:
+            return
+        holders = rank_holders(self._local.state, self._local.silent)[:COPIES]
+        others = [holder for holder in holders if holder != self._local.name]
+        await asyncio.gather(
+            *(self._ship_failure(failure, holders) for failure in failures),
+            *(self._ship_running(job, others) for job in jobs if others),
+        )
+
+    def _take_due_jobs(self, now: float) -> list[Job]:
+        running = {run.job.fence: run.job for run in self._local.jobs.running.values() if run.child and not run.ended}
+        self._due_at = {fence: at for fence, at in self._due_at.items() if fence in running}
+        self._sent_bytes = {fence: size for fence, size in self._sent_bytes.items() if fence in running}
+        due = []
+        for fence, job in running.items():
+            interval_s = shipping_interval_s(job.kind, len(self._local.state.jobs.active))
+            phase = zlib.crc32(job.id.encode()) / 2**32  # jobs that start together do not send together
+            if now >= self._due_at.setdefault(fence, now + phase * (interval_s - INTERVAL_MIN_S)):
+                self._due_at[fence] = now + interval_s
+                due.append(job)
+        return due
+
+    async def _ship_running(self, job: Job, holders: list[str]) -> None:
+        upload = await self._read_upload(job, job.id, None)
+        if upload.end in {0, self._sent_bytes.get(job.fence)}:
+            return
+        if all(await asyncio.gather(*(self._send(holder, job.id, upload) for holder in holders))):
+            self._sent_bytes[job.fence] = upload.end
+
+    async def _ship_failure(self, failure: PendingFailure, holders: list[str]) -> None:
+        lacking = [holder for holder in holders if holder not in failure.settled]
+        results = await asyncio.gather(*(self._send(holder, failure.job, failure.upload) for holder in lacking))
+        failure.settled.update(holder for holder, is_settled in zip(lacking, results, strict=True) if is_settled)
+        failure.tried.set()
+        if holders and all(results):
+            self._failures = [other for other in self._failures if other is not failure]
+        elif holders:
+            failure.retry_at = self._monotonic() + failure.backoff_s
+            failure.backoff_s = min(RETRY_MAX_S, 2 * failure.backoff_s)
+
+    async def _send(self, holder: str, job: str, upload: LogTailUpload) -> bool:
+        """Give a tail to a holder; False if another try may succeed."""
+        local, member = self._local, self._local.state.members.get(holder)
+        if member is None or self._outdated.get(holder) == member.session:
+            return True
+        try:
+            if holder == local.name:
+                tail = LogTail(**dict(upload), node=holder, saved_at=local.clock())
+                await asyncio.to_thread(self._store.save, job, tail, local.state.jobs)
+            else:
+                path, body = f"/cluster/log-tails/{job}", upload.model_dump_json().encode()
+                await self._calls.ask(holder, "POST", path, body, timeout_s=CALL_S, bytes_max=1 << 10)
+        except (CallError, StorageError) as error:
+            status = error.status if isinstance(error, CallRefused) else None
+            if status == HTTPStatus.NOT_FOUND:
+                self._outdated[holder] = member.session
+            level = logging.DEBUG if upload.failure is None else logging.WARNING
+            logger.log(level, "the end of the log of %s was not copied to %s: %s", job, holder, error)
+            return status in {HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT}
+        return True
+
+    async def _read_upload(self, job: Job, process: str, failure: str | None) -> LogTailUpload:
+        folder, secrets = self._local.folder.job_logs, tuple(self._secrets())
+
+        def read() -> LogTailUpload:
+            try:
+                page = read_tail(folder / f"{process}.log", RUNNING_BYTES if failure is None else FAILED_BYTES)
+                lines, end = ((), 0) if page is None else (page.lines[-LINES_MAX:], page.next)
+            except StorageError as error:
+                lines, end = (f"[{error}]",), 1
+            reason = None if failure is None else " ".join(redact_lines(failure.splitlines(), secrets))
+            upload = LogTailUpload(fence=job.fence, lines=redact_lines(lines, secrets), end=end, failure=reason)
+            while len(upload.model_dump_json().encode()) > UPLOAD_BYTES_MAX:  # binary output grows when it is decoded
+                upload = upload.model_copy(update={"lines": upload.lines[1:]})
+            return upload
+
+        return await asyncio.to_thread(read)

@@ -1,0 +1,58 @@
+"""The use of machines over time stays correct and small."""
+
+import tracemalloc
+
+from managers.cluster.machine_records import GpuRow, NodeResources
+from managers.cluster.usage_history import CLUSTER, Usage, UsageHistory, downsample, pack_report, unpack
+from p2p.api.usage_api import build_cluster_usage
+from tests.commanded import alone, selfplay
+
+DAY_S = 86_400
+
+
+def sample(cpu, *gpu_loads, **changes):
+    sizes = {"memory_free_bytes": 3, "memory_bytes": 4, "disk_free_bytes": 1, "disk_bytes": 10} | changes
+    same = {"index": 0, "name": "", "uuid": "", "memory_bytes": None, "memory_free_bytes": None, "trouble": ""}
+    gpus = [GpuRow(busy_percent=load, **same) for load in gpu_loads]
+    return pack_report(NodeResources(cpu_percent=cpu, gpus=len(gpus), **sizes), gpus)
+
+
+def test_a_report_becomes_percentages_whatever_a_guest_claims():
+    assert unpack(sample(12.4, 100, 50, None)) == Usage(cpu=12, memory=25, disk=90, gpu=75)
+    assert unpack(sample(1e6, -5, memory_bytes=0, disk_free_bytes=99)) == Usage(cpu=100, disk=0, gpu=0)
+
+
+def test_an_outage_is_a_gap_and_a_former_member_is_forgotten():
+    history = UsageHistory()
+    history.record(600, {"a": sample(10), "b": sample(30, 80)}, "ab")
+    history.record(660, {"a": sample(20)}, "ab")
+    history.record(780, {"a": sample(40), "b": sample(60, 90)}, "ab")
+    assert history.recent("b", 60)["cpu"] == [30, None, None, 60]
+    assert "gpu" not in history.recent("a", 60)
+    mean = downsample(history.timeline(CLUSTER, 0)).samples
+    assert [(point.at, point.cpu, point.gpu) for point in mean] == [(600, 20, 80), (660, 20, None), (780, 50, 90)]
+    history.record(0, {}, "a")  # the clock was set back
+    assert (len(history.timeline("a", 660)), history.timeline("b", 0)) == (2, [])
+
+
+def test_two_days_are_averaged_into_one_chart():
+    series = downsample([(60 * minute, sample(minute % 2 * 100)) for minute in range(2880)])
+    assert (len(series.samples), series.step_s, {point.cpu for point in series.samples}) == (360, 480, {50})
+
+
+def test_a_thousand_machines_take_bounded_memory_and_traffic():
+    loop, history = alone(), UsageHistory()
+    for number in range(999):
+        loop.join(f"guest.a{number:07}")
+    loop.running(loop.queued(selfplay()), "guest.a0000007")
+    samples = dict.fromkeys(loop.state.members, sample(100, 100))
+    tracemalloc.start()
+    try:
+        for at in (*range(0, 9 * DAY_S, DAY_S), *range(9 * DAY_S, 9 * DAY_S + 900, 60)):
+            history.record(at, samples, samples)
+        assert tracemalloc.get_traced_memory()[0] < 7e6
+    finally:
+        tracemalloc.stop()
+    response = build_cluster_usage(loop.state, samples, history)
+    assert (response.nodes["guest.a0000007"].role, response.nodes["guest.a0000007"].jobs) == ("rented", {"selfplay": 1})
+    assert len(response.model_dump_json()) < 300_000

@@ -1,0 +1,201 @@
+"""The end of a job's log travels from a guest to the owner's node, through the real guard, handlers and store."""
+
+import asyncio
+import json
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import aiohttp
+import pytest
+
+from managers.jobs.job_log import JobLog, read_tail
+from managers.jobs.log_tail_store import LogTail, LogTailStore
+from managers.runtime.redaction import redact_lines
+from managers.state.commands import Fail
+from p2p.exchange.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_holders
+from p2p.net.node_calls import CallRefused
+from tests.commanded import NODE, alone, selfplay
+from tests.http_door import FakeDoor, answering
+from tests.mesh_nodes import Mesh
+
+GUEST, STRANGER = "guest.a0000001", "guest.a0000002"
+SECRET = "a-value-that-only-the-guest-knows"
+
+
+class Scene:
+    """A guest that runs one job, and the owner's node."""
+
+    def __init__(self, folder):
+        self.mesh = Mesh()
+        self.mesh.join(NODE, GUEST, STRANGER)
+        self.loop = self.mesh.cluster
+        name = self.loop.queued(selfplay())
+        self.loop.running(name, GUEST)
+        self.job = self.loop.job(name)
+        self.owner, self.guest = (FakeDoor(self.loop, folder=folder / node) for node in (NODE, GUEST))
+        self.guest.name = GUEST
+        self.guest.jobs.running = {name: SimpleNamespace(job=self.job, child=True, ended=False)}
+        self.log = JobLog(self.guest.folder.job_logs / f"{name}.log", 1 << 20)
+
+    def create_shipper(self, calls):
+        store = LogTailStore(self.guest.folder.log_tails)
+        return LogShipper(self.guest, calls, store, lambda: [SECRET], self.guest.clock)
+
+    @asynccontextmanager
+    async def connected(self):
+        async with self.mesh.serving(NODE, answering(self.owner).handlers), self.mesh.calls(GUEST) as calls:
+            self.calls, self.shipper = calls, self.create_shipper(calls)
+            yield
+
+    async def fail(self, reason="exit code 1"):
+        saving = asyncio.create_task(self.shipper.save_failure(self.job, self.job.id, reason))
+        self.guest.jobs.running = {}
+        while not saving.done():
+            await self.shipper.ship()
+            await asyncio.sleep(0.01)
+        self.loop.do(Fail(job=self.job.id, fence=self.job.fence, reason="failed", retry_after_s=None))
+
+    async def get(self, path):
+        url = f"http://{self.mesh.addresses[NODE][0]}/jobs/{self.job.id}/{path}"
+        async with aiohttp.ClientSession() as session, session.get(url) as response:
+            return await response.json()
+
+    def run(self, steps):
+        async def main():
+            async with self.connected():
+                await steps()
+
+        asyncio.run(main())
+
+
+@pytest.fixture
+def scene(tmp_path):
+    return Scene(tmp_path)
+
+
+@pytest.mark.parametrize("noise", [b"step\n" * 50_000, (b"\xff" * 999 + b"\n") * 99, b"x" * 99_000 + b"\n"], ids=len)
+def test_a_failed_job_has_a_bounded_and_masked_log_without_its_machine(scene, noise):
+    scene.log.write(noise + f"\x1b[31mError\x1b[0m: {SECRET}\x1b]0;title\x07".encode())
+    scene.run(lambda: scene.fail(f"bad key {SECRET}"))
+
+    async def after_restart():
+        page = await scene.get("log")
+        assert (page["lines"][-1], page["node"], page["ended"]) == ("Error: ***?]0;title?", GUEST, True)
+        assert sum(map(len, page["lines"])) <= FAILED_BYTES
+        assert "when it failed" in page["note"]
+        assert (await scene.get(f"log?from={page['next']}"))["lines"] == []
+        assert [tail["failure"] for tail in (await scene.get("log-tails?previous=1"))["tails"]] == ["bad key ***"]
+
+    scene.run(after_restart)
+
+
+def test_a_machine_that_vanishes_in_mid_job_leaves_its_recent_lines(scene):
+    async def steps():
+        assert "cannot be reached" in (await scene.get("log"))["error"]["message"]
+        for line in (b"one\n", b"two\n"):
+            scene.log.write(line)
+            await scene.shipper.ship()
+            scene.loop.later(60)
+        page = await scene.get("log")
+        assert (page["lines"], page["ended"]) == (["one", "two"], False)
+        assert "later lines may be missing" in page["note"]
+        assert (await scene.get("log-tails?previous=1"))["tails"] == []
+
+    scene.run(steps)
+
+
+def test_a_failure_reaches_an_owner_who_was_asleep(scene):
+    async def steps():
+        scene.log.write(b"boom\n")
+        address = scene.mesh.addresses.pop(NODE)
+        await scene.fail()
+        scene.mesh.addresses[NODE] = address
+        assert (await scene.get("log-tails"))["tails"] == []
+        scene.loop.later(60)
+        await scene.shipper.ship()
+        assert (await scene.get("log"))["lines"] == ["boom"]
+
+    scene.run(steps)
+
+
+def test_a_guest_writes_only_the_log_of_its_own_attempt_and_reads_no_log_of_a_node(scene):
+    async def send(sender, **fields):
+        body = json.dumps({"fence": scene.job.fence, "lines": ["\x1b[2J\n"], "end": 5, "failure": "x"} | fields)
+        async with scene.mesh.calls(sender) as calls:
+            await calls.ask(
+                NODE, "POST", f"/cluster/log-tails/{scene.job.id}", body.encode(), timeout_s=30, bytes_max=9
+            )
+
+    async def steps():
+        for sender, fields, status in (
+            (STRANGER, {}, 409),
+            (GUEST, {"fence": 1}, 409),
+            (GUEST, {"lines": [""] * 201}, 400),
+            (GUEST, {"lines": ["x" * 50_000]}, 413),
+        ):
+            with pytest.raises(CallRefused, match=str(status)):
+                await send(sender, **fields)
+        await send(GUEST)
+        await send(GUEST, lines=["rewritten"])
+        assert (await scene.get("log-tails"))["tails"][0]["lines"] == ["?[2J?"]
+        with pytest.raises(CallRefused, match="403"):
+            await scene.calls.ask(NODE, "GET", f"/nodes/{NODE}/log", timeout_s=30, bytes_max=9)
+
+    assert rank_holders(scene.loop.state, ()) == [NODE]
+    scene.run(steps)
+
+
+@pytest.mark.parametrize(("jobs", "status", "uploads"), [(100, None, 10), (1000, None, 1), (100, 404, 1)])
+def test_uploads_become_rarer_in_a_large_cluster_and_stop_for_an_old_holder(scene, jobs, status, uploads):
+    for _ in range(jobs - 1):
+        scene.loop.queued(selfplay())
+    sent = []
+
+    async def ask(node, *_, **__):
+        sent.append(node)
+        if status:
+            raise CallRefused(node, status, "not_found", "there is no such path", {})
+
+    async def steps():
+        shipper = scene.create_shipper(SimpleNamespace(ask=ask))
+        for _ in range(int(2000 / TICK_S)):
+            scene.log.write(b"progress\n")
+            await shipper.ship()
+            scene.loop.later(TICK_S)
+
+    asyncio.run(steps())
+    assert len(sent) == uploads
+
+
+def test_a_full_store_drops_healthy_jobs_first_and_then_those_of_the_noisiest_node(tmp_path, caplog):
+    loop, store = alone(), LogTailStore(tmp_path, files_max=4)
+    failed = [loop.queued(selfplay()) for _ in range(8)]
+    for job in failed:
+        loop.failed(job)
+    saved = [(failed[0], "quiet"), ("healthy", "other"), *((job, "noisy") for job in failed[1:])]
+    for fence, (job, node) in enumerate(saved):
+        store.save(job, LogTail(fence=fence, lines=(), end=0, node=node, saved_at=1), loop.state.jobs)
+    assert [job for job, _ in saved if store.load(job)] == [failed[0], *failed[-3:]]
+    next(tmp_path.glob("*quiet*")).write_text("{")
+    assert store.load(failed[0]) == []
+    assert "is damaged" in caplog.text
+
+
+def test_a_tail_has_whole_lines_from_both_files_of_a_log(tmp_path):
+    path = tmp_path / "job.log"
+    assert read_tail(path, 100) is None
+    log = JobLog(path, 1000)
+    for number in range(200):
+        log.write(b"line %d\n" % number)
+        lines = read_tail(path, 100).lines
+        assert len(lines) >= min(number + 1, 7)
+        assert list(lines) == [f"line {earlier}" for earlier in range(number + 1 - len(lines), number + 1)]
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["rr1.{}", "rrv1.{}", "Authorization: Bearer {}", "https://{}@host/x", "HF_TOKEN={} x", "?api_key={}&x=1",
+     "'password': '{}'", "AWS_SECRET_ACCESS_KEY={}", "token: {}", "invalid token: this node does not accept it"],
+)  # fmt: skip
+def test_unknown_credentials_are_masked_by_their_form(line):
+    assert redact_lines([line.format("abcDEF0123456789xyz")], ()) == (line.format("***"),)
