@@ -22,6 +22,7 @@ from managers.deciders.room import NodeCapacity
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEvents
 from managers.events.service_events import ServiceEvents
+from managers.jobs.gpu_fallbacks import GpuFallbacks
 from managers.jobs.gpu_grants import GpuGrants
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
 from managers.promotion.model_installer import ModelInstaller
@@ -107,6 +108,8 @@ class LocalNode:
         self.jobs = JobManager(identity, settings, folder, launcher, self.proposer, self._on_report, gpus)
         self.membership = Membership(identity, settings, self.jobs, self.leadership, gossip)
         self.installer = ModelInstaller(settings, folder)
+        self._fallbacks = GpuFallbacks(self.name, time.monotonic)
+        self.conditions.add_source(self._fallbacks.conditions)
 
     # ---- settings ----
 
@@ -225,5 +228,7 @@ class LocalNode:
 
     def _on_report(self, job: Job, report: Report) -> None:
         self.events.publish_progress(job, report)
+        if (running := self.jobs.running.get(job.id)) is not None and running.gpus:
+            self._fallbacks.record(job.id, report)
         for listener in self.report_listeners:
             listener(job, report)

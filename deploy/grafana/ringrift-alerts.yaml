@@ -78,6 +78,25 @@ groups:
           summary: "Only {{ $value | humanizePercentage }} of the paid GPU time is reaching training"
           description: "Rented machines are costing money for work that does not improve a net."
           action: "Run `ringrift-p2p status` on the leader for the bottleneck and its remedy."
+      # the excluded types have rules of their own
+      - alert: RingRiftCriticalCondition
+        expr: max by (job, type) (ringrift_conditions{severity="critical",type!~"QuorumLost|NodeDown|ServiceDown|ChampionNotInstalled|ChampionRolledBack|NoImprovement|GpuTimeWasted"}) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} reports {{ $labels.type }}"
+          description: "A critical condition has lasted for 2 minutes."
+          action: "Run `ringrift-p2p status` on the leader, or read `conditions` in /health, for the cause and its remedy."
+      - alert: RingRiftWarningCondition
+        expr: max by (job, type) (ringrift_conditions{severity="warning",type!~"QuorumLost|NodeDown|ServiceDown|ChampionNotInstalled|ChampionRolledBack|NoImprovement|GpuTimeWasted"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} reports {{ $labels.type }}"
+          description: "A warning condition has lasted for 10 minutes."
+          action: "Run `ringrift-p2p status` on the leader, or read `conditions` in /health, for the cause and its remedy."
   - name: ringrift_rollbacks
     rules:
       - alert: ModelRollbackTriggered

@@ -101,6 +101,7 @@ class ConditionType(StrEnum):
     RESULTS_REJECTED = "ResultsRejected"
     GAMES_UNVERIFIED = "GamesUnverified"
     IMPLAUSIBLE_DATA = "ImplausibleData"
+    PROVIDER_UNAVAILABLE = "ProviderUnavailable"
     GPU_TIME_WASTED = "GpuTimeWasted"
 
     UNKNOWN = "Unknown"  # reported by a node of a later release

@@ -1,12 +1,14 @@
 """NodeKeeper: regularly saves local facts that survive a restart: resource samples, the epoch, circuit breakers.
 
-Nothing depends on them: when the file cannot be written, this is logged once, and the write is retried.
+Nothing depends on them: when the file cannot be written, this is a condition, and the write is retried.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from managers.runtime.circuit_breaker import BreakerRow, CircuitBreaker
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
 from managers.runtime.history_conditions import LOOK_BACK_S, history_conditions
 from managers.runtime.local_machine import LocalMachine
@@ -55,6 +57,17 @@ class NodeKeeper:
     async def run(self, beat: Beat) -> None:
         """Save regularly until cancelled."""
         await every(KEEP_S, self.save_once, timeout_s=KEEP_TIMEOUT_S, beat=beat)
+
+    def conditions(self, node: str) -> Iterator[Condition]:
+        """Whether the latest save of this `node` failed."""
+        if self._trouble:
+            yield Condition(
+                type=ConditionType.LOCAL_STATE_FAILING,
+                message="its local state cannot be saved",
+                detail=self._trouble,
+                remedy="check the free space and the permissions of the data folder",
+                node=node,
+            )
 
     async def save_once(self) -> None:
         """Save what has changed."""

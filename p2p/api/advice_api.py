@@ -11,9 +11,11 @@ from contextlib import suppress
 from aiohttp import web
 from pydantic import ValidationError
 
+from managers.cluster.member_conditions import OBSERVED_TYPES
 from managers.report.advice import MEMBER_ROW, advice
 from managers.report.advice_records import Advice, AdviceRow
 from managers.report.status_records import NodeRow, Status
+from managers.runtime.condition_type import ConditionType
 from p2p.api.node_facade import NodeFacade
 from p2p.api.routes import route_of
 from p2p.net.errors import Handler, RequestError
@@ -21,6 +23,8 @@ from p2p.net.json_answer import Handlers, json_answer, serialized_answer
 
 LEADER_S = 2.0  # for the leader's advice
 UPGRADE_LINES = frozenset({"helpers"})  # about the whole cluster, but unknown to a leader of an earlier release
+# The leader's lines for conditions that a node also shows as its own
+FORWARDED_LINES = frozenset(f"{MEMBER_ROW} {kind}" for kind in ConditionType if kind not in OBSERVED_TYPES)
 
 Wrap = Callable[[Handler], Handler]
 Machines = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
@@ -59,7 +63,7 @@ def merged(from_leader: Advice, own: Advice, node: str) -> Advice:
     """The leader's advice as `node` shows it, with what is wrong with that node alone at the end."""
     known = {it.id for it in from_leader.advice}
     mine = (it for it in own.advice if (it.node == node or it.id in UPGRADE_LINES) and it.id not in known)
-    theirs = (row for row in from_leader.advice if not (row.node == node and row.id.startswith(MEMBER_ROW)))
+    theirs = (row for row in from_leader.advice if not (row.node == node and row.id in FORWARDED_LINES))
     return from_leader.model_copy(update={"advice": (*(_shown_at(node, row) for row in theirs), *mine)})
 
 

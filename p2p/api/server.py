@@ -9,7 +9,7 @@ if it is configured.
 import asyncio
 import os
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -17,6 +17,8 @@ from pathlib import Path
 from aiohttp import web
 
 from config.node_section import NodeSettings
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from p2p.api.access import Access
 from p2p.api.event_stream import EventStreams
 from p2p.api.guard import Gate
@@ -60,6 +62,7 @@ class OpenListeners:
     socket: Path
     addresses: tuple[str, ...]  # HOST:PORT, the main port first
     port: int | None  # the main port; None if it is not open
+    conditions: tuple[Condition, ...] = ()  # ports that are configured but could not be opened
 
 
 @asynccontextmanager
@@ -77,14 +80,15 @@ async def listening(
         await stack.enter_async_context(_socket(answering, path))
         port = await _own_port(stack, answering, node, note, must_listen=must_listen)
         addresses = [] if port is None else [_address(node.host, port)]
+        opened = {"port": port}
         for name in ALIASES:
-            found = await _alias(stack, answering, node, name, note)
+            opened[name] = found = await _alias(stack, answering, node, name, note)
             addresses += [] if found is None else [_address(node.host, found)]
         if answering.streams is not None:
             stack.push_async_callback(answering.streams.close)
         await asyncio.to_thread(write_record, folder, path)
         try:
-            yield OpenListeners(path, tuple(addresses), port)
+            yield OpenListeners(path, tuple(addresses), port, tuple(_port_conditions(node, opened)))
         finally:
             await asyncio.to_thread(remove_record, folder, path)
 
@@ -108,6 +112,20 @@ async def _socket(answering: ServerParts, path: Path) -> AsyncIterator[None]:
         yield
     finally:
         await runner.cleanup()
+
+
+def _port_conditions(node: NodeSettings, opened: Mapping[str, int | None]) -> Iterator[Condition]:
+    """A taken default port is normal with several nodes on one machine, so only a chosen one is a warning."""
+    for name, port in opened.items():
+        if port is None and (wanted := getattr(node, name)):
+            yield Condition(
+                type=ConditionType.PORT_UNAVAILABLE,
+                severity=Severity.INFO if wanted == NodeSettings.model_fields[name].default else Severity.WARNING,
+                message=f"port {wanted} could not be opened",
+                remedy=f"set node.{name} to a free port or to 0, and restart the node",
+                node=node.node_id,
+                subject=name,
+            )
 
 
 async def _own_port(

@@ -180,15 +180,22 @@ function Lately({ status }) {
   </section>`;
 }
 
+/** Whether the other nodes, if there are any, keep their quorum without this one. */
+function isSafeToStop({ node_id: node, voters, missing_voters: missing = [], peers }) {
+  const others = voters.filter((voter) => voter !== node && !missing.includes(voter));
+  return !voters.includes(node) || (voters.length === 1 && peers.length === 0) || 2 * others.length > voters.length;
+}
+
 /** What a newcomer sees while there is no champion. */
-const FirstMinutes = ({ games }) => html`<div class="two lower start">
+const FirstMinutes = ({ games, mayStop }) => html`<div class="two lower start">
   <section class="panel pad">
     <h2>What is happening now</h2>
     ${games.map((game) => html`<div class="first"><h3>${game.game}</h3>${game.step && html`<${Steps} step=${game.step}
       />`}<p class="next"><${Doing} game=${game} /></p>
       <ul class="s">${game.milestones.map((it) => html`<li>${capital(it.text)}</li>`)}</ul></div>`)}
     <p>The machines play against themselves and learn from these games. Then a new net has to beat the heuristic in a gauntlet. The first net that wins becomes champion.</p>
-    ${!record && html`<p class="s">You can close this page and stop the node at any time. It continues where it left off.</p>
+    ${!record && html`<p class="s">${mayStop ? 'You can close this page and stop the node at any time. It continues where it left off.'
+      : 'You can close this page, but keep this node running: the cluster needs its vote.'}</p>
       <div class="acts"><a class="b p" href="#games/learn">Learn the game while you wait</a><a class="b"
         href="#games/new">Play a game</a><a class="b"
         href="#machines/+">Add a machine</a></div>`}
@@ -231,7 +238,8 @@ export function Overview({ status, advice }) {
     <div class="resume"><${Resume} status=${data} /></div>
     ${advice.data && html`<${Troubles} advice=${advice.data} />`}
     ${isFirst
-      ? html`<${FirstMinutes} games=${data.games} /><${Curves} games=${names} /><${Money} efficiency=${data.gpu_efficiency} />`
+      ? html`<${FirstMinutes} games=${data.games} mayStop=${isSafeToStop(data)}
+        /><${Curves} games=${names} /><${Money} efficiency=${data.gpu_efficiency} />`
       : html`<div class="head">
             <h2>Strength</h2>
             <span class="t f legend"><span><b

@@ -19,6 +19,7 @@ async def local_services(node: LocalNode, link: ClusterLink, board: StatusBoard)
     breaker = CircuitBreaker()
     keeper = NodeKeeper(link.basics.kept, node.clock, node, node.machine, breaker)
     await keeper.restore()
+    node.conditions.add_source(lambda: keeper.conditions(node.name))
     checks = HealthCheckOrchestrator(
         node.name,
         lambda: OwnCondition(board.health(), node.machine.resources),

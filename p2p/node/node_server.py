@@ -139,6 +139,7 @@ class NodeServer:
                 listening(parts, ports, self._note, must_listen=must_listen) as found,
             ):
                 self.board.addresses = found.addresses
+                self._local.conditions.add_source(lambda: found.conditions)
                 for text in (self._access.warning, link.basics.kept.note):
                     if text:
                         self._note(text)

@@ -248,7 +248,8 @@ class Node:
         """Connect what must not wait for the next pass of a service."""
         link, consensus = self.link, self.link.consensus
         local, pipeline, exchange = self.local, self.pipeline, self.exchange
-        local.conditions.add_source(self._network_conditions)
+        for source in (self._network_conditions, self.settings_sync.conditions, self.renting.conditions):
+            local.conditions.add_source(source)
         pipeline.start_hooks.append(self.settings_sync.reconcile)
         link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
         consensus.on_applied(lambda _before, after, _result: local.observe_time(after.now))

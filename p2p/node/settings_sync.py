@@ -7,7 +7,7 @@ was made, so it is neither lost nor repeated over a later `config set`.
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Literal
 
@@ -17,6 +17,8 @@ from config.changes import Patch, Values, effective_values, find_ignored, valida
 from config.environment import ConfigError
 from managers.deciders.settings_changes import plan_restart
 from managers.local_node import LocalNode
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import periodic
 from managers.runtime.service import Service
 from managers.state.commands import ChangeSettings
@@ -65,7 +67,8 @@ class SettingsSync:
         self.explicit = explicit
         self.ignored: Values | None = None  # explicit values that did not take effect; None: not decided yet
         self._is_recorded = False  # whether this start is in the file
-        self._problem = ""
+        self._problem = ""  # why the latest attempt failed; it is retried
+        self._rejection = ""  # why the changes of this start were dropped
         self._lock, self._wake = asyncio.Lock(), asyncio.Event()
         local.consensus.on_applied(lambda *_: self._wake_if_due())
         local.consensus.on_snapshot(lambda *_: self._wake_if_due())
@@ -75,6 +78,24 @@ class SettingsSync:
         """Calls `reconcile` whenever it has work."""
         return periodic(
             "SETTINGS_SYNC", RETRY_S, self.reconcile, timeout_s=TIMEOUT_S, wake=self._wake, min_interval_s=RETRY_MIN_S
+        )
+
+    def conditions(self) -> Iterator[Condition]:
+        """A write that is failing, or dropped changes for as long as they differ from the cluster's settings."""
+        settings = self._local.state.settings or ClusterSettings()
+        if self._problem:
+            reason, remedy = "WriteFailed", "check this node's disk and its connection to the leader; it keeps retrying"
+        elif self._rejection and find_ignored(self.explicit, effective_values(settings.values)):
+            reason, remedy = "Rejected", "apply them with `ringrift-p2p config set`, or restart without them"
+        else:
+            return
+        yield Condition(
+            type=ConditionType.SETTINGS_NOT_APPLIED,
+            reason=reason,
+            message="its settings have not been applied to the cluster",
+            detail=self._problem or self._rejection,
+            remedy=remedy,
+            node=self._local.name,
         )
 
     async def reconcile(self) -> None:
@@ -90,7 +111,7 @@ class SettingsSync:
                     logger.warning("cannot apply the settings of this node to the cluster: %s; retrying", error)
                 self._problem = str(error)
                 return
-            self._is_recorded = True
+            self._is_recorded, self._problem = True, ""
             if (settings := self._local.state.settings) is not None:
                 self.ignored = find_ignored(self.explicit, effective_values(settings.values))
 
@@ -116,6 +137,7 @@ class SettingsSync:
             previous = self._previous_values(stored)
         except StorageError as error:
             logger.warning("%s; changed flags are not applied at this start: use `ringrift-p2p config set`", error)
+            self._rejection = str(error)
             stored, previous = None, self.explicit
         if (command := self._build_command(previous)) is not None:
             pending = PendingChange(revision=command.expected + 1, values=started.values)
@@ -126,6 +148,7 @@ class SettingsSync:
                 if (local.state.settings or ClusterSettings()).revision != command.expected:
                     return False
                 logger.warning("the cluster has refused the settings of this node: %s", result.reason)
+                self._rejection = result.reason
         if stored != started:
             await asyncio.to_thread(write_whole, path, started.model_dump_json().encode())
         return True
@@ -152,6 +175,7 @@ class SettingsSync:
             validate_patch(state.settings.values, patch)
         except ConfigError as error:
             logger.warning("the changed settings of this node do not fit the cluster's and are ignored: %s", error)
+            self._rejection = str(error)
             return None
         return ChangeSettings(
             expected=state.settings.revision,

@@ -6,12 +6,12 @@ The ledger is only replaced atomically, between two awaits, so orders may be und
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Protocol
 
 from config.rental import MachineRequest, RentalSettings
-from managers.rental.auto_scaling import AutoScaling, Choice, useful_machines
+from managers.rental.auto_scaling import CLOSED_S, AutoScaling, Choice, useful_machines
 from managers.rental.cluster_view import ClusterView
 from managers.rental.duties import called, drained, kept, returned, to_destroy, to_drain, to_keep
 from managers.rental.idle_detection import excuse_pause, watched
@@ -27,6 +27,8 @@ from managers.rental.provider import (
     ProviderClosedError,
     ProviderError,
 )
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.line import one_line
 from p2p.rental.worker_pool import for_each
 from ringrift_core.errors import RingriftError, StorageError
@@ -228,6 +230,21 @@ class Renter:
             logger.warning("rented machine %s could not be put back to work yet: %s", rental.node, error)
         else:
             self.ledger = returned(self.ledger, rental, self._clock())
+
+    def conditions(self) -> Iterator[Condition]:
+        """Providers from which nothing can be rented. The rental duty watches machines that are already rented."""
+        ledger = self.ledger
+        for provider, account in ledger.accounts.items():
+            is_refusing = self._clock() - account.closed_at < 2 * CLOSED_S  # the next attempt follows after CLOSED_S
+            if error := account.closed if is_refusing else "" if ledger.rentals else account.trouble:
+                yield Condition(
+                    type=ConditionType.PROVIDER_UNAVAILABLE,
+                    message=f"no machines can be rented from {provider}",
+                    detail=error,
+                    remedy="check the API key and the credit of the account",
+                    node=ledger.node,
+                    subject=provider,
+                )
 
     # ---- IDLE_SHUTDOWN ----
 

@@ -7,7 +7,7 @@ until lists have all of them.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Container, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Container, Coroutine, Iterable, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any, Self
@@ -23,7 +23,7 @@ from managers.rental.life_cycle import RoleGrant, taken_over
 from managers.rental.provider import MachineOrder, Provider
 from managers.rental.traffic import READING_S
 from managers.rental.view_builder import Observations
-from managers.runtime.condition import Severity
+from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import every
@@ -255,6 +255,10 @@ class Renting:
             await self._keep(ledger)
 
     # ---- for people ----
+
+    def conditions(self) -> Iterable[Condition]:
+        """What is wrong with renting, on the node that rents."""
+        return () if self.renter is None else self.renter.conditions()
 
     async def obey(self, form: BudgetForm) -> None:
         """Carry out a person's order; it is on the disk when this returns. StorageError if that is impossible."""

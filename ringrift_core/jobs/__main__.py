@@ -15,6 +15,7 @@ import numba
 
 from config.environment import let_waiting_threads_sleep
 from ringrift_core.errors import RingriftError
+from ringrift_core.fallback import reporting_fallbacks
 from ringrift_core.jobs.gpu_priority import MatchThrottle
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, JobControl
 from ringrift_core.jobs.parent import end_with_parent
@@ -58,7 +59,8 @@ def main() -> int:
             return run_group(asked.spec, spec, spec.group, processes, stop)
         if processes > 1:
             return run_ranks(asked.spec, processes, stop)
-        run(spec, stop)
+        with reporting_fallbacks(stop.emit):
+            run(spec, stop)
     except RingriftError as error:
         return refused(str(error))
     except (MemoryError, RuntimeError) as error:

@@ -17,6 +17,7 @@ from torch import Tensor
 
 from config.environment import cache_dir
 from ringrift_core.errors import StorageError
+from ringrift_core.fallback import Fallback
 from ringrift_core.nn.net import Net, Trunk
 from ringrift_core.storage import prepare_folder
 
@@ -53,7 +54,10 @@ class CompiledTrunk:
             raise
         except FAULTS as error:
             logger.warning(
-                "torch.compile failed, so the net runs uncompiled: %s; %s", reason_of(error).rstrip("."), REMEDY
+                "torch.compile failed, so the net runs uncompiled: %s; %s",
+                reason_of(error).rstrip("."),
+                REMEDY,
+                extra=Fallback.COMPILE.extra,
             )
             self._fused = None
         return self._plain(x)

@@ -16,6 +16,7 @@ import numpy.typing as npt
 import torch
 
 from ringrift_core.errors import RulesError
+from ringrift_core.fallback import Fallback
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
@@ -161,7 +162,11 @@ class NetEvaluator:
             # after the `except` block, because the exception keeps the tensors of the batch in memory
             cards.release_memory()
             self.batch //= 2
-            logger.warning("the GPU is low on memory: evaluating %d positions at a time from now on", self.batch)
+            logger.warning(
+                "the GPU is low on memory: evaluating %d positions at a time from now on",
+                self.batch,
+                extra=Fallback.BATCH.extra,
+            )
 
     def _judge(self, positions: Positions) -> Evaluation:
         arrays = self.encode(positions)
@@ -190,7 +195,9 @@ class NetEvaluator:
         outputs = self._gpu_net()(arrays)
         # without normalisation nothing bounds the activations, so a check on sample positions is not enough
         if self.dtype == torch.float16 and self.tuned_dtype is not None and not all_finite(*outputs):
-            logger.warning("this net for %s overflows in fp16: falling back to fp32", self.net.key)
+            logger.warning(
+                "this net for %s overflows in fp16: falling back to fp32", self.net.key, extra=Fallback.PRECISION.extra
+            )
             self.load_weights(self.net, torch.float32)
             outputs = self._gpu_net()(arrays)
         self.computed_on = self._gpu_net().computed_on

@@ -12,6 +12,8 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
+from ringrift_core.fallback import Fallback
+
 SCALE_MIN = 1.0  # if unscaled gradients overflow too, the net itself is beyond the range of fp16
 SCALE_MAX = 2.0**64  # of a saved state
 
@@ -47,7 +49,7 @@ class MixedPrecision:
         self._scaler.update()
         next_scale = self._scaler.get_scale()  # lower only after a skipped step
         if next_scale < SCALE_MIN:
-            logger.warning("this net overflows in fp16: training continues in fp32")
+            logger.warning("this net overflows in fp16: training continues in fp32", extra=Fallback.PRECISION.extra)
             self.dtype, self._scaler = torch.float32, None
         return next_scale >= scale
 

@@ -18,6 +18,7 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
 from config.hyperparameters import Hyperparameters
+from ringrift_core.fallback import Fallback
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.cpu_learner import CpuLearner
@@ -148,7 +149,11 @@ class Trainer:
             # outside the `except` block, because the error keeps the tensors of the batch alive
             torch.cuda.empty_cache()
             self._parts *= 2
-            logger.warning("the GPU is low on memory: splitting each batch into %d parts from now on", self._parts)
+            logger.warning(
+                "the GPU is low on memory: splitting each batch into %d parts from now on",
+                self._parts,
+                extra=Fallback.BATCH.extra,
+            )
 
     def _add_gradients(self, forward: nn.Module, inputs: Inputs, targets: Targets, share: float) -> Losses:
         with self._precision.autocast():
@@ -214,7 +219,7 @@ def agree_on_fp16(*, wanted: bool) -> bool:
     unanimous = torch.tensor(int(wanted))
     dist.all_reduce(unanimous, dist.ReduceOp.MIN)
     if wanted and not unanimous:
-        logger.warning("another rank does not use fp16, so this rank trains in fp32")
+        logger.warning("another rank does not use fp16, so this rank trains in fp32", extra=Fallback.PRECISION.extra)
     return bool(unanimous)
 
 

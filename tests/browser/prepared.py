@@ -133,6 +133,7 @@ class Cluster:
     began: int = 0  # of the curves, which stay as they were first asked for
     orders: list[str] = field(default_factory=list)
     happened: int = 0  # events since the first forty
+    status_fields: dict[str, object] = field(default_factory=dict)  # they replace the prepared ones
 
     @property
     def is_empty(self) -> bool:
@@ -207,7 +208,7 @@ class Cluster:
             "recent": tuple(recent),
             "gpu_efficiency": None if self.is_empty else describe_efficiency(EFFICIENCY),
         }
-        return Status.model_validate({**dict(status), **found})
+        return Status.model_validate({**dict(status), **found, **self.status_fields})
 
     def _game(self, game: str, base: GameStatus) -> GameStatus:
         like = GAMES[self.games.index(game) % len(GAMES)]

@@ -276,3 +276,14 @@ def test_a_running_game_that_ends_breaks_no_view():
         page.errors = [it for it in page.errors if "status of 404" not in it]
 
     browse(use)
+
+
+def test_stopping_the_node_is_not_suggested_while_the_quorum_needs_it():
+    async def use(page: Page, prepared: Prepared) -> None:
+        for missing, text in (((), "stop the node at any time"), (("a",), "keep this node running")):
+            fields = {"voters": ("a", "b", "node-004"), "missing_voters": missing}
+            prepared.cluster = Cluster(state="empty", status_fields=fields)
+            await page.open(f"{prepared.url}#overview")
+            await page.until(f"document.body.innerText.includes('{text}')")
+
+    browse(use)

@@ -140,3 +140,30 @@ tests:
               summary: Only 5% of the paid GPU time is reaching training
               description: Rented machines are costing money for work that does not improve a net.
               action: Run `ringrift-p2p status` on the leader for the bottleneck and its remedy.
+  - name: one alert for each type of condition that lasts, needs attention and has no other rule
+    interval: 1m
+    input_series:
+      - {series: 'ringrift_conditions{job="ringrift",instance="a",type="NoCompute",severity="critical"}', values: 1x20}
+      - {series: 'ringrift_conditions{job="ringrift",instance="b",type="NoCompute",severity="critical"}', values: 1x20}
+      - {series: 'ringrift_conditions{job="ringrift",instance="a",type="QuorumLost",severity="critical"}', values: 1x20}
+      - {series: 'ringrift_conditions{job="ringrift",instance="a",type="GpuFallback",severity="warning"}', values: 1x20}
+      - {series: 'ringrift_conditions{job="ringrift",instance="a",type="UpgradePending",severity="info"}', values: 1x20}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: RingRiftCriticalCondition, exp_alerts: []}
+      - eval_time: 15m
+        alertname: RingRiftCriticalCondition
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringrift, type: NoCompute}
+            exp_annotations:
+              summary: ringrift reports NoCompute
+              description: A critical condition has lasted for 2 minutes.
+              action: Run `ringrift-p2p status` on the leader, or read `conditions` in /health, for the cause and its remedy.
+      - {eval_time: 9m, alertname: RingRiftWarningCondition, exp_alerts: []}
+      - eval_time: 15m
+        alertname: RingRiftWarningCondition
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringrift, type: GpuFallback}
+            exp_annotations:
+              summary: ringrift reports GpuFallback
+              description: A warning condition has lasted for 10 minutes.
+              action: Run `ringrift-p2p status` on the leader, or read `conditions` in /health, for the cause and its remedy.

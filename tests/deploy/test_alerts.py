@@ -35,12 +35,12 @@ def test_each_alert_says_what_happened_what_it_means_and_what_to_do():
     for rule in rules:
         assert set(rule["annotations"]) == {"summary", "description", "action"}, rule["alert"]
         assert rule["labels"]["severity"] in {"warning", "critical"}
-    assert len({rule["alert"] for rule in rules}) == len(rules) == 11
+    assert len({rule["alert"] for rule in rules}) == len(rules) == 13
 
 
 def test_prometheus_accepts_the_rules():
     done = promtool(ALERTS.parent, "check", "rules", ALERTS.name)
-    assert (done.returncode, "11 rules found" in done.stdout) == (0, True), done.stdout + done.stderr
+    assert (done.returncode, "13 rules found" in done.stdout) == (0, True), done.stdout + done.stderr
 
 
 def test_each_alert_fires_when_it_should_and_only_then(tmp_path: Path):

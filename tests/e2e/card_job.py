@@ -5,8 +5,10 @@ on the card again, and a tensor of the CPU in between is an error, as with CUDA.
 computed follows from its computation, through the same code that asks a real device for its UUID. As the CUDA runtime
 does, a process sees the cards that CUDA_VISIBLE_DEVICES names when it starts, all where it is not set. Not shown here:
 streams, pinned memory, and anything about speed. RINGRIFT_PLANTED=cpu-torch: PyTorch was built without these cards.
+RINGRIFT_PLANTED=fallback: every job logs a fallback when it chooses its device.
 """
 
+import logging
 import os
 import sys
 from types import SimpleNamespace
@@ -17,6 +19,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
+from ringrift_core.fallback import Fallback
 from ringrift_core.jobs.__main__ import main
 from ringrift_core.nn import tuning
 
@@ -82,6 +85,13 @@ def content_of(tensor: CardTensor) -> torch.Tensor:
     return tensor.content
 
 
+def choose_device(name: str) -> torch.device:
+    """The first card, unless the CPU is requested."""
+    if os.environ.get("RINGRIFT_PLANTED") == "fallback":
+        logging.getLogger(tuning.__name__).warning("no compiler", extra=Fallback.COMPILE.extra)
+    return torch.device("cpu") if name == "cpu" else torch.device(TYPE, 0)
+
+
 def plug_in() -> None:
     """Give this process the cards that it may see."""
     asked = os.environ.get("CUDA_VISIBLE_DEVICES")
@@ -105,7 +115,7 @@ def plug_in() -> None:
     torch.__future__.set_overwrite_module_params_on_conversion(True)  # a net on a card has tensors of another class
     setattr(torch, "inference_mode", torch.no_grad)  # noqa: B010 - which tensors of such a class do not know
     setattr(tuning, "CUDA_BATCHES", (16,))  # noqa: B010 - it is no faster than a CPU
-    setattr(tuning, "choose_device", lambda name: torch.device("cpu") if name == "cpu" else torch.device(TYPE, 0))  # noqa: B010
+    setattr(tuning, "choose_device", choose_device)  # noqa: B010
     Cards().__enter__()
 
 

@@ -11,8 +11,9 @@ from tests.waiting import until
 __all__ = ["two_gpus"]  # a fixture: their driver says that they never compute
 
 
-def test_gpus_that_idle_with_jobs_are_a_lack_of_the_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_idle_gpus_and_fallbacks_of_jobs_are_conditions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("managers.runtime.gpu_monitor.PERIOD_S", 3.0)
+    monkeypatch.setenv("RINGRIFT_PLANTED", "fallback")
 
     async def run() -> None:
         async with node_with_net(tmp_path, 2) as (pipeline, _):
@@ -27,5 +28,7 @@ def test_gpus_that_idle_with_jobs_are_a_lack_of_the_machine(tmp_path: Path, monk
                 "2 GPUs were busy for only 0 % of the last 5 minutes with 1 job each; use a larger net"
             )
             assert text in {it.text for it in pipeline.node.report.machine.lacks}
+            active = pipeline.node.conditions.refresh()
+            assert [condition.detail for condition in active if condition.type == "GpuFallback"] == ["no compiler"]
 
     asyncio.run(run())

@@ -70,6 +70,7 @@ def test_where_nothing_can_be_compiled_it_says_so_once_and_goes_on(monkeypatch, 
     net = frozen("hex8_2p")
     assert_same(net, CompiledTrunk(net), 0.0)
     assert said(caplog) == [f"torch.compile failed, so the net runs uncompiled: Failed to find C compiler; {REMEDY}"]
+    assert [record.fallback for record in caplog.records if record.name == compiled_trunk.__name__] == ["Uncompiled"]
 
 
 def test_too_little_memory_is_no_fault_of_the_compiler(monkeypatch, caplog):

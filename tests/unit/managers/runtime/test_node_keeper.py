@@ -93,8 +93,10 @@ def test_a_file_that_cannot_be_written_is_told_once_and_tried_again(
             keeper = world.keeper(kept)
             for _ in range(3):
                 await keeper.save_once()
+            assert [condition.detail for condition in keeper.conditions("a")] == ["the disk is full"]
             full[0] = False
             await keeper.save_once()
+            assert not list(keeper.conditions("a"))
             return len(await kept.samples())
 
     with caplog.at_level(logging.INFO):

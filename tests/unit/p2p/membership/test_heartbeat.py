@@ -13,6 +13,8 @@ from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import PRESENT
 from managers.jobs.job_progress import JobGauge, JobProgress
 from managers.log.local_consensus import LocalConsensus
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.bounds import OUT_OF_BOUNDS
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.commands import Body, Command, Found, Join, TakeRole, encode
@@ -55,6 +57,7 @@ class Cluster:
         self.down = self.refuses = self.calm = False
         self.released: set[str] = set()  # leaders of the released version
         self.without_gauges: set[str] = set()  # leaders that read all but these
+        self.extended: set[str] = set()  # leaders that read conditions
         self.refused = 0
         self.sequence = 0
         self.wall = WALL + 3.25
@@ -89,7 +92,13 @@ class Cluster:
         self.asked.append((node, NodeReport.model_validate_json(body)))
         await asyncio.sleep(0.5)
         is_new = node not in self.released | self.without_gauges
-        return HeartbeatAnswer(epoch=1, wall=self.wall, known=True, reads_gauges=is_new).model_dump_json().encode()
+        return (
+            HeartbeatAnswer(
+                epoch=1, wall=self.wall, known=True, reads_gauges=is_new, reads_extended=node in self.extended
+            )
+            .model_dump_json()
+            .encode()
+        )
 
 
 def leads(node: str, term: int) -> TakeRole:
@@ -110,6 +119,7 @@ def run(test: Callable[[Cluster, Heartbeat], Awaitable[None]]) -> None:
                     jobs=(RunningJob(job="j", fence=1, word=MEASURED),),
                     gpus=GPUS,
                     machine=MACHINE,
+                    conditions=(Condition(type=ConditionType.DISK_FILLING, message="soon"),),
                 )
 
             clocks = Clocks(lambda: WALL + loop.time(), loop.time)
@@ -389,5 +399,17 @@ def test_a_shorter_lease_does_not_wait_for_the_end_of_the_old_interval():
         assert len(cluster.asked) == 5
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+
+    run(test)
+
+
+def test_conditions_go_only_to_a_leader_that_has_said_that_it_reads_them():
+    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+        cluster.extended = {"v"}
+        for term, leader in enumerate("vu", 1):
+            await cluster.do(leads(leader, term))
+            await heartbeat.send()
+            await heartbeat.send()
+        assert [len(report.conditions) for _, report in cluster.asked] == [0, 1, 0, 0]
 
     run(test)

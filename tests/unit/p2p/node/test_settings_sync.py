@@ -133,6 +133,23 @@ def test_a_flag_that_does_not_fit_the_other_values_is_reported(cluster, caplog):
     sync = cluster.start("a", {"seed": 2, "selfplay.heuristic_share": 0.6})
     assert sync.ignored == {"selfplay.heuristic_share": 0.6}
     assert "do not fit" in caplog.text
+    assert [condition.reason for condition in sync.conditions()] == ["Rejected"]
+    cluster.set({"selfplay.previous_share": 0.1, "selfplay.heuristic_share": 0.6})
+    assert not list(sync.conditions())
+
+
+def test_a_failing_write_is_a_condition_until_it_succeeds(cluster):
+    errors = [StorageError("the disk is full")]
+
+    async def write(body):
+        if errors:
+            raise errors.pop()
+        return cluster.ask(body)
+
+    sync = cluster.start("a", {"seed": 3}, write=write)
+    assert [condition.detail for condition in sync.conditions()] == ["the disk is full"]
+    asyncio.run(sync.reconcile())
+    assert not list(sync.conditions())
 
 
 def test_a_change_that_a_voter_refuses_is_reported(cluster, caplog):
@@ -187,7 +204,7 @@ def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict
         asyncio.run(check.poll())
     voter = "the settings of voter differ from the leader's: seed is 1 (leader: 2)"
     flagged = "the settings of flagged differ from the leader's: seed is 7 (leader: 2)"
-    texts = [[finding.text for finding in local.status.settings_conflicts] for local, _ in checks.values()]
+    texts = [[finding.message for finding in local.status.settings_conflicts] for local, _ in checks.values()]
     assert texts == [[voter, flagged], [voter], [], [flagged]]
     assert len(requests) == 6, "once per session"
 

@@ -164,3 +164,19 @@ def test_ending_all_interrupts_the_orders_and_does_not_depend_on_bulk_deletion(r
             assert len(fleet.market.every) <= 7
 
     run_virtual(run())
+
+
+def test_a_provider_from_which_nothing_can_be_rented_is_a_condition_until_it_recovers(monkeypatch):
+    async def fail():
+        raise ProviderError("invalid key")
+
+    async def run():
+        fleet = Fleet(1, 100)
+        monkeypatch.setattr(fleet.account, "machines", fail)
+        await fleet.renter.manage_machines()
+        assert [condition.detail for condition in fleet.renter.conditions()] == ["invalid key"]
+        monkeypatch.undo()
+        await fleet.renter.manage_machines()
+        assert not list(fleet.renter.conditions())
+
+    run_virtual(run())

@@ -1,0 +1,49 @@
+"""GpuFallbacks: conditions for jobs that have fallen back to a slower way of using their GPU."""
+
+from collections.abc import Callable, Mapping
+
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
+from managers.state.ports import Report
+from ringrift_core.fallback import FALLBACK_EVENT, Fallback
+
+LINGER_S = 600.0  # after the job's last report: the next job probably falls back too, and must not raise a new alarm
+REMEDIES: Mapping[str, str] = {
+    Fallback.COMPILE: "install Triton, a C compiler and Python's headers, then check with `ringrift-p2p doctor --gpu`",
+    Fallback.PRECISION: "results stay correct; if this persists with later nets, lower the learning rate",
+    Fallback.BATCH: "stop other programs on the GPU, or lower jobs.gpu_slots_per_device",
+    Fallback.PRIORITY: "check the free space and the permissions of the data folder",
+}
+
+
+class GpuFallbacks:
+    """The latest fallback of each kind on one node."""
+
+    def __init__(self, node: str, monotonic: Callable[[], float]) -> None:
+        self._node, self._monotonic = node, monotonic
+        self._latest: dict[str, Condition] = {}  # by kind
+        self._reported_at: dict[tuple[str, str], float] = {}  # by kind and affected job
+
+    def record(self, job: str, report: Report) -> None:
+        """Take any report of a job that runs on a GPU."""
+        now, kind = self._monotonic(), str(report.get(FALLBACK_EVENT))
+        self._reported_at = {
+            key: now if key[1] == job else at for key, at in self._reported_at.items() if now - at < LINGER_S
+        }
+        if report.get("event") == FALLBACK_EVENT and kind in REMEDIES:
+            self._reported_at[kind, job] = now
+            self._latest[kind] = Condition(
+                type=ConditionType.GPU_FALLBACK,
+                reason=kind,
+                severity=Severity.INFO if kind == Fallback.BATCH else Severity.WARNING,  # normal on a shared GPU
+                message=f"job {job} is not using its GPU at full speed",
+                detail=str(report.get("warning")),
+                remedy=REMEDIES[kind],
+                node=self._node,
+                subject=kind,
+            )
+
+    def conditions(self) -> list[Condition]:
+        """The fallbacks of jobs that are running or have ended recently."""
+        recent = {kind for (kind, _), at in self._reported_at.items() if self._monotonic() - at < LINGER_S}
+        return [condition for kind, condition in self._latest.items() if kind in recent]

@@ -1,0 +1,48 @@
+"""Turns warnings about a slower way of computing into job reports, so that the job's node can raise a condition.
+
+Library code only logs: `logger.warning(..., extra=Fallback.COMPILE.extra)`.
+"""
+
+import logging
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from enum import StrEnum
+
+FALLBACK_EVENT = "fallback"
+
+
+class Fallback(StrEnum):
+    """What a job has given up."""
+
+    COMPILE = "Uncompiled"
+    PRECISION = "FullPrecision"
+    BATCH = "SmallerBatch"
+    PRIORITY = "NoGpuPriority"
+
+    @property
+    def extra(self) -> dict[str, str]:
+        """The `extra` argument of the warning."""
+        return {FALLBACK_EVENT: self.value}
+
+
+class _FallbackHandler(logging.Handler):
+    def __init__(self, report: Callable[[dict[str, object]], None]) -> None:
+        super().__init__(logging.WARNING)
+        self._report = report
+
+    def emit(self, record: logging.LogRecord) -> None:
+        sys.stderr.write(f"{self.format(record)}\n")  # any handler disables the default output
+        if kind := getattr(record, FALLBACK_EVENT, ""):
+            self._report({"event": FALLBACK_EVENT, FALLBACK_EVENT: kind, "warning": record.getMessage()})
+
+
+@contextmanager
+def reporting_fallbacks(report: Callable[[dict[str, object]], None]) -> Iterator[None]:
+    """Report each fallback that is logged within the block."""
+    logger, handler = logging.getLogger("ringrift_core"), _FallbackHandler(report)
+    logger.addHandler(handler)
+    try:
+        yield
+    finally:
+        logger.removeHandler(handler)

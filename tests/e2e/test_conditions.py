@@ -1,0 +1,44 @@
+"""A condition of one real node shows in every view, also on the leader, and never fails `/health`."""
+
+import json
+import socket
+from contextlib import closing
+
+from tests.mesh_cluster import ASK_S, SETTINGS, Cluster
+
+TYPE = "PortUnavailable"
+
+
+def affected(response):
+    return [condition["node"] for condition in response.get("conditions", ()) if condition["type"] == TYPE]
+
+
+def get(cluster, node, path):
+    with closing(cluster.connection(node, 6 * ASK_S)) as connection:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        assert response.status == 200
+        return response.read().decode()
+
+
+def test_a_members_condition_reaches_every_view_and_clears(tmp_path):
+    cluster = Cluster(tmp_path, ["owner", "worker"], (*SETTINGS, "jobs.lease_seconds=10"))
+    try:
+        cluster.start("owner")
+        cluster.until(lambda statuses: statuses[0]["role"] == "leader")
+        with socket.create_server(("127.0.0.1", 0)) as taken:
+            cluster.start("worker", ["owner"], f"node.metrics_port={taken.getsockname()[1]}")
+            cluster.until(lambda statuses: all(affected(status) == ["worker"] for status in statuses))
+        for node in cluster.ports:
+            health = json.loads(get(cluster, node, "/health"))
+            assert affected(health) == ["worker"]
+            assert any("set node.metrics_port" in line for line in health["degraded"]) is (node == "worker")
+            (row,) = (row for row in json.loads(get(cluster, node, "/advice"))["advice"] if TYPE in row["id"])
+            assert row["text"].startswith("worker: port")
+            assert row["why"].startswith("Set node.metrics_port")
+            assert f'ringrift_conditions{{severity="warning",type="{TYPE}"}} 1.0' in get(cluster, node, "/metrics")
+        cluster.stop("worker")
+        cluster.start("worker", ["owner"])
+        cluster.until(lambda statuses: not any(map(affected, statuses)))
+    finally:
+        cluster.end()

@@ -1,0 +1,108 @@
+"""Conditions of components and members on their way into the status and the advice."""
+
+import pytest
+
+from config.schema import Settings
+from managers.cluster.member_conditions import LEADER_TYPES, collect_member_conditions, select_forwarded
+from managers.cluster.sightings import NodeReport
+from managers.cluster.versions import PRESENT
+from managers.report.advice import advice
+from managers.report.diagnosis import diagnose
+from managers.report.resume_times import SUSPENDED_S, ResumeTimes
+from managers.report.status import Sight, status_of
+from managers.report.status_records import CONDITIONS_MAX
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
+from managers.state.commands import ChangeSettings, Join
+from managers.state.members import Halt
+from managers.state.settings import ChangeSource
+from p2p.api.advice_api import merged
+from tests.commanded import GAME, Commanded, alone
+from tests.prepared_status import HOUR_S, NOW, board, status
+from tests.unit.managers.report.test_advice import everything
+
+BACKUP = Condition(
+    type=ConditionType.BACKUP_STALLED, severity=Severity.CRITICAL, message="The backup failed.", remedy="Mount it."
+)
+
+
+def on(node, condition=BACKUP, **changes):
+    return condition.model_copy(update={"node": node, **changes})
+
+
+def forwarded(*conditions, silent=(), session=1):
+    report = NodeReport(session=session, versions=PRESENT, conditions=conditions)
+    cluster = Commanded()
+    cluster.do(Join(node="b", session=1, cores=1))
+    return tuple(collect_member_conditions(cluster.state, {"b": report}, silent))
+
+
+def test_a_critical_condition_is_the_headline_and_a_long_cause_does_not_cut_off_its_remedy():
+    headline = advice(status(conditions=(on("gpu-1", detail="x" * 300),))).headline
+    assert (headline.level, headline.text) == ("bad", "gpu-1: The backup failed.")
+    assert headline.second.endswith("Mount it.")
+
+
+def test_every_diagnosed_condition_has_a_remedy():
+    conditions = diagnose(everything())
+    assert conditions
+    assert [condition.type for condition in conditions if not condition.remedy] == []
+
+
+def test_a_node_forwards_only_its_own_conditions_that_need_attention():
+    others = BACKUP, on("c"), on("b", severity=Severity.INFO)
+    assert select_forwarded((*others, on("b")), "b") == (on("b"),)
+
+
+def test_conditions_of_a_silent_member_or_an_earlier_session_are_dropped():
+    assert [len(forwarded(BACKUP, **case)) for case in ({}, {"silent": {"b"}}, {"session": 0})] == [1, 0, 0]
+
+
+@pytest.mark.parametrize("condition_type", ConditionType)
+def test_a_member_chooses_no_headline_no_request_and_no_other_node(condition_type):
+    conditions = forwarded(on("a", type=condition_type, game=GAME, subject="../halt", reason="Missing"))
+    assert bool(conditions) is (condition_type not in LEADER_TYPES)
+    shown = advice(status(board(hours=1), conditions=conditions))
+    assert (shown.headline.id, shown.hints) == ("training", ())
+    assert all((row.node, row.text[:2], row.remedy.path) == ("b", "b:", None) for row in shown.advice)
+
+
+def test_a_thousand_members_with_one_problem_are_one_row_and_hide_no_other():
+    many = tuple(on(f"w{number}", forwarded=True) for number in range(1000))
+    rare = on("x", type=ConditionType.DISK_FILLING, severity=Severity.WARNING, forwarded=True)
+    shown = status_of(Sight(alone().state, Settings(), NOW, (GAME,), conditions=(*many, rare)))
+    assert len(shown.conditions) == CONDITIONS_MAX
+    assert [row.id for row in advice(shown).advice] == ["member BackupStalled", "member DiskFilling"]
+
+
+def test_a_member_shows_its_own_condition_once():
+    leader, own = advice(status(conditions=forwarded(BACKUP))), advice(status(conditions=(on("b"),)))
+    assert [row.text for row in merged(leader, own, "b").advice] == ["b: The backup failed."]
+
+
+@pytest.mark.parametrize("conditions", [(), (on("", type=ConditionType.NO_COMPUTE),)])
+def test_no_training_time_is_promised_while_no_machine_accepts_jobs(conditions):
+    sight = Sight(alone().state, Settings(), NOW, (GAME,), running=True, games_per_h={GAME: 900}, conditions=conditions)
+    assert any(milestone.in_s for milestone in status_of(sight).games[0].milestones) is not bool(conditions)
+
+
+@pytest.mark.parametrize(("resumed_h", "headline"), [(1, "training"), (7, "standstill")])
+def test_the_time_before_a_game_was_resumed_is_no_standstill(resumed_h, headline):
+    shown = advice(status(board(hours=50, nets=2, freshness_h=49.0, resumed_at=NOW - resumed_h * HOUR_S)))
+    assert shown.headline.id == headline
+    assert resumed_h > 1 or not shown.advice
+
+
+def test_a_game_resumes_after_a_pause_a_halt_and_a_sleep():
+    times, state = ResumeTimes(), alone().state
+    assert times.update(state, [GAME], 10) == times.update(state, [], 20) == {}
+    assert times.update(state, [GAME], 30) == times.update(state, [GAME], 40) == {GAME: 30}
+    times.update(state.model_copy(update={"halt": Halt(by="a", reason="x", at=45)}), [GAME], 50)
+    assert times.update(state, [GAME], 60) == {GAME: 50}
+    assert times.update(state, [GAME], 61 + SUSPENDED_S) == {GAME: 61 + SUSPENDED_S}
+
+
+def test_a_restarted_node_finds_the_resume_in_the_history_of_settings():
+    cluster = alone()
+    cluster.do(ChangeSettings(expected=0, values={"paused_games": []}, by="a", source=ChangeSource.SET))
+    assert ResumeTimes().update(cluster.state, [GAME], cluster.now + HOUR_S) == {GAME: cluster.state.now}
