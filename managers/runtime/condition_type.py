@@ -48,6 +48,7 @@ class ConditionType(StrEnum):
 
     # this process
     SERVICE_DOWN = "ServiceDown"
+    DOCTOR_CHECK = "DoctorCheck"
     NODE_FAILING = "NodeFailing"
     PORT_UNAVAILABLE = "PortUnavailable"
     LOCAL_STATE_FAILING = "LocalStateFailing"

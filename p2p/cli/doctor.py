@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from config.loading import Loaded
     from config.schema import Settings
     from config.yaml_file import Plain
+    from managers.runtime.condition import Condition
     from p2p.doctor.facts import SettingsFacts
-    from p2p.doctor.finding import CheckResult
 
 FORM = "ringrift.doctor/1"
 GPU_FORM = "ringrift.doctor.gpu/1"
@@ -48,10 +48,11 @@ def doctor(
     import json
 
     from config.environment import process_environment
+    from managers.runtime.condition import Severity
     from p2p.cli.loop import settings_of
     from p2p.cli.node import peers_of
     from p2p.doctor.examination import collect_facts, run_checks
-    from p2p.doctor.finding import Level
+    from p2p.doctor.finding import render_result
 
     settings, sources = load_settings(
         lambda overrides: settings_of(config, profile, assignments or [], overrides, None, node_conf), data_dir
@@ -60,9 +61,9 @@ def doctor(
         raise typer.Exit(measure_gpus(settings, sources, game, size, as_json))
     asked = None if peers is None else peers_of(peers)
     findings = run_checks(collect_facts(settings, sources, asked, process_environment(), now_s))
-    failed = any(it.level is Level.FAIL for it in findings)
+    failed = any(it.severity is Severity.CRITICAL for it in findings)
     if as_json:
-        rows = [it.model_dump(mode="json") for it in findings]
+        rows = [render_result(finding) for finding in findings]
         typer.echo(json.dumps({"form": FORM, "ok": not failed, "findings": rows}))
     else:
         typer.echo("\n".join(report(findings)))
@@ -78,8 +79,9 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
 
     from config.environment import ConfigError, visible_gpus
     from config.sections import NET_SIZES
+    from managers.runtime.condition import Severity
     from managers.runtime.gpu_probe import GpuProbe
-    from p2p.doctor.finding import Level
+    from p2p.doctor.finding import render_result
     from p2p.doctor.gpu.checks import has_usable_gpu, judged
     from p2p.doctor.gpu.trial import Plan, Trial, running_jobs
     from ringrift_core.errors import RulesError
@@ -100,9 +102,9 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
         trial = Trial(settings, plan, Path(folder), probe, lambda line: typer.echo(line, err=True))
         found = asyncio.run(trial.run())
     findings = judged(found)
-    passed = all(finding.level is not Level.FAIL for finding in findings)
+    passed = all(finding.severity is not Severity.CRITICAL for finding in findings)
     if as_json:
-        rows = [it.model_dump(mode="json") for it in findings]
+        rows = [render_result(finding) for finding in findings]
         typer.echo(json.dumps({"form": GPU_FORM, "ok": passed, "findings": rows, "measured": found.model_dump()}))
     else:
         typer.echo("\n".join(report(findings)))
@@ -132,8 +134,13 @@ def load_settings(
     return loaded.settings, SettingsFacts(remarks=loaded.remarks)
 
 
-def report(findings: "Iterable[CheckResult]") -> list[str]:
+def report(findings: "Iterable[Condition]") -> list[str]:
     """Format the findings, one line each."""
+    from p2p.doctor.finding import LEVELS
+
     rows = list(findings)
-    width = max(len(it.check) for it in rows)
-    return [f"{it.level.value:<5}{it.check:<{width}}  {it.text}{f'; {it.advice}' if it.advice else ''}" for it in rows]
+    width = max(len(row.subject) for row in rows)
+    return [
+        f"{LEVELS[row.severity]:<5}{row.subject:<{width}}  {row.message}{row.remedy and f'; {row.remedy}'}"
+        for row in rows
+    ]

@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from config.version import full_version
+from managers.runtime.condition import Condition
 from p2p.doctor.facts import FolderFacts, LearnerFacts
-from p2p.doctor.finding import CheckResult, fail, warn
+from p2p.doctor.finding import fail, warn
 
 if TYPE_CHECKING:
     from managers.runtime.node_folder import NodeFolder
@@ -125,7 +126,7 @@ def state_found(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[str, ...
     return state, found.number + len(found.records), found.damaged
 
 
-def models_found(path: Path, *, held: bool) -> tuple[tuple[CheckResult, ...], dict[str, str]]:
+def models_found(path: Path, *, held: bool) -> tuple[tuple[Condition, ...], dict[str, str]]:
     """Check every net of a registry; returns the faults, and the digests of the installed nets by game.
 
     `held`: a node uses the registry, so faults that it may be about to repair are left out.

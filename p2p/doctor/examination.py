@@ -11,11 +11,11 @@ from config.changes import explicit_values
 from config.environment import ConfigError
 from config.schema import Settings
 from managers.jobs.slurm_job import why_unusable
+from managers.runtime.condition import Condition
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import memory_refusal
 from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
 from p2p.doctor.facts import ClockFacts, CoreFacts, DoctorFacts, ListeningFacts, SettingsFacts
-from p2p.doctor.finding import CheckResult
 from p2p.doctor.peer_probe import peers_found
 from p2p.net.credentials import load_cluster_tokens
 from p2p.net.tls import client_context
@@ -83,7 +83,7 @@ def _cluster_token(settings: Settings, environment: Mapping[str, str]) -> str | 
     return tokens[0].reveal() if tokens else None
 
 
-def run_checks(facts: DoctorFacts) -> tuple[CheckResult, ...]:
+def run_checks(facts: DoctorFacts) -> tuple[Condition, ...]:
     """Run all checks; returns the findings in the order in which a person should solve them."""
     return (
         node_checks.check_settings(facts.settings),

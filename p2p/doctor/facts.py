@@ -5,7 +5,6 @@ from typing import Literal
 from pydantic import BaseModel, ConfigDict
 
 from managers.runtime.condition import Condition
-from p2p.doctor.finding import CheckResult
 from p2p.net.path_probe import PacketLoss
 
 PortState = Literal["free", "ours", "taken", "forbidden", "elsewhere"]
@@ -154,7 +153,7 @@ class FolderFacts(Fact):
     log_trouble: str = ""  # why the log cannot be read
     damaged: tuple[str, ...] = ()  # damaged snapshots
     untrue: dict[str, str] = {}  # what members have written that no real node writes, by member
-    faults: tuple[CheckResult, ...] = ()  # what is wrong with nets or their index
+    faults: tuple[Condition, ...] = ()  # what is wrong with nets or their index
     not_installed: tuple[str, ...] = ()  # games whose canonical net is not the champion
     trouble: str = ""  # why the folder could not be examined
     timed_out: bool = False

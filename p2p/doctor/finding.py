@@ -1,41 +1,30 @@
-"""Finding: the result of one check, with advice."""
+"""The results of the doctor's checks are conditions; the subject is the name of the check."""
 
-from enum import StrEnum
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 
-from pydantic import BaseModel, ConfigDict
-
-from managers.state.line import Line
-
-
-class Level(StrEnum):
-    """The severity of a finding."""
-
-    OK = "ok"
-    WARN = "warn"  # a node works, but a person should look at it
-    FAIL = "fail"  # a node does not work like this, or not safely
+LEVELS = {Severity.INFO: "ok", Severity.WARNING: "warn", Severity.CRITICAL: "fail"}
 
 
-class CheckResult(BaseModel):
-    """One line of the report."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
-
-    check: str
-    level: Level
-    text: Line  # what was found
-    advice: Line = ""  # what to do; "": nothing, or the text says it
+def ok(check: str, text: str) -> Condition:
+    """A result that needs no action."""
+    return _result(check, Severity.INFO, text, "")
 
 
-def ok(check: str, text: str) -> CheckResult:
-    """Create a finding that needs no action."""
-    return CheckResult(check=check, level=Level.OK, text=text)
+def warn(check: str, text: str, advice: str = "") -> Condition:
+    """A node works, but a person should look at it."""
+    return _result(check, Severity.WARNING, text, advice)
 
 
-def warn(check: str, text: str, advice: str = "") -> CheckResult:
-    """Create a finding that a person should look at."""
-    return CheckResult(check=check, level=Level.WARN, text=text, advice=advice)
+def fail(check: str, text: str, advice: str = "") -> Condition:
+    """A node does not work like this, or not safely."""
+    return _result(check, Severity.CRITICAL, text, advice)
 
 
-def fail(check: str, text: str, advice: str = "") -> CheckResult:
-    """Create a finding that must be solved before a node works."""
-    return CheckResult(check=check, level=Level.FAIL, text=text, advice=advice)
+def render_result(result: Condition) -> dict[str, str]:
+    """A result as `doctor --json` prints it."""
+    return {"check": result.subject, "level": LEVELS[result.severity], "text": result.message, "advice": result.remedy}
+
+
+def _result(check: str, severity: Severity, message: str, remedy: str) -> Condition:
+    return Condition(type=ConditionType.DOCTOR_CHECK, severity=severity, message=message, remedy=remedy, subject=check)

@@ -2,6 +2,7 @@
 
 import sys
 
+from managers.runtime.condition import Condition
 from p2p.doctor.facts import (
     ClockFacts,
     CoreFacts,
@@ -13,7 +14,7 @@ from p2p.doctor.facts import (
     MemoryFacts,
     RunningFacts,
 )
-from p2p.doctor.finding import CheckResult, fail, ok, warn
+from p2p.doctor.finding import fail, ok, warn
 
 CLOCK_WARN_S = 5.0
 CLOCK_FAIL_S = 60.0  # from here on nodes refuse each other's calls
@@ -34,13 +35,13 @@ GB = 1e9
 RETRY = "the machine or its disk may be busy: run the doctor again later"
 
 
-def report_unchecked(check: str, facts: LearnerFacts | FolderFacts) -> CheckResult:
+def report_unchecked(check: str, facts: LearnerFacts | FolderFacts) -> Condition:
     """The result of a check whose child process returned no facts."""
     advice = RETRY if facts.timed_out else "fix the failure of the python check first"
     return warn(check, f"could not be checked: the test process {facts.trouble}", advice)
 
 
-def check_clock(facts: ClockFacts) -> CheckResult:
+def check_clock(facts: ClockFacts) -> Condition:
     """Compare the machine's clock with that of the running node; check whether a time server keeps it."""
     ahead = facts.ahead_of_node_s
     if ahead is not None and abs(ahead) >= CLOCK_WARN_S:
@@ -55,7 +56,7 @@ def check_clock(facts: ClockFacts) -> CheckResult:
     return ok("clock", "synchronized with a time server")
 
 
-def check_disk(facts: DiskFacts) -> CheckResult:
+def check_disk(facts: DiskFacts) -> Condition:
     """Whether the data folder can be written to, quickly, with room for jobs."""
     if facts.write_trouble:
         return fail("disk", facts.write_trouble, "make the folder writable, or choose another --data-dir")
@@ -82,7 +83,7 @@ def check_disk(facts: DiskFacts) -> CheckResult:
     return ok("disk", text if facts.sync_ms is None else f"{text}, a disk sync takes {facts.sync_ms:.0f} ms")
 
 
-def check_cores(facts: CoreFacts) -> CheckResult:
+def check_cores(facts: CoreFacts) -> Condition:
     """Whether `node.cores` fits the machine or the container."""
     if facts.chosen is not None and facts.chosen > facts.usable:
         text = f"node.cores is {facts.chosen}, but this process may use {facts.usable}"
@@ -90,7 +91,7 @@ def check_cores(facts: CoreFacts) -> CheckResult:
     return ok("cores", f"{facts.chosen or facts.usable} for jobs")
 
 
-def check_memory(facts: MemoryFacts) -> CheckResult:
+def check_memory(facts: MemoryFacts) -> Condition:
     """Whether the memory is enough for the profile, and enough of it is free now."""
     text = f"{facts.free_bytes / GB:.1f} of {facts.total_bytes / GB:.1f} GB free"
     if facts.limited:
@@ -105,7 +106,7 @@ def check_memory(facts: MemoryFacts) -> CheckResult:
     return ok("memory", text)
 
 
-def check_files(facts: FileLimitFacts) -> CheckResult:
+def check_files(facts: FileLimitFacts) -> Condition:
     """Whether a node may have enough files and connections open."""
     text = f"the limit on open files is only {facts.soft} per process"
     advice = "raise the limit: ulimit -n 4096, or LimitNOFILE=4096 in the systemd unit"
@@ -116,7 +117,7 @@ def check_files(facts: FileLimitFacts) -> CheckResult:
     return ok("open files", "no limit" if facts.soft == sys.maxsize else f"up to {facts.soft} per process")
 
 
-def check_python(facts: LearnerFacts) -> CheckResult:
+def check_python(facts: LearnerFacts) -> Condition:
     """Whether Python is supported and can load the libraries of jobs."""
     version = ".".join(map(str, facts.python))
     text = f"Python {version}, RingRift {facts.ringrift}"
@@ -132,7 +133,7 @@ def check_python(facts: LearnerFacts) -> CheckResult:
     return ok("python", f"{text}, rules {facts.rules_digest[:16]}")
 
 
-def check_torch(facts: LearnerFacts) -> CheckResult:
+def check_torch(facts: LearnerFacts) -> Condition:
     """Whether torch, which trains the nets, is installed and new enough."""
     if facts.trouble:
         return report_unchecked("torch", facts)
@@ -144,7 +145,7 @@ def check_torch(facts: LearnerFacts) -> CheckResult:
     return ok("torch", f"torch {facts.torch}{', with CUDA' if facts.cuda else ''}")
 
 
-def check_kernels(facts: LearnerFacts) -> CheckResult:
+def check_kernels(facts: LearnerFacts) -> Condition:
     """Whether numba, which compiles the rules, works, and whether they are compiled already."""
     if facts.trouble:
         return report_unchecked("kernels", facts)
@@ -160,7 +161,7 @@ def check_kernels(facts: LearnerFacts) -> CheckResult:
     return ok("kernels", f"compiled, numba {facts.numba}")
 
 
-def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> CheckResult:
+def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> Condition:
     """Whether torch can use the GPUs of the machine."""
     if gpus.cause:
         return warn("gpu", gpus.cause)
@@ -174,7 +175,7 @@ def check_gpus(gpus: GpuFacts, learner: LearnerFacts) -> CheckResult:
     return _check_torch_build(", ".join(gpus.devices), learner)
 
 
-def _check_torch_build(devices: str, learner: LearnerFacts) -> CheckResult:
+def _check_torch_build(devices: str, learner: LearnerFacts) -> Condition:
     """Whether the installed build of torch fits the GPUs and their driver."""
     if learner.trouble:
         return report_unchecked("gpu", learner)
@@ -190,7 +191,7 @@ def _check_torch_build(devices: str, learner: LearnerFacts) -> CheckResult:
     return warn("gpu", text, f"check the driver and CUDA_VISIBLE_DEVICES, or {REINSTALL}")
 
 
-def check_gpu_use(facts: RunningFacts | None) -> list[CheckResult]:
+def check_gpu_use(facts: RunningFacts | None) -> list[Condition]:
     """The use of the GPUs that the running node knows, a line per node, and problems with it."""
     if facts is None:
         return []
@@ -198,7 +199,7 @@ def check_gpu_use(facts: RunningFacts | None) -> list[CheckResult]:
     return [*found, *(warn("gpu use", text) for text in facts.gpu_conditions)]
 
 
-def check_slurm(trouble: str | None) -> list[CheckResult]:
+def check_slurm(trouble: str | None) -> list[Condition]:
     """Whether jobs can be submitted to Slurm; no finding if they do not run through it."""
     if trouble is None:
         return []

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from managers.runtime.condition import Severity, sort_by_severity
+from managers.runtime.condition import Condition, Severity, sort_by_severity
 from managers.state.members import remedy_for
 from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
 from p2p.doctor.facts import (
@@ -14,7 +14,7 @@ from p2p.doctor.facts import (
     SettingsFacts,
     TokenFacts,
 )
-from p2p.doctor.finding import CheckResult, Level, fail, ok, warn
+from p2p.doctor.finding import fail, ok, warn
 from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S, RETRY, report_unchecked
 from p2p.net.expiry import format_time
 from p2p.net.private_file import EXPOSED_ADVICE
@@ -26,7 +26,7 @@ MAKE_TOKEN = "(umask 077; head -c 24 /dev/urandom | base64 > admin.token)"  # no
 OWN_PORT = "node.port"  # a node can work without its other ports
 
 
-def check_settings(facts: SettingsFacts) -> CheckResult:
+def check_settings(facts: SettingsFacts) -> Condition:
     """Whether the settings can be read, and which of them are ignored or doubtful."""
     if facts.trouble:
         return fail("settings", facts.trouble, "fix the invalid setting; the remaining checks use the default settings")
@@ -35,7 +35,7 @@ def check_settings(facts: SettingsFacts) -> CheckResult:
     return ok("settings", "readable")
 
 
-def check_settings_conflicts(running: RunningFacts | None, peers: Sequence[PeerFacts]) -> list[CheckResult]:
+def check_settings_conflicts(running: RunningFacts | None, peers: Sequence[PeerFacts]) -> list[Condition]:
     """Local settings that differ from the cluster's, on running nodes or on one that is about to join."""
     conflicts = {} if running is None else dict(running.settings_conflicts)
     if peer := next((peer for peer in peers if peer.settings_conflict), None):
@@ -43,7 +43,7 @@ def check_settings_conflicts(running: RunningFacts | None, peers: Sequence[PeerF
     return [warn("cluster settings", text, advice) for text, advice in conflicts.items()]
 
 
-def check_port(facts: PortFacts) -> CheckResult:
+def check_port(facts: PortFacts) -> Condition:
     """Whether a node can listen on a port, or does so already."""
     name = f"port {facts.port}"
     critical = facts.setting == OWN_PORT
@@ -64,7 +64,7 @@ def check_port(facts: PortFacts) -> CheckResult:
     return ok(name, "free")
 
 
-def check_token(facts: TokenFacts, listening: ListeningFacts) -> CheckResult:
+def check_token(facts: TokenFacts, listening: ListeningFacts) -> Condition:
     """Whether a token exists where one is needed, is long enough, and cannot be read by others."""
     name = f"{facts.name} token"
     open_wide = listening.host not in LOOPBACK
@@ -87,7 +87,7 @@ def check_token(facts: TokenFacts, listening: ListeningFacts) -> CheckResult:
     return ok(name, f"{facts.source}: set")
 
 
-def _no_token(kind: str, listening: ListeningFacts) -> CheckResult:
+def _no_token(kind: str, listening: ListeningFacts) -> Condition:
     """The finding for a missing token on a node that other machines can reach."""
     name = f"{kind} token"
     if kind == "cluster":
@@ -98,7 +98,7 @@ def _no_token(kind: str, listening: ListeningFacts) -> CheckResult:
     return fail(name, text, f"set RINGRIFT_ADMIN_TOKEN, or use --admin-token-file; create one with: {MAKE_TOKEN}")
 
 
-def check_tls(facts: ListeningFacts) -> CheckResult:
+def check_tls(facts: ListeningFacts) -> Condition:
     """Whether the TLS certificate and its key can be used, and for how long."""
     if facts.tls_trouble:
         return fail("tls", facts.tls_trouble, "use a PEM certificate and its matching key")
@@ -109,7 +109,7 @@ def check_tls(facts: ListeningFacts) -> CheckResult:
     return ok("tls", f"certificate and key match{until}" if facts.tls else "none: plain HTTP")
 
 
-def check_running(facts: RunningFacts | None) -> CheckResult:
+def check_running(facts: RunningFacts | None) -> Condition:
     """The health of the node that runs in the folder."""
     if facts is None:
         return ok("node", "no node is running in this folder")
@@ -135,7 +135,7 @@ def check_running(facts: RunningFacts | None) -> CheckResult:
     return ok("node", f"{name} is healthy")
 
 
-def check_upgrade(running: RunningFacts | None, folder: FolderFacts) -> list[CheckResult]:
+def check_upgrade(running: RunningFacts | None, folder: FolderFacts) -> list[Condition]:
     """A reminder while an upgrade is not finalized, which is a valid state to stay in."""
     if running is not None and running.upgrade:
         return [ok("upgrade", running.upgrade)]
@@ -145,7 +145,7 @@ def check_upgrade(running: RunningFacts | None, folder: FolderFacts) -> list[Che
     return []
 
 
-def check_log(facts: FolderFacts) -> CheckResult:
+def check_log(facts: FolderFacts) -> Condition:
     """Whether the replicated state can be read back."""
     if facts.trouble:
         return _report_unread("log", facts)
@@ -163,20 +163,20 @@ def check_log(facts: FolderFacts) -> CheckResult:
     return ok("log", "readable" if facts.records is None else f"readable, {facts.records} records")
 
 
-def _report_unread(check: str, facts: FolderFacts) -> CheckResult:
+def _report_unread(check: str, facts: FolderFacts) -> Condition:
     if facts.timed_out:
         return report_unchecked(check, facts)
     return fail(check, f"the folder cannot be read: {facts.trouble}", "make the folder readable by this user")
 
 
-def check_models(facts: FolderFacts) -> CheckResult:
+def check_models(facts: FolderFacts) -> Condition:
     """Whether the files of the nets match their digests, and the champions are installed."""
     if facts.trouble:
         return _report_unread("models", facts)
     if facts.faults:
-        worst = next((it for it in facts.faults if it.level is Level.FAIL), facts.faults[0])
+        worst = next((it for it in facts.faults if it.severity is Severity.CRITICAL), facts.faults[0])
         more = f", and {len(facts.faults) - 1} more like it" if len(facts.faults) > 1 else ""
-        return worst.model_copy(update={"text": f"{worst.text}{more}"})
+        return worst.model_copy(update={"message": f"{worst.message}{more}"})
     if facts.not_installed:
         return warn(
             "models", "; ".join(facts.not_installed), "start the node: it will install the champion automatically"
@@ -184,7 +184,7 @@ def check_models(facts: FolderFacts) -> CheckResult:
     return ok("models", "all checksums match" if facts.used else "none yet")
 
 
-def check_peer(facts: PeerFacts) -> CheckResult:
+def check_peer(facts: PeerFacts) -> Condition:
     """Whether another node can be reached, is healthy, and has the same time."""
     name = f"peer {facts.address}"
     if facts.loss is not None:
@@ -211,7 +211,7 @@ def check_peer(facts: PeerFacts) -> CheckResult:
     return ok(name, f"responds{f', {facts.health}' if facts.health else ''}")
 
 
-def check_peers(facts: Sequence[PeerFacts], own: str = "") -> list[CheckResult]:
+def check_peers(facts: Sequence[PeerFacts], own: str = "") -> list[Condition]:
     """Check each peer, and whether all are in one cluster; `own` is the cluster of the node that runs in the folder."""
     found = [check_peer(peer) for peer in facts]
     clusters: dict[str, list[str]] = {own: ["this node"]} if own else {}

@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 from math import ceil
 
-from p2p.doctor.finding import CheckResult, fail, ok
+from managers.runtime.condition import Condition
+from p2p.doctor.finding import fail, ok
 from p2p.doctor.gpu.measured import Measured, MeasuredGpu, Work
 from p2p.doctor.gpu.sharing_checks import REPORT_BUG, check_sharing
 
@@ -22,7 +23,7 @@ MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
 GB = 1e9
 
 
-def judged(found: Measured) -> tuple[CheckResult, ...]:
+def judged(found: Measured) -> tuple[Condition, ...]:
     """A line for each check and for each cause."""
     if found.trouble or not found.gpus:
         return (fail("gpu", found.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
@@ -34,7 +35,7 @@ def has_usable_gpu(found: Measured) -> bool:
     return any(not gpu.net.trouble for gpu in found.gpus)
 
 
-def judged_gpu(gpu: MeasuredGpu, found: Measured) -> Iterator[CheckResult]:
+def judged_gpu(gpu: MeasuredGpu, found: Measured) -> Iterator[Condition]:
     """The lines about one GPU."""
     name = f"GPU {gpu.index}"
     yield check_net(f"{name} net", gpu)
@@ -61,7 +62,7 @@ def busy_share(work: Work, bare_per_s: float) -> float:
     return min(1.0, work.per_s / bare_per_s) if bare_per_s else 0.0
 
 
-def check_net(name: str, gpu: MeasuredGpu) -> CheckResult:
+def check_net(name: str, gpu: MeasuredGpu) -> Condition:
     """Whether the net computes there, with the results of the CPU."""
     if gpu.net.trouble:
         return fail(name, f"{gpu.name}: {gpu.net.trouble}")
@@ -74,7 +75,7 @@ def check_net(name: str, gpu: MeasuredGpu) -> CheckResult:
     return ok(name, f"{gpu.name}: same results as the CPU (largest difference: {most})")
 
 
-def check_selfplay(name: str, gpu: MeasuredGpu, busy: float) -> CheckResult:
+def check_selfplay(name: str, gpu: MeasuredGpu, busy: float) -> Condition:
     """Whether selfplay keeps the GPU busy."""
     work = gpu.selfplay
     if work.trouble:
@@ -88,7 +89,7 @@ def check_selfplay(name: str, gpu: MeasuredGpu, busy: float) -> CheckResult:
     return ok(name, text)
 
 
-def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured) -> CheckResult:
+def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured) -> Condition:
     """The cause for a GPU that waits for selfplay."""
     work, possible = gpu.selfplay, max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
     wanted = possible if found.slots is None else min(found.slots, possible)
@@ -117,7 +118,7 @@ def why_selfplay_idles(name: str, gpu: MeasuredGpu, busy: float, found: Measured
     return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
 
 
-def why_few_jobs(name: str, gpu: MeasuredGpu, wanted: int) -> CheckResult:
+def why_few_jobs(name: str, gpu: MeasuredGpu, wanted: int) -> Condition:
     """The cause for fewer selfplay jobs than the cores and the settings allow."""
     enough = f"is enough for {jobs(gpu.selfplay.jobs)}, not for {wanted}"
     if gpu.selfplay.limit == "exclusive":
@@ -129,7 +130,7 @@ def why_few_jobs(name: str, gpu: MeasuredGpu, wanted: int) -> CheckResult:
     return fail(name, f"free GPU memory ({free}) {enough}", "stop other programs that use GPU memory")
 
 
-def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> CheckResult:
+def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> Condition:
     """Whether training keeps the GPU busy."""
     work, bare = gpu.training, gpu.net.best_samples_per_s
     if work.trouble:
@@ -144,7 +145,7 @@ def check_training(name: str, gpu: MeasuredGpu, found: Measured) -> CheckResult:
     return ok(name, text)
 
 
-def check_precision(name: str, gpu: MeasuredGpu, found: Measured) -> Iterator[CheckResult]:
+def check_precision(name: str, gpu: MeasuredGpu, found: Measured) -> Iterator[Condition]:
     """Lines for jobs that compute in fp32 although bf16 or fp16 is faster there."""
     for what, used, speeds, advice in (
         (
@@ -167,7 +168,7 @@ def check_precision(name: str, gpu: MeasuredGpu, found: Measured) -> Iterator[Ch
             yield fail(name, text, advice)
 
 
-def check_programs(name: str, gpu: MeasuredGpu) -> Iterator[CheckResult]:
+def check_programs(name: str, gpu: MeasuredGpu) -> Iterator[Condition]:
     """A line if other programs use the GPU."""
     load = gpu.load_before or 0.0
     large = [it for it in gpu.programs if (it.memory_bytes or 0) >= FOREIGN_BYTES or load >= FOREIGN_LOAD]

@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator
 
-from p2p.doctor.finding import CheckResult, fail, ok, warn
+from managers.runtime.condition import Condition
+from p2p.doctor.finding import fail, ok, warn
 from p2p.doctor.gpu.measured import MeasuredGpu, Sharing
 
 TRAINING_SHARE_MIN = 0.8  # of its speed alone
@@ -13,14 +14,14 @@ GROWTH_BYTES_MAX = 5 * MB  # per net and process; a process plays with up to 40 
 REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
 
 
-def check_sharing(name: str, gpu: MeasuredGpu) -> Iterator[CheckResult]:
+def check_sharing(name: str, gpu: MeasuredGpu) -> Iterator[Condition]:
     """The lines about a GPU on which both kinds of job ran."""
     if gpu.sharing is not None and not gpu.selfplay.trouble and not gpu.training.trouble:
         yield _check_speed(f"{name} sharing", gpu, gpu.sharing)
         yield _check_memory(f"{name} memory", gpu, gpu.sharing)
 
 
-def _check_speed(name: str, gpu: MeasuredGpu, sharing: Sharing) -> CheckResult:
+def _check_speed(name: str, gpu: MeasuredGpu, sharing: Sharing) -> Condition:
     share, busy = sharing.training_share, sharing.training.busy_share
     if sharing.selfplay.trouble:
         return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
@@ -43,7 +44,7 @@ def _check_speed(name: str, gpu: MeasuredGpu, sharing: Sharing) -> CheckResult:
     return ok(name, text)
 
 
-def _check_memory(name: str, gpu: MeasuredGpu, sharing: Sharing) -> CheckResult:
+def _check_memory(name: str, gpu: MeasuredGpu, sharing: Sharing) -> Condition:
     growth = sharing.growth_per_net_bytes
     if gpu.memory_free_bytes is None:
         return ok(name, "not measured: the driver does not report this GPU's memory")

@@ -3,9 +3,9 @@
 import pytest
 import torch
 
+from managers.runtime.condition import Severity
 from p2p.doctor.__main__ import torch_found
 from p2p.doctor.facts import GpuFacts, LearnerFacts
-from p2p.doctor.finding import Level
 from p2p.doctor.machine_checks import check_gpus
 
 
@@ -32,10 +32,10 @@ def check(monkeypatch, version, architectures, capability):
 )
 def test_an_unusable_gpu_is_reported_with_the_cause(monkeypatch, version, architectures, capability, cause):
     result = check(monkeypatch, version, architectures, capability)
-    assert result.level is Level.WARN
-    assert cause in result.text
+    assert result.severity is Severity.WARNING
+    assert cause in result.message
 
 
 @pytest.mark.parametrize("architectures", ["sm_86 sm_120", "compute_80"])
 def test_code_for_an_earlier_gpu_may_be_enough(monkeypatch, architectures):
-    assert check(monkeypatch, "13.0", architectures, (12, 1)).level is Level.OK
+    assert check(monkeypatch, "13.0", architectures, (12, 1)).severity is Severity.INFO

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from p2p.doctor.finding import Level
+from managers.runtime.condition import Severity
 from p2p.doctor.gpu.checks import has_usable_gpu, judged
 from p2p.doctor.gpu.measured import Measured
 from p2p.doctor.gpu.workload import growth_per_net
@@ -31,10 +31,10 @@ def found(changes: dict[str, dict[str, Any]], **machine: Any) -> Measured:
 
 def test_a_healthy_gpu_passes():
     lines = judged(found({}))
-    assert [(it.check, it.level) for it in lines] == [
-        (f"GPU 0 {it}", Level.OK) for it in ("net", "selfplay", "training")
+    assert [(it.subject, it.severity) for it in lines] == [
+        (f"GPU 0 {it}", Severity.INFO) for it in ("net", "selfplay", "training")
     ]
-    assert lines[1].text.startswith("97% busy with 16 jobs: 370,000 positions/s, 1,400,000 games/h")
+    assert lines[1].message.startswith("97% busy with 16 jobs: 370,000 positions/s, 1,400,000 games/h")
 
 
 @pytest.mark.parametrize(
@@ -113,9 +113,9 @@ def test_each_fault_is_named_with_its_figure_and_what_to_do(
     changes: dict[str, Any], machine: dict[str, Any], check: str, text: str, advice: str
 ):
     measured = found(changes, **machine)
-    failed = {it.check: it for it in judged(measured) if it.level is Level.FAIL}
+    failed = {it.subject: it for it in judged(measured) if it.severity is Severity.CRITICAL}
     line = failed[f"GPU 0 {check}"]
-    assert (line.text[: len(text)], line.advice[: len(advice)]) == (text, advice)
+    assert (line.message[: len(text)], line.remedy[: len(advice)]) == (text, advice)
     assert failed.keys() <= {f"GPU 0 {check}", "GPU 0 selfplay"}
     assert has_usable_gpu(measured)
 
@@ -123,29 +123,29 @@ def test_each_fault_is_named_with_its_figure_and_what_to_do(
 def test_cores_that_do_not_divide_evenly_are_no_lack_of_memory():
     one = found({"selfplay": {"jobs": 5, "busy_share": 0.5, "cores_busy": 5.0}})
     three = one.model_copy(update={"gpus": one.gpus * 3})
-    assert {it.text.partition(":")[0] for it in judged(three) if it.check == "GPU 0 cause"} == {
+    assert {it.message.partition(":")[0] for it in judged(three) if it.subject == "GPU 0 cause"} == {
         "5 cores are not enough for this GPU"
     }
 
 
 def test_without_a_reported_load_the_speed_of_the_net_alone_counts():
     lines = judged(found({"selfplay": {"busy_share": None, "per_s": 190_000, "cores_busy": 15.0}}))
-    assert lines[1].text.startswith("about 50% busy, judging by its speed, with 16 jobs: 190,000 positions/s")
-    assert (lines[1].level, lines[2].check) == (Level.FAIL, "GPU 0 cause")
+    assert lines[1].message.startswith("about 50% busy, judging by its speed, with 16 jobs: 190,000 positions/s")
+    assert (lines[1].severity, lines[2].subject) == (Severity.CRITICAL, "GPU 0 cause")
 
 
 def test_a_net_that_does_not_compute_is_the_only_fault():
     trouble = "PyTorch 2.13.0+cpu is built without CUDA; reinstall it"
     measured = found({"net": {"trouble": trouble}})
     (line,) = judged(measured)
-    assert (line.check, line.text) == ("GPU 0 net", f"H100: {trouble}")
+    assert (line.subject, line.message) == ("GPU 0 net", f"H100: {trouble}")
     assert not has_usable_gpu(measured)
 
 
 def test_a_machine_without_a_usable_gpu_says_why():
     (line,) = judged(Measured(trouble="the NVIDIA driver was upgraded; restart the machine"))
-    assert line.text == "the NVIDIA driver was upgraded; restart the machine"
-    assert judged(Measured())[0].text == "this machine has no NVIDIA GPU; see nvidia-smi"
+    assert line.message == "the NVIDIA driver was upgraded; restart the machine"
+    assert judged(Measured())[0].message == "this machine has no NVIDIA GPU; see nvidia-smi"
     assert not has_usable_gpu(Measured())
 
 
@@ -158,24 +158,29 @@ SHARING = {
 @pytest.mark.parametrize(
     ("changes", "check", "level", "words"),
     [
-        ({}, "sharing", "ok", "training runs at 91% of its speed alone, and the GPU is 95% busy"),
-        ({}, "memory", "ok", "grows by 0 MB per net (10 changes of net)"),
-        ({"selfplay": {"jobs": 0}}, "sharing", "ok", "selfplay leaves the GPU"),
-        ({"training_share": 0.08, "selfplay": {"jobs": 16, "per_s": 340_000}}, "sharing", "warn", "does not yield"),
-        ({"training_share": 0.79}, "sharing", "warn", "look for other programs"),
-        ({"training_share": None}, "sharing", "warn", "too few steps"),
-        ({"training": {"busy_share": 0.8}}, "sharing", "warn", "raise training.batch_size"),
-        ({"selfplay": {"trouble": "a job ended: out of memory"}}, "sharing", "fail", "out of memory"),
-        ({"growth_per_net_bytes": 16 * 86_000_000}, "memory", "warn", "grows by 1,376 MB per net"),
-        ({"growth_per_net_bytes": None}, "memory", "warn", "not measured"),
+        ({}, "sharing", Severity.INFO, "training runs at 91% of its speed alone, and the GPU is 95% busy"),
+        ({}, "memory", Severity.INFO, "grows by 0 MB per net (10 changes of net)"),
+        ({"selfplay": {"jobs": 0}}, "sharing", Severity.INFO, "selfplay leaves the GPU"),
+        (
+            {"training_share": 0.08, "selfplay": {"jobs": 16, "per_s": 340_000}},
+            "sharing",
+            Severity.WARNING,
+            "does not yield",
+        ),
+        ({"training_share": 0.79}, "sharing", Severity.WARNING, "look for other programs"),
+        ({"training_share": None}, "sharing", Severity.WARNING, "too few steps"),
+        ({"training": {"busy_share": 0.8}}, "sharing", Severity.WARNING, "raise training.batch_size"),
+        ({"selfplay": {"trouble": "a job ended: out of memory"}}, "sharing", Severity.CRITICAL, "out of memory"),
+        ({"growth_per_net_bytes": 16 * 86_000_000}, "memory", Severity.WARNING, "grows by 1,376 MB per net"),
+        ({"growth_per_net_bytes": None}, "memory", Severity.WARNING, "not measured"),
     ],
 )
 def test_sharing_and_memory_growth_are_reported(changes, check, level, words):
-    lines = {line.check: line for line in judged(found({"": {"sharing": SHARING | changes}}))}
+    lines = {line.subject: line for line in judged(found({"": {"sharing": SHARING | changes}}))}
     line = lines.pop(f"GPU 0 {check}")
-    assert line.level == level
-    assert words in f"{line.text}; {line.advice}"
-    assert {other.level for other in lines.values()} == {Level.OK}
+    assert line.severity == level
+    assert words in f"{line.message}; {line.remedy}"
+    assert {other.severity for other in lines.values()} == {Severity.INFO}
 
 
 @pytest.mark.parametrize(
@@ -189,7 +194,7 @@ def test_sharing_and_memory_growth_are_reported(changes, check, level, words):
 )
 def test_the_limit_on_selfplay_jobs_is_named(limit, words):
     lines = judged(found({"selfplay": {"jobs": 1, "busy_share": 0.2, "limit": limit}}))
-    assert words in next(line.text for line in lines if line.check == "GPU 0 cause")
+    assert words in next(line.message for line in lines if line.subject == "GPU 0 cause")
 
 
 @pytest.mark.parametrize(

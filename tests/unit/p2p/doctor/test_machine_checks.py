@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from managers.runtime.condition import Severity
 from p2p.doctor.facts import (
     ClockFacts,
     CoreFacts,
@@ -14,7 +15,6 @@ from p2p.doctor.facts import (
     MemoryFacts,
     RunningFacts,
 )
-from p2p.doctor.finding import Level
 from p2p.doctor.machine_checks import (
     check_clock,
     check_cores,
@@ -29,7 +29,7 @@ from p2p.doctor.machine_checks import (
     version_of,
 )
 
-OK, WARN, FAIL = Level.OK, Level.WARN, Level.FAIL
+OK, WARN, FAIL = Severity.INFO, Severity.WARNING, Severity.CRITICAL
 GB = 10**9
 LEARNER = LearnerFacts(
     python=(3, 12, 1), ringrift="0.1.0", torch="2.10.0", numba="0.62.0", kernels_kept=True, kernels_compiled=True
@@ -53,8 +53,8 @@ def changed(facts: Any, change: dict[str, object]) -> Any:
         ({"synchronised": True, "ahead_of_node_s": -61.0}, FAIL),
     ],
 )
-def test_the_clock_is_kept_and_is_that_of_the_node(facts: dict[str, object], level: Level):
-    assert check_clock(ClockFacts.model_validate(facts)).level is level
+def test_the_clock_is_kept_and_is_that_of_the_node(facts: dict[str, object], level: Severity):
+    assert check_clock(ClockFacts.model_validate(facts)).severity is level
 
 
 @pytest.mark.parametrize(
@@ -72,14 +72,14 @@ def test_the_clock_is_kept_and_is_that_of_the_node(facts: dict[str, object], lev
         ({"sync_ms": 101.0}, WARN, "takes 101 ms"),
     ],
 )
-def test_the_disk_has_room_and_is_quick(change: dict[str, object], level: Level, words: str):
+def test_the_disk_has_room_and_is_quick(change: dict[str, object], level: Severity, words: str):
     found = check_disk(changed(DISK, change))
-    assert (found.level, words in found.text) == (level, True), found
+    assert (found.severity, words in found.message) == (level, True), found
 
 
 @pytest.mark.parametrize(("chosen", "level"), [(None, OK), (2, OK), (8, OK), (9, WARN)])
-def test_no_more_cores_are_chosen_than_there_are(chosen: int | None, level: Level):
-    assert check_cores(CoreFacts(usable=8, chosen=chosen)).level is level
+def test_no_more_cores_are_chosen_than_there_are(chosen: int | None, level: Severity):
+    assert check_cores(CoreFacts(usable=8, chosen=chosen)).severity is level
 
 
 @pytest.mark.parametrize(
@@ -92,17 +92,17 @@ def test_no_more_cores_are_chosen_than_there_are(chosen: int | None, level: Leve
         ({"total_bytes": 0, "free_bytes": 0}, FAIL),
     ],
 )
-def test_memory_is_free_for_jobs(change: dict[str, object], level: Level):
-    assert check_memory(changed(MEMORY, change)).level is level
+def test_memory_is_free_for_jobs(change: dict[str, object], level: Severity):
+    assert check_memory(changed(MEMORY, change)).severity is level
 
 
 def test_memory_of_a_container_is_said_to_be_one():
-    assert "in this container" in check_memory(changed(MEMORY, {"limited": True})).text
+    assert "in this container" in check_memory(changed(MEMORY, {"limited": True})).message
 
 
 @pytest.mark.parametrize(("soft", "level"), [(1024, OK), (1023, WARN), (255, FAIL)])
-def test_a_process_may_have_enough_files_open(soft: int, level: Level):
-    assert check_files(FileLimitFacts(soft=soft, hard=4096)).level is level
+def test_a_process_may_have_enough_files_open(soft: int, level: Severity):
+    assert check_files(FileLimitFacts(soft=soft, hard=4096)).severity is level
 
 
 @pytest.mark.parametrize(
@@ -115,8 +115,8 @@ def test_a_process_may_have_enough_files_open(soft: int, level: Level):
         ({"trouble": "did not start"}, FAIL),
     ],
 )
-def test_python_is_new_enough_and_starts(change: dict[str, object], level: Level):
-    assert check_python(changed(LEARNER, change)).level is level
+def test_python_is_new_enough_and_starts(change: dict[str, object], level: Severity):
+    assert check_python(changed(LEARNER, change)).severity is level
 
 
 @pytest.mark.parametrize(
@@ -131,13 +131,13 @@ def test_python_is_new_enough_and_starts(change: dict[str, object], level: Level
         (None, FAIL),
     ],
 )
-def test_torch_can_be_loaded_and_is_new_enough(torch: str | None, level: Level):
-    assert check_torch(changed(LEARNER, {"torch": torch})).level is level
+def test_torch_can_be_loaded_and_is_new_enough(torch: str | None, level: Severity):
+    assert check_torch(changed(LEARNER, {"torch": torch})).severity is level
 
 
 def test_the_cause_goes_before_what_the_driver_says():
     found = check_gpus(GpuFacts(driver=True, trouble="exit 18", cause="the driver was upgraded; restart"), LEARNER)
-    assert (found.level, found.text) == (WARN, "the driver was upgraded; restart")
+    assert (found.severity, found.message) == (WARN, "the driver was upgraded; restart")
 
 
 def test_versions_are_compared_as_numbers():
@@ -154,8 +154,8 @@ def test_versions_are_compared_as_numbers():
         ({"numba": None, "numba_trouble": "ImportError: no"}, FAIL),
     ],
 )
-def test_kernels_are_compiled_and_kept(change: dict[str, object], level: Level):
-    assert check_kernels(changed(LEARNER, change)).level is level
+def test_kernels_are_compiled_and_kept(change: dict[str, object], level: Severity):
+    assert check_kernels(changed(LEARNER, change)).severity is level
 
 
 def test_a_running_node_tells_what_its_gpus_do_and_which_idle():
@@ -165,12 +165,12 @@ def test_a_running_node_tells_what_its_gpus_do_and_which_idle():
         gpu_conditions=("GPU 1 of g idles while x waits; do this",),
     )
     shown, warned = check_gpu_use(facts)
-    assert (shown.check, shown.level, shown.text) == (
+    assert (shown.subject, shown.severity, shown.message) == (
         "gpus of g",
         OK,
         "GPU 0 H100: 37 % busy; GPU 1 H100: load unknown",
     )
-    assert (warned.level, warned.text) == (WARN, "GPU 1 of g idles while x waits; do this")
+    assert (warned.severity, warned.message) == (WARN, "GPU 1 of g idles while x waits; do this")
 
 
 @pytest.mark.parametrize(
@@ -183,5 +183,5 @@ def test_a_running_node_tells_what_its_gpus_do_and_which_idle():
         ({"driver": True, "trouble": "does not answer"}, True, WARN),
     ],
 )
-def test_torch_can_use_the_gpus_that_there_are(gpus: dict[str, object], cuda: bool, level: Level):
-    assert check_gpus(GpuFacts.model_validate(gpus), changed(LEARNER, {"cuda": cuda})).level is level
+def test_torch_can_use_the_gpus_that_there_are(gpus: dict[str, object], cuda: bool, level: Severity):
+    assert check_gpus(GpuFacts.model_validate(gpus), changed(LEARNER, {"cuda": cuda})).severity is level

@@ -2,6 +2,7 @@
 
 import pytest
 
+from managers.runtime.condition import Condition, Severity
 from p2p.doctor.facts import (
     FolderFacts,
     ListeningFacts,
@@ -11,7 +12,7 @@ from p2p.doctor.facts import (
     SettingsFacts,
     TokenFacts,
 )
-from p2p.doctor.finding import CheckResult, Level, fail, warn
+from p2p.doctor.finding import fail, warn
 from p2p.doctor.node_checks import (
     check_log,
     check_models,
@@ -23,15 +24,15 @@ from p2p.doctor.node_checks import (
     check_token,
 )
 
-OK, WARN, FAIL = Level.OK, Level.WARN, Level.FAIL
+OK, WARN, FAIL = Severity.INFO, Severity.WARNING, Severity.CRITICAL
 HERE = ListeningFacts(host="127.0.0.1")
 EVERYWHERE = ListeningFacts(host="0.0.0.0")
 
 
-def judged(found: CheckResult, level: Level, words: str = "") -> None:
-    assert found.level is level, found
-    assert words in f"{found.text} {found.advice}", found
-    assert bool(found.advice) == (level is not OK), "what is wrong comes with what to do"
+def judged(found: Condition, level: Severity, words: str = "") -> None:
+    assert found.severity is level, found
+    assert words in f"{found.message} {found.remedy}", found
+    assert bool(found.remedy) == (level is not OK), "what is wrong comes with what to do"
 
 
 def test_settings_are_readable_and_nothing_in_them_is_ignored():
@@ -53,7 +54,7 @@ def test_settings_are_readable_and_nothing_in_them_is_ignored():
         ("node.health_port", "elsewhere", FAIL),
     ],
 )
-def test_a_node_needs_its_port_and_can_do_without_the_others(setting: str, state: str, level: Level):
+def test_a_node_needs_its_port_and_can_do_without_the_others(setting: str, state: str, level: Severity):
     facts = PortFacts.model_validate({"setting": setting, "host": "10.0.0.1", "port": 8770, "state": state})
     judged(check_port(facts), level)
 
@@ -82,7 +83,7 @@ ADMIN = TokenFacts(name="admin", source="admin.token", chars=32)
     ],
 )
 def test_a_token_is_there_where_it_must_be_and_nobody_else_has_it(
-    facts: TokenFacts, listening: ListeningFacts, level: Level, words: str
+    facts: TokenFacts, listening: ListeningFacts, level: Severity, words: str
 ):
     judged(check_token(facts, listening), level, words)
 
@@ -103,7 +104,7 @@ def test_certificate_and_key_fit():
         ({"trouble": "no answer in 5 s"}, FAIL, "no answer in 5 s"),
     ],
 )
-def test_the_node_that_runs_is_well(facts: dict[str, object] | None, level: Level, words: str):
+def test_the_node_that_runs_is_well(facts: dict[str, object] | None, level: Severity, words: str):
     judged(check_running(None if facts is None else RunningFacts.model_validate({"pid": 7, **facts})), level, words)
 
 
@@ -118,7 +119,7 @@ def test_the_node_that_runs_is_well(facts: dict[str, object] | None, level: Leve
         ({"used": True, "trouble": "took more than 120 s"}, FAIL, "120 s"),
     ],
 )
-def test_the_log_can_be_read_back(facts: dict[str, object], level: Level, words: str):
+def test_the_log_can_be_read_back(facts: dict[str, object], level: Severity, words: str):
     judged(check_log(FolderFacts.model_validate(facts)), level, words)
 
 
@@ -137,7 +138,7 @@ SMALL = warn("models", ".tmp-1: an unfinished file", "repair() removes it")
         ({"used": True, "trouble": "took more than 120 s"}, FAIL, "120 s"),
     ],
 )
-def test_nets_are_what_they_are_called(facts: dict[str, object], level: Level, words: str):
+def test_nets_are_what_they_are_called(facts: dict[str, object], level: Severity, words: str):
     judged(check_models(FolderFacts.model_validate(facts)), level, words)
 
 
@@ -153,7 +154,7 @@ def test_nets_are_what_they_are_called(facts: dict[str, object], level: Level, w
         ({"trouble": "Connection refused"}, FAIL, "Connection refused"),
     ],
 )
-def test_a_peer_is_reached_is_well_and_has_our_time(facts: dict[str, object], level: Level, words: str):
+def test_a_peer_is_reached_is_well_and_has_our_time(facts: dict[str, object], level: Severity, words: str):
     (found,) = check_peers([PeerFacts.model_validate({"address": "gpu-2:8770", **facts})])
     judged(found, level, words)
 
@@ -163,6 +164,6 @@ def test_peers_in_two_clusters_are_told_and_those_that_do_not_tell_are_none():
         return PeerFacts(address=address, connects=True, health="ok", cluster=cluster)
 
     one = check_peers([peer("a:1", "c" * 32), peer("b:1", "c" * 32), peer("d:1", "")])
-    assert [it.level for it in one] == [Level.OK] * 3
+    assert [it.severity for it in one] == [Severity.INFO] * 3
     *_, found = check_peers([peer("a:1", "c" * 32), peer("b:1", "d" * 32)])
-    assert (found.check, found.level, "never merged" in found.advice) == ("clusters", Level.FAIL, True)
+    assert (found.subject, found.severity, "never merged" in found.remedy) == ("clusters", Severity.CRITICAL, True)

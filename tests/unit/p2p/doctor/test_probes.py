@@ -17,6 +17,7 @@ from config.schema import Settings
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import LOCK, DiskFiles
 from managers.report.status import status_of
+from managers.runtime.condition import Severity
 from managers.runtime.gpu_probe import Gpu, GpuProbe, Gpus
 from managers.runtime.known_gpus import KnownGpus
 from managers.runtime.node_folder import NodeFolder
@@ -40,7 +41,6 @@ from p2p.doctor.facts import (
     PortFacts,
     SettingsFacts,
 )
-from p2p.doctor.finding import Level
 from p2p.doctor.machine_probe import (
     _child,
     disk_found,
@@ -193,7 +193,7 @@ def test_a_member_that_has_written_what_is_not_true_is_named(tmp_path: Path, kin
     found = folder(tmp_path, held=False)
     assert found.untrue == {"w": "cores is beyond 4,096"}
     result = check_log(found)
-    assert (result.level, "ringrift-p2p nodes remove w" in result.advice) == (Level.WARN, True)
+    assert (result.severity, "ringrift-p2p nodes remove w" in result.remedy) == (Severity.WARNING, True)
 
 
 def test_a_damaged_log_and_a_damaged_net_are_found(tmp_path: Path):
@@ -204,14 +204,14 @@ def test_a_damaged_log_and_a_damaged_net_are_found(tmp_path: Path):
     (paths.models / "canonical_hex8_2p.pth").write_bytes(b"no net")
     found = folder(tmp_path, held=False)
     assert "no log file contains record 1" in found.log_trouble
-    assert any(fault.level is Level.FAIL and "canonical_hex8_2p" in fault.text for fault in found.faults)
+    assert any(fault.severity is Severity.CRITICAL and "canonical_hex8_2p" in fault.message for fault in found.faults)
 
 
 def test_what_passes_while_a_node_works_is_no_fault(tmp_path: Path):
     models = NodeFolder(tmp_path).models
     models.mkdir(parents=True)
     (models / ".tmp-1").touch()
-    assert [fault.level for fault in folder(tmp_path, held=False).faults] == [Level.WARN]
+    assert [fault.severity for fault in folder(tmp_path, held=False).faults] == [Severity.WARNING]
     assert folder(tmp_path, held=True).faults == ()
 
 
@@ -370,9 +370,9 @@ def test_every_check_is_in_the_report(tmp_path: Path):
         peers=(PeerFacts(address="gpu-2:8770"),),
     )
     found = run_checks(facts)
-    names = [it.check for it in found]
+    names = [it.subject for it in found]
     assert len(names) == len(set(names))
-    assert {it.check for it in found if it.level is Level.FAIL} == {"torch", "kernels", "peer gpu-2:8770"}
+    assert {it.subject for it in found if it.severity is Severity.CRITICAL} == {"torch", "kernels", "peer gpu-2:8770"}
     assert {
         "settings",
         "python",

@@ -1,5 +1,6 @@
 """A check that timed out says so, and blames nothing that it has not seen."""
 
+from managers.runtime.condition import Severity
 from p2p.doctor import machine_checks, machine_probe, node_checks, peer_probe
 from p2p.doctor.facts import FileLimitFacts, GpuFacts
 from p2p.net.http_client import HttpClient
@@ -19,8 +20,8 @@ def test_a_slow_import_is_not_a_missing_package(tmp_path, monkeypatch):
         node_checks.check_log(folder),
         node_checks.check_models(folder),
     ]
-    assert {(result.level, result.text, result.advice) for result in results} == {
-        ("warn", "could not be checked: the test process timed out after 0.1 s", machine_checks.RETRY)
+    assert {(result.severity, result.message, result.remedy) for result in results} == {
+        (Severity.WARNING, "could not be checked: the test process timed out after 0.1 s", machine_checks.RETRY)
     }
 
 
@@ -33,11 +34,11 @@ def test_a_peer_whose_cluster_could_not_be_checked_is_not_ok(monkeypatch):
         return await send(http, method, address, target, **options)
 
     monkeypatch.setattr(HttpClient, "send", send_only_health)
-    with RecordedNode({"GET /health": {"status": "ok"}}) as node:
+    with RecordedNode({"GET /health": {"status": Severity.INFO}}) as node:
         (peer,) = peer_probe.peers_found([node.url.removeprefix("http://")], float)
     result = node_checks.check_peer(peer.model_copy(update={"ahead_s": 0.0}))
-    assert (result.level, "timed out" in result.text) == ("warn", True)
+    assert (result.severity, "timed out" in result.message) == (Severity.WARNING, True)
 
 
 def test_a_sufficient_file_limit_does_not_read_like_a_warning():
-    assert machine_checks.check_files(FileLimitFacts(soft=20000, hard=20000)).text == "up to 20000 per process"
+    assert machine_checks.check_files(FileLimitFacts(soft=20000, hard=20000)).message == "up to 20000 per process"

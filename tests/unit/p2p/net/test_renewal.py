@@ -10,6 +10,7 @@ import pytest
 
 from config.node_section import NodeSettings
 from config.schema import Settings
+from managers.runtime.condition import Severity
 from managers.state.commands import Found
 from p2p.api.access import access_of
 from p2p.api.guard import by_token
@@ -132,7 +133,11 @@ def test_a_shared_self_signed_certificate_is_replaced_one_node_at_a_time(tmp_pat
 @pytest.mark.parametrize("link", ["root", "intermediate", "node"])
 @pytest.mark.parametrize(
     ("days", "types", "level"),
-    [(14.1, [], "ok"), (13.9, ["CertificateExpiring"], "warn"), (-1, ["CertificateInvalid"], "fail")],
+    [
+        (14.1, [], Severity.INFO),
+        (13.9, ["CertificateExpiring"], Severity.WARNING),
+        (-1, ["CertificateInvalid"], Severity.CRITICAL),
+    ],
 )
 def test_expiry_anywhere_in_the_chain_is_announced_14_days_ahead(tmp_path, ca, link, days, types, level):
     chain = [None]
@@ -142,8 +147,8 @@ def test_expiry_anywhere_in_the_chain_is_announced_14_days_ahead(tmp_path, ca, l
     node = node_settings(tmp_path, chain[3], chain[2])
     assert settle(access_of(node, {})) == types
     result = check_tls(listening_found(Settings(node=node)))
-    assert result.level == level
-    assert level == "ok" or ("TLS certificate" if link == "node" else f"CN={link}") in result.text
+    assert result.severity == level
+    assert level == Severity.INFO or ("TLS certificate" if link == "node" else f"CN={link}") in result.message
 
 
 @pytest.mark.parametrize("setting", ["admin_token_file", "cluster_token_file"])
