@@ -188,12 +188,15 @@ def read_bounded(path: Path, size_max: int) -> bytes:
     """The content of a file of at most `size_max` bytes; StorageError when it is missing or larger."""
     try:
         with path.open("rb") as file:
-            content = file.read(size_max + 1)
+            size = os.fstat(file.fileno()).st_size
+            content = b"" if size > size_max else file.read(size + 1)  # `read` allocates all that it is asked for
+            if len(content) > size:  # a pipe, or a file that is growing
+                content += file.read(size_max - size)
     except FileNotFoundError:
         raise StorageError(f"{path}: this file does not exist") from None
     except OSError as error:
         raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
-    if len(content) > size_max:
+    if max(size, len(content)) > size_max:
         raise StorageError(f"{path}: exceeds the limit of {size_max} bytes for this file type")
     return content
 

@@ -189,6 +189,8 @@ class ManualPromotion:
         refused = None
         try:
             net = await self._intake.admit(ticket.request.model_path, ticket.request.key)
+            if self._needs_recheck(ticket.request, net.sha256):
+                await self._intake.recheck(net.sha256, ticket.request.key)
             async with self._turn:  # so that two requests for a net have one gauntlet
                 is_wanted = (
                     self._here.get(ticket.number) is ticket
@@ -206,6 +208,13 @@ class ManualPromotion:
                 del self._here[number]
             if not entered.done():
                 entered.set_result(None)
+
+    def _needs_recheck(self, request: Request, sha256: str) -> bool:
+        """Whether a net skips its gauntlet that has never played, and that 0.3.0 may have admitted unchecked."""
+        learner = self._consensus.state.learner(str(request.key))
+        skips_gauntlet = request.force or self._controller.settings.promotion.skip_gauntlet
+        is_untried = sha256 in learner.nets and sha256 != learner.champion and learner.rating(sha256) is None
+        return skips_gauntlet and is_untried
 
     async def _propose(self, request: Request, net: AdmittedNet) -> str:
         """Propose the command for a request; returns why it is refused, or ""."""

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import TypeVar
 
 from pydantic import ValidationError
 
@@ -17,15 +18,19 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import NO_INPUTS, JobInputs
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.file_kind import needs_conversion
 from ringrift_core.players.names import EXPERT, expert_net
-from ringrift_core.registry.admission import ADAPT, AdmittedNet, admit_read
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.admission import ADAPT, RECHECK, AdmittedNet, admit_read
+from ringrift_core.registry.model_files import SIZE_MAX, digest_of
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.registry")
 VERSION = re.compile("versions/([0-9a-f]{64})[.]pth")  # a net of the registry, below `models/`
 HOLDERS_MAX = 100  # latest nets whose offering node is remembered
+CONVERSIONS_MAX = 100  # that are remembered
 READ_S = 180.0  # for one net; importing torch takes most of it on a busy machine
 TEXT_CHARS_MAX = 500
+
+T = TypeVar("T")
 
 
 class NetIntake:
@@ -50,6 +55,7 @@ class NetIntake:
         self._turn = asyncio.Lock()
         self.inputs = inputs
         self._holders: dict[str, str] = {}
+        self._conversions: dict[str, str] = {}  # digests of standard checkpoints, by that of the original file
 
     def remember_holder(self, model_path: str, node: str | None) -> None:
         """Remember to ask a node first for the net that a path names by its digest."""
@@ -63,8 +69,20 @@ class NetIntake:
     async def find(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
         """The file that a request means, and its digest; a net that is named by its digest need not be here yet.
 
-        RulesError for a path that is not inside `models/`, StorageError if the file is missing.
+        A net in another form is converted first, because tickets and other nodes know it by its final digest.
+        RulesError if that fails or the path is not inside `models/`, StorageError if the file is missing.
         """
+        path, sha256 = await self.locate(model_path, key)
+        if await asyncio.to_thread(lambda: path.exists() and needs_conversion(path)):
+            try:
+                sha256 = await self._in_turn(self._convert, path, key)
+            except StorageError as error:
+                raise RulesError(str(error)) from error
+            path = self._folder.net(sha256)
+        return path, sha256
+
+    async def locate(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
+        """Like `find`, but without converting or registering anything."""
         return await asyncio.to_thread(self._find, model_path, key)
 
     async def admit(self, model_path: str, key: ConfigKey) -> AdmittedNet:
@@ -77,6 +95,10 @@ class NetIntake:
         await self._fetch_missing(model_path, key)
         return await self._in_turn(self._admit, model_path, key)
 
+    async def recheck(self, sha256: str, key: ConfigKey) -> None:
+        """Read a registered net again; StorageError if it is unusable."""
+        await self._in_turn(self._read, self._folder.net(sha256), key, RECHECK)
+
     async def adapt(self, sha256: str, made_for: ConfigKey, key: ConfigKey) -> AdmittedNet:
         """Register a net for a configuration that is made from the one with this digest, of a related one."""
         model_path = version_path(sha256)
@@ -88,13 +110,13 @@ class NetIntake:
         if missing is not None:
             await self.inputs.net(str(key), missing, self._holders.get(missing))
 
-    async def _in_turn(self, read: Callable[..., AdmittedNet], *arguments: object) -> AdmittedNet:
+    async def _in_turn(self, read: Callable[..., T], *arguments: object) -> T:
         await self._turn.acquire()
         reading = asyncio.get_running_loop().run_in_executor(None, read, *arguments)
         reading.add_done_callback(self._end_turn)
         return await asyncio.shield(reading)
 
-    def _end_turn(self, reading: asyncio.Future[AdmittedNet]) -> None:
+    def _end_turn(self, reading: asyncio.Future[T]) -> None:
         self._turn.release()
         if not reading.cancelled():
             reading.exception()  # counts as seen, if the caller is gone
@@ -111,14 +133,28 @@ class NetIntake:
         path = resolved(self._folder, model_path, key)
         now = datetime.fromtimestamp(self._clock(), UTC)
         is_download = path.parent == self._folder.incoming_nets.resolve()
+        if needs_conversion(path):
+            if is_download:
+                raise StorageError(f"{path}: nodes exchange only standard checkpoints")
+            path = self._folder.net(self._convert(path, key))
         if known := admit_read(self._folder.models, path, key, now, self._is_read, moves=is_download):
             return known
         return self._read(path, key)
 
-    def _read(self, path: Path, key: ConfigKey, *how: str) -> AdmittedNet:
+    def _convert(self, path: Path, key: ConfigKey | None) -> str:
+        """Register a net as a standard checkpoint, unless that was done already, and return its digest."""
+        original = digest_of(path) or ""
+        sha256 = self._conversions.get(original)
+        if sha256 is None or not self._folder.net(sha256).exists():
+            sha256 = self._conversions[original] = self._read(path, key).sha256
+            if len(self._conversions) > CONVERSIONS_MAX:
+                del self._conversions[next(iter(self._conversions))]
+        return sha256
+
+    def _read(self, path: Path, key: ConfigKey | None, *how: str) -> AdmittedNet:
         """Have a child process read a net whole and register it."""
         now = datetime.fromtimestamp(self._clock(), UTC)
-        arguments = (str(self._folder.models), str(path), str(key), now.isoformat(), *how)
+        arguments = (str(self._folder.models), str(path), str(key or ""), now.isoformat(), *how)
         try:
             child = subprocess.run(  # noqa: S603 - our own module
                 [*self._command, *arguments], capture_output=True, text=True, check=False, timeout=READ_S
@@ -163,11 +199,13 @@ def resolved(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) 
         asked = (folder.root if asked.parts[:1] == (folder.models.name,) else folder.models) / asked
     try:
         path = asked.resolve()
-        is_file = path.is_file()
+        size_bytes = path.stat().st_size if path.is_file() else None
     except (OSError, RuntimeError, ValueError):  # too long, a circle of links, no name at all
         raise RulesError(f"{model_path[:TEXT_CHARS_MAX]!r} is not a path") from None
     if models not in path.parents:
         raise RulesError(f"{model_path!r} is not inside {folder.models}; copy the net there")
-    if not is_file:
+    if size_bytes is None:
         raise StorageError(f"{path}: this file does not exist")
+    if size_bytes > SIZE_MAX:
+        raise RulesError(f"{path}: exceeds the limit of {SIZE_MAX} bytes for a net")
     return path

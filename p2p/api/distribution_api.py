@@ -70,14 +70,15 @@ def learner_of(node: NodeFacade, form: DistributeForm, path: Path, sha256: str) 
     for learner in state.learners.values():
         if sha256 in learner.nets:
             return learner
-    stem = path.name.partition(".")[0]
+    name = Path(form.model_path).name if path.stem == sha256 else path.name  # a converted net is named by its digest
+    stem = name.partition(".")[0]
     for head in HEADS:
         if stem.startswith(head):
             try:
                 return state.learner(str(ConfigKey.parse(stem.removeprefix(head))))
             except RulesError:
                 break
-    raise RequestError(f"{path.name} does not show which game it is for; set board_type and num_players")
+    raise RequestError(f"{name} does not show which game it is for; set board_type and num_players")
 
 
 def _refusal(learner: Learner, path: Path, sha256: str) -> str:

@@ -23,6 +23,7 @@ from p2p.api.distribution_api import file_of, learner_of
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import Translation
 from p2p.api.node_facade import NodeFacade
+from p2p.api.promotion_api import require_model
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
 from p2p.exchange.catalogue import Catalogue
 from p2p.net.errors import parse_form
@@ -62,6 +63,7 @@ class OrderTranslation:
     async def _promotion(self, content: bytes) -> bytes:
         form = parse_form(content, PromoteForm)
         if form.dry_run:
+            await require_model(self._node, form)
             return content
         path, sha256 = await file_of(self._node, form.model_path, form.key)
         self._node.promotion.log.remember_path(number_of(sha256), form.model_path)

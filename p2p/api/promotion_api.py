@@ -44,6 +44,8 @@ def _promotions(node: NodeFacade) -> Handlers:
     async def promote(request: web.Request) -> web.Response:
         form = await body_of(request, PromoteForm)
         if form.dry_run:
+            if FORWARDED_BY not in request.headers:  # the file is on the node that the user has called
+                await require_model(node, form)
             learner = node.state.learner(str(form.key))
             plan = gate_plan(learner, node.settings, form.gauntlet_games)
             return json_answer(PlanAnswer(dry_run=True, plan=plan))
@@ -67,6 +69,18 @@ def _promotions(node: NodeFacade) -> Handlers:
         "GET /admin/promote": requests,
         "GET /admin/promote/{number}": one,
     }
+
+
+async def require_model(node: NodeFacade, form: PromoteForm) -> None:
+    """RequestError if a dry run names a net that is neither on this node nor known to the cluster."""
+    if not form.model_path:
+        return
+    try:
+        path, sha256 = await node.intake.locate(form.model_path, form.key)
+    except StorageError as error:
+        raise RequestError(str(error), 404) from error
+    if sha256 not in node.state.learner(str(form.key)).nets and not await asyncio.to_thread(path.exists):
+        raise RequestError(f"{path}: this file does not exist", 404)
 
 
 async def submitted(node: NodeFacade, promotion: Request, sender: web.Request) -> web.Response:

@@ -16,6 +16,7 @@ from ringrift_core.nn.export import export_net
 from ringrift_core.nn.growth import grown
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import weights_of
+from ringrift_core.nn.output_check import require_finite_outputs
 from ringrift_core.players.names import expert_net
 from ringrift_core.typed_text import keyword
 
@@ -70,6 +71,7 @@ def export(path: Path, source: Path | None, game: str | None) -> str:
             raise RulesError("choose a net with --from NET.pth, or the expert of a game with --game")
         source = expert_net(key)
     checkpoint = load_checkpoint(source, key)
+    require_finite_outputs(source, checkpoint.net)
     export_net(checkpoint, path)
     net = checkpoint.net
     return f"wrote {path}: {net.arch.name} net for {net.key}, version {checkpoint.head.version}"

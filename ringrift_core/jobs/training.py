@@ -35,6 +35,7 @@ from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.growth import grown
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, weights_of
+from ringrift_core.nn.output_check import require_finite_outputs
 from ringrift_core.nn.rounding import round_to_bfloat16
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import discard_unfinished, exists, make_folder, read_bounded, sync_folder, write_whole
@@ -274,10 +275,14 @@ class Run:
         """TrainingError when a loss or a weight is not finite."""
         if all(map(isfinite, losses.values())) and self.trainer.is_finite():
             return
-        raise TrainingError(
-            f"the loss became NaN or infinite at step {self.trainer.step_number}; the last good state is saved: "
-            "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
-        )
+        saved = "the last good state is saved" if (self._spec.out / STATE).exists() else "no state was saved"
+        advice = "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
+        if self._spec.parent is not None:
+            try:  # training has changed the weights in memory
+                require_finite_outputs(self._spec.parent, load_checkpoint(self._spec.parent).net)
+            except StorageError as error:
+                advice = f"check the parent: {error}"
+        raise TrainingError(f"the loss became NaN or infinite at step {self.trainer.step_number}; {saved}: {advice}")
 
     # ---- files ----
 

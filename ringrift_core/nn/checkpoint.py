@@ -2,7 +2,7 @@
 
 A checkpoint is a PyTorch file of plain values and tensors. It is read with `weights_only=True`, so no code in it runs,
 and a file with other Python objects is rejected. So is a file for another game, encoder or version of the rules. The
-SHA-256 of the file identifies the checkpoint.
+SHA-256 of the file identifies the checkpoint. Our safetensors exports and the checkpoints of wrapped nets are read too.
 """
 
 import hashlib
@@ -11,11 +11,14 @@ import json
 import struct
 import zipfile
 import zlib
-from dataclasses import dataclass
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from pickle import UnpicklingError  # noqa: TID251 - what torch raises for a file that holds objects
 from typing import Any
 
+import numpy as np
 import torch
 
 from ringrift_core.errors import StorageError
@@ -31,10 +34,22 @@ from ringrift_core.nn.checkpoint_head import (
     raw_comment,
     with_comment,
 )
+from ringrift_core.nn.file_kind import (
+    DAMAGE_SIGNATURES,
+    EXPORT_FORMAT,
+    WRAPPERS,
+    ZIP,
+    identify_archive,
+    identify_foreign,
+    parse_safetensors_header,
+)
 from ringrift_core.nn.net import Net
 from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
 
 SIZE_MAX = 1 << 30
+UNKNOWN_TIME = "1970-01-01T00:00:00+00:00"  # exports do not record when the net was trained
+ALLOCATION_FAILURES = ("can't allocate memory", "bad_alloc")  # in torch's RuntimeError
+NAMES_MAX = 2  # of weights in a message
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +59,7 @@ class Checkpoint:
     net: Net
     head: CheckpointHead
     sha256: str  # of the file
+    is_standard: bool = True  # False: the file must be converted before other nodes get it
 
 
 # what torch raises for a damaged file, or for one with values of unexpected types
@@ -57,7 +73,6 @@ DAMAGE = (
     AttributeError,
     AssertionError,
     ArithmeticError,
-    MemoryError,
     ImportError,
     struct.error,
 )
@@ -68,62 +83,131 @@ def save_checkpoint(path: Path, net: Net, head: CheckpointHead) -> str:
 
     StorageError when `load_checkpoint` would reject the file or it cannot be written.
     """
+    content = encode_checkpoint(path, net, head)
+    make_folder(path.parent)
+    write_whole(path, content)
+    sync_folder(path.parent)
+    return hashlib.sha256(content).hexdigest()
+
+
+def encode_checkpoint(path: Path, net: Net, head: CheckpointHead) -> bytes:
+    """The content that `save_checkpoint` writes; errors name `path`."""
     content = io.BytesIO()
     form = form_of(NetDescription(net.key, net.arch.name, head))
     describe(path, form)
     _refuse_infinite(path, net)
     weights = {name: tensor.detach().float().cpu() for name, tensor in net.state_dict().items()}
     torch.save({**form, "state_dict": weights}, content)
-    whole = with_comment(content.getvalue(), form)
-    make_folder(path.parent)
-    write_whole(path, whole)
-    sync_folder(path.parent)
-    return hashlib.sha256(whole).hexdigest()
+    return with_comment(content.getvalue(), form)
 
 
 def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
-    """Read a checkpoint; StorageError says why it is rejected, including when it is not for `key`, if that is given."""
+    """Read a checkpoint; StorageError says why it is rejected, including when it is not for `key`, if that is given.
+
+    MemoryError says nothing about the file.
+    """
     return parse_checkpoint(path, read_bounded(path, SIZE_MAX), key)
 
 
 def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -> Checkpoint:
     """The checkpoint in the content of a file; errors as `load_checkpoint`, and they name `path`."""
-    form = parse_container(path, content, FORMAT)
-    found = describe(path, form, key)
-    _refuse_other_comment(path, form, content)
-    with torch.random.fork_rng(devices=[]):  # the new net draws random weights; the caller's generator stays as it is
-        net = Net(found.key, found.arch)
-    _refuse_weights(path, form)
-    try:
-        net.load_state_dict(form["state_dict"])
-    except (RuntimeError, TypeError, AttributeError) as error:
-        raise StorageError(f"{path}: its weights are invalid: {str(error).splitlines()[0]}") from None
-    _refuse_infinite(path, net)
-    return Checkpoint(net.eval(), found.head, hashlib.sha256(content).hexdigest())
+    with _allocating(path):
+        header = parse_safetensors_header(content)
+        form = parse_container(path, content, FORMAT) if header is None else _parse_export(path, content, *header)
+        description = describe(path, form, key)
+        if header is None:
+            _refuse_other_comment(path, form, content)
+        _refuse_weights(path, form)
+        with torch.random.fork_rng(devices=[]):  # the new net draws random weights; the caller's generator is unchanged
+            net = Net(description.key, description.arch)
+        _load_weights(path, net, form["state_dict"])
+        _refuse_infinite(path, net)
+    is_standard = header is None and form["state_dict"].keys() == net.state_dict().keys()
+    return Checkpoint(net.eval(), description.head, hashlib.sha256(content).hexdigest(), is_standard)
 
 
 def parse_container(path: Path, content: bytes, name: str) -> dict[str, Any]:
     """Read a file of tensors and plain values; StorageError if it is damaged or its `format` is not `name`."""
+    _check_archive(path, content, name)
     try:
-        with zipfile.ZipFile(io.BytesIO(content)) as container:
-            packed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
-            spoiled = "it is compressed" if packed else container.testzip()
-    except (zipfile.BadZipFile, zlib.error, NotImplementedError, *DAMAGE) as error:
-        spoiled = str(error) or type(error).__name__
-    if spoiled is not None:
-        raise StorageError(f"{path}: damaged, or not a file in the format {name} ({spoiled})")
-    try:
-        form = torch.load(io.BytesIO(content), map_location="cpu", weights_only=True)
+        with _allocating(path):
+            form = torch.load(io.BytesIO(content), map_location="cpu", weights_only=True)
     except UnpicklingError:
         raise StorageError(
-            f"{path}: not loaded: it contains Python objects other than tensors and plain values"
+            f"{path}: not loaded: it contains Python objects other than tensors and plain values, such as a whole model"
         ) from None
     except DAMAGE as error:
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({reason})") from None
     if not isinstance(form, dict) or form.get("format") != name:
-        raise StorageError(f"{path}: not a file in the format {name}")
+        raise StorageError(f"{path}: not a file in the format {name}: {_identify_content(form)}")
     return form
+
+
+@contextmanager
+def _allocating(path: Path) -> Iterator[None]:
+    """Raise every failed allocation as a MemoryError, so that no caller discards a sound file as damaged."""
+    try:
+        yield
+    except (MemoryError, RuntimeError) as error:
+        if isinstance(error, MemoryError) or any(text in str(error) for text in ALLOCATION_FAILURES):
+            raise MemoryError(f"{path}: not enough memory to load this file") from error
+        raise
+
+
+def _check_archive(path: Path, content: bytes, name: str) -> None:
+    kind, damage = identify_foreign(content), None
+    if kind is None:
+        try:
+            with zipfile.ZipFile(io.BytesIO(content)) as container:
+                kind = identify_archive(container.namelist())
+                is_compressed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
+                damage = "it is compressed" if is_compressed else container.testzip()
+        except (zipfile.BadZipFile, zlib.error, NotImplementedError, *DAMAGE) as error:
+            is_truncated = content.startswith(ZIP) and raw_comment(content) is None
+            damage = (
+                "it is truncated; copy or download it again" if is_truncated else str(error) or type(error).__name__
+            )
+    if kind in DAMAGE_SIGNATURES.values():
+        damage = f"it is {kind}"
+    elif kind is not None:
+        raise StorageError(f"{path}: not a file in the format {name}: it is {kind}")
+    if damage is not None:
+        raise StorageError(f"{path}: damaged, or not a file in the format {name} ({damage})")
+
+
+def _identify_content(form: object) -> str:
+    """What a PyTorch file holds instead of the expected format."""
+    if not isinstance(form, dict):
+        return f"it contains a value of type {type(form).__name__}"
+    if isinstance(mark := form.get("format"), str):
+        hint = ", the state of a training run; use the run's candidate.pth" if "train-state" in mark else ""
+        return f"its format is {mark[:80]!r}{hint}"
+    for weights in (form, *form.values()):
+        if isinstance(weights, dict) and weights and all(map(torch.is_tensor, weights.values())):
+            return (
+                "it has bare weights (a state_dict) without the fields that name the game and the size; "
+                "save them as the 'state_dict' of the checkpoint that they started from"
+            )
+    return "'format' is missing"
+
+
+def _parse_export(path: Path, content: bytes, header: dict[str, Any], offset: int) -> dict[str, Any]:
+    """The fields of a checkpoint from a safetensors file, whose library nodes do not install."""
+    metadata = header.pop("__metadata__", None)
+    if not isinstance(metadata, dict) or metadata.get("ringrift_format") != EXPORT_FORMAT:
+        raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
+    data, weights = np.frombuffer(content, np.uint8, offset=offset).copy(), {}
+    try:
+        for name, entry in header.items():
+            if entry["dtype"] != "F32":
+                raise StorageError(f"{path}: its weights are invalid: {name[:80]!r} is not a float32 tensor")
+            begin, end = entry["data_offsets"]
+            weights[name] = torch.from_numpy(data[begin:end].view("<f4").reshape(entry["shape"]))
+        head = CheckpointHead(int(metadata["version"]), UNKNOWN_TIME, parent=metadata["sha256"])
+    except DAMAGE:
+        raise StorageError(f"{path}: this safetensors file is truncated or damaged; copy or export it again") from None
+    return {**metadata, **asdict(head), "format": FORMAT, "state_dict": weights}
 
 
 def _refuse_other_comment(path: Path, form: dict[str, Any], content: bytes) -> None:
@@ -142,9 +226,38 @@ def _refuse_weights(path: Path, form: dict[str, Any]) -> None:
     if not isinstance(weights, dict):
         raise StorageError(f"{path}: its weights are invalid: they are not a mapping")
     for name, weight in weights.items():
-        dense = isinstance(weight, torch.Tensor) and weight.layout is torch.strided and weight.device.type == "cpu"
+        dense = (
+            isinstance(weight, torch.Tensor)
+            and weight.layout is torch.strided
+            and not weight.is_nested
+            and weight.device.type == "cpu"
+        )
         if type(name) is not str or not dense or weight.dtype is not torch.float32:
             raise StorageError(f"{path}: its weights are invalid: {name!r} is not a dense float32 tensor")
+
+
+def _load_weights(path: Path, net: Net, stored: dict[str, torch.Tensor]) -> None:
+    """Copy weights into a net; StorageError names those that do not fit."""
+    weights = {".".join(part for part in name.split(".") if part not in WRAPPERS): stored[name] for name in stored}
+    expected = net.state_dict()
+    faults = {
+        "wrong shape": [
+            f"{name} is {list(weights[name].shape)} instead of {list(tensor.shape)}"
+            for name, tensor in expected.items()
+            if name in weights and weights[name].shape != tensor.shape
+        ],
+        "missing": [name for name in expected if name not in weights],
+        "unexpected": [repr(name[:80]) for name in weights if name not in expected],
+    }
+    if len(weights) < len(stored):
+        raise StorageError(f"{path}: its weights are invalid: some are stored both with and without a prefix")
+    if summary := "; ".join(f"{fault}: {_abbreviate(names)}" for fault, names in faults.items() if names):
+        raise StorageError(f"{path}: its weights are invalid for a {net.key} net of size {net.arch.name}: {summary}")
+    net.load_state_dict(weights)
+
+
+def _abbreviate(names: list[str]) -> str:
+    return ", ".join(names[:NAMES_MAX]) + (f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else "")
 
 
 def _refuse_infinite(path: Path, net: Net) -> None:

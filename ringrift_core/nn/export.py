@@ -9,9 +9,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.nn.checkpoint import Checkpoint
 from ringrift_core.nn.encoder_digest import ENCODER
+from ringrift_core.nn.file_kind import EXPORT_FORMAT as FORMAT
 from ringrift_core.storage import make_folder, write_whole
-
-FORMAT = "ringrift.export/1"
 
 
 def export_net(checkpoint: Checkpoint, path: Path) -> None:

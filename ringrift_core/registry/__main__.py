@@ -1,7 +1,7 @@
-"""`python -m ringrift_core.registry MODELS FILE GAME TIME [adapt]`: adds a net to the registry and prints it as JSON.
+"""`python -m ringrift_core.registry MODELS FILE GAME TIME [MODE]`: adds a net to the registry and prints it as JSON.
 
-With `adapt` the net may be for a related game, and is adapted to this one. Exit code 2 with one line on standard error
-when the file is not such a net.
+An empty GAME accepts any game. In the mode `adapt` the net may be for a related game, and is adapted to this one; in
+`recheck` a registered net is read again. Exit code 2 with one line on standard error when the file is not such a net.
 """
 
 import os
@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.admission import ADAPT, admit, admit_adapted
+from ringrift_core.registry.admission import ADAPT, RECHECK, admit, admit_adapted, admit_again
 
 NO_TORCH = "PyTorch is not installed; nets cannot be read without it"
 NICE = 10  # as jobs: the node and its consensus come first
@@ -23,9 +23,11 @@ def main() -> int:
     models, path, game, now, *how = sys.argv[1:]
     os.nice(NICE)
     try:
-        net = (admit_adapted if how == [ADAPT] else admit)(
-            Path(models), Path(path), ConfigKey.parse(game), datetime.fromisoformat(now)
-        )
+        key, at = ConfigKey.parse(game) if game else None, datetime.fromisoformat(now)
+        if how and key is not None:
+            net = {ADAPT: admit_adapted, RECHECK: admit_again}[how[0]](Path(models), Path(path), key, at)
+        else:
+            net = admit(Path(models), Path(path), key, at)
     except RingriftError as error:
         return refused(str(error))
     except MemoryError:

@@ -17,6 +17,7 @@ from ringrift_core.registry.model_registry import PREFIX, ModelRegistry
 from ringrift_core.registry.model_version import ModelVersion
 
 ADAPT = "adapt"  # asks the child process for `admit_adapted`
+RECHECK = "recheck"  # and for `admit_again`
 COUNT_MAX = 1 << 62  # the limit of counts in the replicated state
 
 
@@ -35,9 +36,18 @@ class AdmittedNet(BaseModel):
     rules_digest: str
 
 
-def admit(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
+def admit(models: Path, path: Path, key: ConfigKey | None, now: datetime) -> AdmittedNet:
     """Register a checkpoint; StorageError, without registering it, when it is not for this game and these rules."""
     return admitted_net(ModelRegistry(models).register(path, now, key=key))
+
+
+def admit_again(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
+    """Like `admit`, but check the outputs even of a registered net, which releases up to 0.3.0 did not."""
+    from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
+
+    require_finite_outputs(path, load_checkpoint(path, key).net)
+    return admit(models, path, key, now)
 
 
 def admit_adapted(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:

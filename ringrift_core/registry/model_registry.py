@@ -18,6 +18,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.nn.checkpoint_head import NetDescription, comment_of, describe
+from ringrift_core.nn.file_kind import needs_conversion
 from ringrift_core.registry.findings import find_faults
 from ringrift_core.registry.index import IndexRows, PendingInstall, RegistryIndex
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, digest_of, has_content
@@ -68,6 +69,7 @@ class ModelRegistry:
         """Copy a checkpoint into the registry and give it a version number; the same content always has the same one.
 
         Metrics are appended, even to a version that already exists; the stage of such a version does not change.
+        A net in another form is stored as a standard checkpoint, so its digest is not that of the file.
         StorageError when the file is not a checkpoint of this game, or not of the configuration `key`, if given.
         """
         if stage not in {Stage.DEVELOPMENT, Stage.STAGING}:
@@ -76,7 +78,12 @@ class ModelRegistry:
         content, sha256, known = self._look_up(path)
         if known is not None and key not in {None, known.key}:
             raise StorageError(f"{path} contains a net for {known.key}, not {key}")
-        described = _load(path, sha256, key) if known is None else None
+        described = None
+        if known is None and needs_conversion(path):
+            described, content = _convert(path, content, key)
+            sha256 = hashlib.sha256(content).hexdigest()
+        elif known is None:
+            described = _load(path, sha256, key)
         utc_text(now)
         make_folder(self._files.root)
         with self._index.write() as rows:
@@ -397,13 +404,29 @@ class ModelRegistry:
 
 
 def _load(path: Path, sha256: str, key: ConfigKey | None) -> NetDescription:
-    """Read a checkpoint with its weights; StorageError when its digest is not `sha256`."""
+    """Read a checkpoint with its weights; StorageError when its digest is not `sha256`, or the net is unusable."""
     from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
 
     checkpoint = load_checkpoint(path, key)
     if checkpoint.sha256 != sha256:
         raise StorageError(f"{path}: changed while being read: register it once it is fully written")
+    if not checkpoint.is_standard:
+        raise StorageError(f"{path}: not a standard checkpoint; convert it with `ringrift net new --from`")
+    require_finite_outputs(path, checkpoint.net)
     return NetDescription(checkpoint.net.key, checkpoint.net.arch.name, checkpoint.head)
+
+
+def _convert(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDescription, bytes]:
+    """A net as the standard checkpoint that every release reads; the same content always gives the same bytes."""
+    from ringrift_core.nn.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415 - as in `_load`
+    from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
+
+    checkpoint = parse_checkpoint(path, content, key)
+    net, head = checkpoint.net, checkpoint.head
+    require_finite_outputs(path, net)
+    standard = content if checkpoint.is_standard else encode_checkpoint(path, net, head)
+    return NetDescription(net.key, net.arch.name, head), standard
 
 
 def _new_version(

@@ -124,6 +124,8 @@ class Worker:
             self._refuse(number, 400, str(error))
         except StorageError as error:
             self._refuse(number, 503, str(error))
+        except MemoryError:
+            self._refuse(number, 503, "the server does not have enough memory")
         except Exception:
             logger.exception("a request failed")
             self._refuse(number, 500, "internal error; see the server log for details")

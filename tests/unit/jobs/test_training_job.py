@@ -29,6 +29,7 @@ from ringrift_core.training.tuning import StepTimer, TuningChoices
 from ringrift_core.training.window import read_window
 from tests.training_shards import KEY, games, shard, spec, train, window_of
 from tests.unit.nn.positions import encoded, random_positions
+from tests.unit.nn.test_saved_forms import write_overflowing
 
 
 @pytest.fixture(scope="module")
@@ -580,6 +581,13 @@ def test_a_loss_that_is_no_number_ends_the_run_and_the_last_state_is_kept(tmp_pa
     monkeypatch.undo()
     train(asked)  # from the last state, without what was wrong
     assert same_weights(straight.out, asked.out)
+
+
+def test_a_parent_that_overflows_is_named_and_no_saved_state_is_claimed(tmp_path, data):
+    asked = spec(data, tmp_path / "run", parent=write_overflowing(tmp_path / "parent.pth"))
+    with pytest.raises(TrainingError, match=r"no state was saved: check the parent: .*outputs overflow"):
+        train(asked)
+    assert not (asked.out / "state.pt").exists()
 
 
 def test_a_weight_that_is_no_number_after_a_finite_loss_is_not_saved(tmp_path, data, monkeypatch):

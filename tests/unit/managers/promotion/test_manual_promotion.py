@@ -38,6 +38,11 @@ class Intake:
     """Nets whose paths are their digests."""
 
     rules = Game.RULES_DIGEST
+    broken = ""
+
+    async def recheck(self, sha256: str, _key: ConfigKey) -> None:
+        if sha256 == self.broken:
+            raise StorageError("its outputs overflow")
 
     async def find(self, model_path: str, _key: ConfigKey) -> tuple[Path, str]:
         if model_path not in NETS:
@@ -451,6 +456,16 @@ def test_a_net_that_cannot_be_read_is_the_error_of_its_request_until_another_nod
 
     _, (ticket, later) = asked(ask, blocks=None)
     assert (ticket.progress, ticket.result, ticket.error, later) == (Progress.DONE, None, "it is damaged", None)
+
+
+def test_a_broken_net_that_an_earlier_release_admitted_cannot_be_forced():
+    async def ask(desk: Desk) -> Ticket:
+        await desk.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=1, parent=None))
+        desk.intake.broken = A
+        return await desk.promotion.submit(request(A, force=True, reason="now"))
+
+    desk, ticket = asked(ask, blocks=None)
+    assert (ticket.error, desk.learner.champion) == ("its outputs overflow", None)
 
 
 def test_too_many_requests_are_refused():

@@ -15,9 +15,10 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.admission import AdmittedNet, admit, admitted_net
+from ringrift_core.registry.admission import AdmittedNet, admit, admit_read, admitted_net
 from ringrift_core.registry.model_files import digest_of
 from tests.commanded import KEY, START
+from tests.unit.nn.test_saved_forms import write_overflowing, write_wrapped
 from tests.unit.registry.nets import NOW, saved_net
 
 OTHER = ConfigKey.parse("hex8_3p")
@@ -192,3 +193,24 @@ def test_what_a_net_says_of_itself_counts_only_where_it_makes_sense(folder):
     strange = replace(version, data={"evaluations": -1}, train={"samples_total": "6"}, parent="me", label=-3)
     found = admitted_net(strange)
     assert (found.evaluations, found.samples_total, found.parent, found.version) == (0, 0, None, 0)
+
+
+def test_a_wrapped_net_is_known_by_the_digest_of_its_conversion_and_is_not_taken_from_other_nodes(folder):
+    write_wrapped(folder.models / "a.pth", "module.")
+    intake = NetIntake(folder, lambda: START)
+    path, sha256 = asyncio.run(intake.find("a.pth"))
+    assert (
+        sha256
+        == digest_of(path)
+        == asyncio.run(intake.admit("a.pth", KEY)).sha256
+        != digest_of(folder.models / "a.pth")
+    )
+    folder.incoming_nets.mkdir()
+    with pytest.raises(StorageError, match="only standard checkpoints"):
+        admitted(folder, str(write_wrapped(folder.incoming_nets / "a.pth", "module.")), command=NEVER)
+
+
+def test_a_recheck_finds_the_overflow_of_a_net_that_was_registered_unchecked(folder):
+    net = admit_read(folder.models, write_overflowing(folder.models / "a.pth"), KEY, NOW, lambda _: True)
+    with pytest.raises(StorageError, match="outputs overflow"):
+        asyncio.run(NetIntake(folder, lambda: START).recheck(net.sha256, KEY))

@@ -1,0 +1,79 @@
+"""Recognizes the files that people offer as nets, without torch (docs/formats/checkpoint.md)."""
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+from ringrift_core.nn.checkpoint_head import COMMENT_MAX, END_BYTES, comment_of
+from ringrift_core.storage import UnreadableError
+
+EXPORT_FORMAT = "ringrift.export/1"
+ZIP = b"PK\x03\x04"
+LENGTH_BYTES = 8  # a safetensors file starts with the length of its JSON header
+START_BYTES = 4 << 20  # both formats list the names of the weights at their start
+WRAPPERS = ("module", "_orig_mod")  # that DataParallel and torch.compile insert into the names of weights
+WRAPPED_NAME = re.compile(rb"(%s)\.[\w.]{0,200}weight" % "|".join(WRAPPERS).encode())
+SIGNATURES = {
+    rb"version https://git-lfs": "a Git LFS pointer; run `git lfs pull` to get the net",
+    rb"(\.\./)*(\.git)?/annex/objects/": "a git-annex pointer; run `git annex get` to get the net",
+    rb"(?i)\s*<(!doctype|!--|html|head|body|\?xml)": "an HTML or XML page; download the raw file instead",
+    rb"(?s).{4}\0{4}\{": "a safetensors file with a damaged header; copy or export the net again",
+    rb"(?s)\x08[\x01-\x20][\x12\x1a\x22\x28\x32\x3a\x42]": "an ONNX model; use the .pth file that it was exported from",
+    rb"\x1f\x8b": "compressed with gzip; unpack it first",
+    rb"BZh|\xfd7zXZ|\x28\xb5\x2f\xfd|7z\xbc\xaf|Rar!": "a compressed archive; unpack it first",
+    rb"(?s).{257}ustar": "a tar archive; unpack it first",
+    rb"\x80[\x02-\x05]": "a Python pickle or a legacy PyTorch file; save it again with the defaults of torch.save",
+    rb"\x93NUMPY": "a NumPy array",
+    rb"\x89HDF": "an HDF5 file, such as a Keras model",
+    rb"GGUF": "a GGUF model",
+    rb"\s*[{\[]\s*[\"{]": "a JSON file",
+}
+DAMAGE_SIGNATURES = {  # these may also be what is left of a net
+    rb"\Z": "an empty file; copy or download the net again",
+    rb"\0+\Z": "filled with zero bytes; copy or download the net again",
+    rb"[^\0-\x08]+\Z": "a text file",
+}
+
+
+def identify_foreign(content: bytes) -> str | None:
+    """What a file is instead of a PyTorch container, to follow "it is"; None if it may be one, or is unknown."""
+    start = content[:1024].removeprefix(b"\xef\xbb\xbf")
+    if start.startswith(ZIP):
+        return None
+    return next((kind for signature, kind in (SIGNATURES | DAMAGE_SIGNATURES).items() if re.match(signature, start)), None)
+
+
+def identify_archive(names: list[str]) -> str | None:
+    """The same for a ZIP archive with these members."""
+    if any(name.endswith("/constants.pkl") for name in names):
+        return "a TorchScript model; use the checkpoint that it was made from"
+    if any(name.endswith("data.pkl") for name in names):
+        return None
+    if names and all(name.endswith(".npy") for name in names):
+        return "a NumPy archive (.npz)"
+    return "a ZIP archive (a compressed folder); unpack it first"
+
+
+def parse_safetensors_header(content: bytes) -> tuple[dict[str, Any], int] | None:
+    """The header of a safetensors file and the offset of its data; None for any other file."""
+    end = LENGTH_BYTES + int.from_bytes(content[:LENGTH_BYTES], "little")
+    try:
+        header = json.loads(content[LENGTH_BYTES:end]) if end <= START_BYTES else None
+    except (ValueError, RecursionError):
+        return None
+    return (header, end) if isinstance(header, dict) else None
+
+
+def needs_conversion(path: Path) -> bool:
+    """Whether a file looks like a net in a form that nodes do not exchange; StorageError if it cannot be read."""
+    try:
+        with path.open("rb") as file:
+            start = file.read(START_BYTES)
+            file.seek(max(0, path.stat().st_size - END_BYTES - COMMENT_MAX))
+            tail = file.read(END_BYTES + COMMENT_MAX)
+    except OSError as error:
+        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
+    if start.startswith(ZIP):
+        return comment_of(tail) is None and WRAPPED_NAME.search(start) is not None
+    return parse_safetensors_header(start) is not None
