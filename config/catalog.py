@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from dataclasses import field as dataclass_field
 from difflib import get_close_matches
 from functools import cache
 from types import MappingProxyType
@@ -29,6 +30,7 @@ class Setting:
     meaning: str
     types: frozenset[str]  # JSON Schema names: integer, number, boolean, string, array, null
     choices: tuple[str, ...]  # the allowed words, if the setting is one of a few
+    schema: Mapping[str, Any] = dataclass_field(default_factory=dict, compare=False, repr=False)  # JSON Schema
 
 
 @cache
@@ -108,7 +110,8 @@ def _settings(model: type[Section], prefix: str) -> Iterator[Setting]:
         words = [it.get("enum", [it["const"]] if "const" in it else []) for it in forms]
         types = frozenset(str(it.get("type")) for it, fixed in zip(forms, words, strict=True) if not fixed)
         choices = tuple(word for fixed in words for word in fixed)
-        yield Setting(f"{prefix}{name}", _allowed(form), default, field.description or "", types, choices)
+        whole = {**form, "$defs": schema.get("$defs", {})}
+        yield Setting(f"{prefix}{name}", _allowed(form), default, field.description or "", types, choices, whole)
 
 
 def _sections(model: type[Section], prefix: str) -> Iterator[tuple[str, str]]:

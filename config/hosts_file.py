@@ -8,6 +8,7 @@ from typing import Annotated
 from pydantic import Field, ValidationError
 
 from config.environment import ConfigError, for_message
+from config.lenient import normalize_fields
 from config.node_section import NODE_NAME
 from config.section_base import Section
 from config.yaml_file import Entry, read_yaml
@@ -70,8 +71,10 @@ def _host(name: str, entry: Entry) -> SshHost:
         )
     below = entry.below or {}
     known = {field: below[field].value for field in SshHost.model_fields if field in below and field != "name"}
+    if known.get("ssh_host") is None:
+        known["ssh_host"] = name
     try:
-        return SshHost.model_validate({"ssh_host": name, **known, "name": name})
+        return SshHost.model_validate(normalize_fields({**known, "name": name}, SshHost))
     except ValidationError as error:
         fault = error.errors(include_url=False)[0]
         field = str(fault["loc"][0])

@@ -13,8 +13,9 @@ from types import MappingProxyType
 
 from pydantic import ValidationError
 
-from config.catalog import catalog, sections, unknown, value_at, yaml_text
+from config.catalog import Setting, catalog, sections, unknown, value_at, yaml_text
 from config.environment import ConfigError, environment_remarks, for_message, overridden, process_environment
+from config.lenient import normalize_fields
 from config.node_conf import NOTHING, read_node_conf
 from config.schema import ALIASES, CONFIGURATIONS, Configuration, Settings
 from config.spelling import corrected
@@ -124,7 +125,14 @@ def _named(pairs: Iterable[tuple[str, Entry]]) -> dict[str, Entry]:
         if ours in found:
             raise ConfigError(f"{entry.source}: {path} is already set in {found[ours].source}; keep one of them")
         found[ours] = _games_of(entry) if path == CONFIGURATIONS else corrected(entry, catalog()[ours])
+        if path != CONFIGURATIONS and _is_omitted(entry, catalog()[ours]):
+            del found[ours]
     return found
+
+
+def _is_omitted(entry: Entry, setting: Setting) -> bool:
+    """Whether a file says `null` where that is not a value. A blank may be a forgotten value, and stays an error."""
+    return entry.value is None and bool(entry.written) and "null" not in setting.types and setting.default != "[]"
 
 
 def _games_of(entry: Entry) -> Entry:
@@ -132,7 +140,7 @@ def _games_of(entry: Entry) -> Entry:
     games: list[Plain] = []
     for item in entry.value if isinstance(entry.value, tuple) else (None,):
         try:
-            one = Configuration.model_validate(item)
+            one = Configuration.model_validate(normalize_fields(item, Configuration))
         except ValidationError:
             raise ConfigError(
                 f"{entry.source}: {CONFIGURATIONS} is not a list of games; "
@@ -186,6 +194,11 @@ def _refusal(error: ValidationError, entries: Mapping[str, Entry]) -> ConfigErro
         return ConfigError(f"{', '.join(sources)}: {path}: {own or first['msg']}")
     if path not in entries:  # an invalid default: the name of the current folder is not UTF-8
         return ConfigError(f"{path}: {own or first['msg']}")
+    within = first["loc"][path.count(".") + 1 :]
+    if len(within) > 1 and isinstance(within[0], int):  # a field of an entry in a list
+        return ConfigError(
+            f"{entries[path].source}: {path}, entry {within[0] + 1}: {for_message(within[1])}: {own or first['msg']}"
+        )
     value = entries[path].value
     if path.startswith("notify."):  # the URLs are secrets
         text = "not valid"

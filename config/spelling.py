@@ -1,14 +1,14 @@
 """Normalizes setting values that are written in a different form than the schema expects.
 
-A number in quotes, a whole number written as `2.0` and a choice in capitals are unambiguous and accepted. A name that
-YAML reads as a number, and a number that people and YAML read differently, are errors that say what to write. The
-schema checks everything else.
+lenient.py accepts the unambiguous forms; this file adds what is particular to YAML. A name that YAML reads as a number,
+and a number that people and YAML read differently, are errors that say what to write. The schema checks the rest.
 """
 
 import re
 from dataclasses import replace
 from unicodedata import normalize
 
+from config import lenient
 from config.catalog import Setting
 from config.environment import ConfigError, for_message
 from config.yaml_file import NUMBER_CHARS_MAX, Entry, Plain, parse_yaml
@@ -16,29 +16,25 @@ from config.yaml_file import NUMBER_CHARS_MAX, Entry, Plain, parse_yaml
 KINDS = {bool: "true or false", int: "a number", float: "a number"}  # names of types in error messages
 LEADING_ZERO = re.compile("[-+]?0[0-9_]+")  # octal in YAML, decimal for people
 WITH_COMMA = re.compile("[-+]?[0-9][0-9.]*,[0-9.,]+")
-THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2}(\.[0-9]{3})+")  # either thousands or decimals
 
 
 def corrected(entry: Entry, setting: Setting) -> Entry:
     """The entry with its value in the form that the setting needs; ConfigError when the value is ambiguous."""
-    chosen = _choice(entry.value, setting.choices)
+    if entry.value is None and setting.default == "[]":
+        return replace(entry, value=())
+    chosen = lenient.normalize(entry.value, setting.schema, setting.path)
     if chosen in setting.choices or (setting.choices and not setting.types):
         return replace(entry, value=chosen)
     if "string" in setting.types:
         _refuse_unquoted(entry, setting)
         return entry
     if not setting.types & {"integer", "number", "boolean"}:
-        return entry
+        return replace(entry, value=chosen)
     is_text = isinstance(entry.value, str)
     written = normalize("NFKC", str(entry.value)[: NUMBER_CHARS_MAX + 1]).strip() if is_text else entry.written
     _refuse_unclear(written, entry, setting)
     value = _without_quotes(written, entry) if is_text else entry.value
-    return replace(entry, value=_number(value, setting.types))
-
-
-def _choice(value: Plain, choices: tuple[str, ...]) -> Plain:
-    folded = normalize("NFKC", value).strip().casefold() if isinstance(value, str) else None
-    return folded if folded in choices else value
+    return replace(entry, value=lenient.normalize(value, setting.schema, setting.path))
 
 
 def _refuse_unquoted(entry: Entry, setting: Setting) -> None:
@@ -58,7 +54,7 @@ def _refuse_unclear(written: str, entry: Entry, setting: Setting) -> None:
         advice = f"use {written.lstrip('-+0_') or '0'}, without a leading 0"
     elif WITH_COMMA.fullmatch(written):
         advice = "use a decimal point and no thousands separator"
-    elif "number" not in setting.types and THOUSANDS.fullmatch(written):
+    elif "number" not in setting.types and lenient.THOUSANDS.fullmatch(written):
         advice = f"use {written.replace('.', '')}, or {written.partition('.')[0]} if you meant a decimal point"
     else:
         return
@@ -72,10 +68,3 @@ def _without_quotes(written: str, entry: Entry) -> Plain:
     except ConfigError:
         return entry.value
     return read.value if read is not None and isinstance(read.value, bool | int | float) else entry.value
-
-
-def _number(value: Plain, types: frozenset[str]) -> Plain:
-    """Convert a whole number such as 2.0 to an integer, and 0 or 1 to a boolean, if the setting needs that type."""
-    if isinstance(value, float) and "number" not in types and value.is_integer():
-        return int(value)
-    return bool(value) if "boolean" in types and type(value) is int and value in {0, 1} else value

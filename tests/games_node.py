@@ -16,11 +16,13 @@ from config.schema import Settings
 from p2p.api.access import access_of
 from p2p.api.node_api import node_app
 from p2p.api.request_metrics import RequestMetrics
+from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.node.node_server import NodeServer
 from tests.node_parts import resting_node
 from tests.unit.p2p.node.test_node import FakeScreen
 
 Json = dict[str, Any]
+ADMIN_TOKEN = "an-admin-token-of-a-test"
 THINK_S = 120.0  # for a computer player, on a busy machine
 
 
@@ -54,11 +56,11 @@ class GamesClient:
 
 
 @asynccontextmanager
-async def games_node(folder: Path, name: str = "n1") -> AsyncIterator[GamesClient]:
+async def games_node(folder: Path, name: str = "n1", *, as_admin: bool = False) -> AsyncIterator[GamesClient]:
     """The node, until the block ends."""
     settings = Settings(node=NodeSettings(node_id=name, data_dir=folder))
     async with resting_node(settings) as found:
-        access = access_of(settings.node, {})
+        access = access_of(settings.node, {ADMIN_VARIABLE: ADMIN_TOKEN} if as_admin else {})
         server = NodeServer(found, access, FakeScreen(), {})
         gate = access.gate(time.time, time.monotonic)
         metrics = RequestMetrics({})
@@ -67,6 +69,8 @@ async def games_node(folder: Path, name: str = "n1") -> AsyncIterator[GamesClien
         )
         try:
             async with TestClient(TestServer(node_app(server.handlers(gate, metrics), gate, metrics))) as client:
+                if as_admin:
+                    client.session.headers["Authorization"] = f"Bearer {ADMIN_TOKEN}"
                 yield GamesClient(client, server)
         finally:
             running.cancel()

@@ -10,12 +10,13 @@ from typing import TypeVar
 from aiohttp import web
 from pydantic import BaseModel
 
+from config.lenient import match_choice
 from managers.report.model_rows import elo_rows
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.answers import ConfigAnswer, EloAnswer
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, serialized_answer
 from ringrift_core.game.config_key import ConfigKey
 
 FRESH_S = 1.0  # how long a list of nets or ratings is cached
@@ -75,16 +76,17 @@ async def in_thread(make: Callable[[], T]) -> T:
 
 def game_of(request: web.Request) -> str | None:
     """The query parameter `game`, None if it is absent; RulesError if it is not a configuration."""
-    text = request.query.get("game")
-    return None if text is None else str(ConfigKey.parse(text))
+    text = get_query(request, "game")
+    return None if text is None else str(ConfigKey.parse_typed(text))
 
 
 def one_of(request: web.Request, name: str, words: tuple[str, ...]) -> str | None:
     """A query parameter, None if it is absent; RequestError if it is not one of `words`."""
-    text = request.query.get(name)
-    if text is not None and text not in words:
+    if (text := get_query(request, name)) is None:
+        return None
+    if (word := match_choice(text, words)) is None:
         raise RequestError(f"query parameter {name} is {text[:40]!r}; use one of {', '.join(words)}")
-    return text
+    return word
 
 
 def digits_of(text: str) -> str:

@@ -19,7 +19,7 @@ from p2p.api.cluster_api import game_of
 from p2p.api.event_stream import EventStreams
 from p2p.api.forms import EventForm
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer, limit_of, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, json_answer, limit_of, serialized_answer
 
 STREAM = "text/event-stream"
 LAST_ID = "Last-Event-ID"
@@ -54,18 +54,18 @@ def page_json(page: JournalPage) -> str:
 
 def since_of(request: web.Request) -> Cursor | None:
     """The query parameter `since`, None if it is absent; RulesError if it is not a cursor."""
-    text = request.query.get("since")
+    text = get_query(request, "since")
     return cursor_of(text) if text else None
 
 
 def wanted_by(request: web.Request) -> EventFilter:
     """The filter in a query; RulesError or RequestError for one that can fit no event."""
-    return EventFilter(types_of(request), weights_of(request), game_of(request), request.query.get("node"))
+    return EventFilter(types_of(request), weights_of(request), game_of(request), get_query(request, "node"))
 
 
 def weights_of(request: web.Request) -> frozenset[Weight]:
     """The weights in a query; an empty set means all. RequestError for an unknown one."""
-    words = words_of(request, "weight")
+    words = [word.lower() for word in words_of(request, "weight")]
     if unknown := sorted(set(words) - set(get_args(Weight))):
         raise RequestError(f"unknown weight {unknown[0][:20]!r}; use one or more of {', '.join(get_args(Weight))}")
     return frozenset(weight for weight in get_args(Weight) if weight in words)
@@ -73,7 +73,7 @@ def weights_of(request: web.Request) -> frozenset[Weight]:
 
 def words_of(request: web.Request, name: str) -> list[str]:
     """The words of a query parameter, which are separated by commas."""
-    return [word.strip() for word in request.query.get(name, "").split(",") if word.strip()]
+    return [word.strip() for word in (get_query(request, name) or "").split(",") if word.strip()]
 
 
 def types_of(request: web.Request) -> frozenset[DataEventType]:

@@ -25,7 +25,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.shared_answers import SharedAnswers
 from p2p.exchange.exchange import Exchange
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, json_answer, limit_of, number_of, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, json_answer, limit_of, number_of, serialized_answer
 from p2p.net.node_calls import CallError
 from ringrift_core.play.games_query import GamesQuery, is_asked
 from ringrift_core.play.records import GameRow, GamesAnswer, Kind, LiveAnswer, Result, after_cursor, order, page_of
@@ -160,7 +160,7 @@ class Games:
 
 def query_of(request: web.Request) -> GamesQuery:
     """The games that a request asks for; RequestError if a parameter is not valid."""
-    cursor, model = request.query.get("cursor"), request.query.get("model")
+    cursor, model = get_query(request, "cursor"), get_query(request, "model")
     try:
         after = None if cursor is None else after_cursor(cursor)
     except ValueError:
@@ -190,10 +190,7 @@ def found_in(answer: PlayAnswer) -> bytes:
 
 def first_of(request: web.Request) -> int:
     """The query parameter `from`: the number of the first ply that is asked for."""
-    text = request.query.get("from", "0")
-    if not (text.isascii() and text.isdecimal() and len(text) < 7):
-        raise RequestError(f"query parameter `from` is {text[:20]!r}; use a ply number, starting at 0")
-    return int(text)
+    return number_of(request, "from", 0, 999_999)
 
 
 def unique(rows: Iterable[GameRow]) -> Iterable[GameRow]:

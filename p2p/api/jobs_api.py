@@ -21,7 +21,7 @@ from p2p.api.elsewhere import Elsewhere
 from p2p.api.forms import NO_REASON, CancelForm
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer, limit_of
+from p2p.net.json_answer import Handlers, get_query, json_answer, limit_of
 from ringrift_core.errors import StorageError
 from ringrift_core.training.loss_curve import read_curve
 
@@ -74,8 +74,10 @@ def job_handlers(source: NodeFacade, elsewhere: Elsewhere) -> Handlers:
 
 def _asked(request: web.Request) -> JobFilter:
     """The jobs that a query asks for; RequestError if it cannot be understood."""
-    status, kind, net = one_of(request, "status", STATUSES), one_of(request, "kind", KINDS), request.query.get("model")
-    return JobFilter(status, game_of(request), kind, request.query.get("node"), None if net is None else digits_of(net))
+    status, kind, net = one_of(request, "status", STATUSES), one_of(request, "kind", KINDS), get_query(request, "model")
+    return JobFilter(
+        status, game_of(request), kind, get_query(request, "node"), None if net is None else digits_of(net)
+    )
 
 
 def known_job(source: NodeFacade, request: web.Request) -> Job:

@@ -27,7 +27,7 @@ from p2p.api.elsewhere import Elsewhere
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, number_of, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, number_of, serialized_answer
 
 FRESH_S = 1.0
 LEADER_S = 2.0  # for the leader's answer; after that this node says what it knows itself
@@ -143,11 +143,13 @@ def answer_of(rows: Sequence[NodeRow], selection: Selection) -> NodesAnswer:
 
 def selection_of(request: web.Request) -> Selection:
     """The rows and fields that a query asks for; RequestError if it cannot be understood."""
-    cursor, names = request.query.get("cursor", ""), request.query.get("fields")
-    fields = FIELDS if names is None else frozenset(names.split(",")) | {NAME}
+    cursor, names = get_query(request, "cursor") or "", request.query.get("fields")
+    fields = (
+        FIELDS if names is None or names == "null" else frozenset(map(str.strip, names.lower().split(","))) | {NAME}
+    )
     if unknown := sorted(fields - FIELDS):
         raise RequestError(f"unknown field {unknown[0][:40]!r}; choose from {', '.join(sorted(FIELDS))}")
-    limit = number_of(request, "limit", 1) if "limit" in request.query else None
+    limit = number_of(request, "limit", 1) if get_query(request, "limit") else None
     if cursor and limit is None:
         raise RequestError("cursor requires limit; use the same limit as for the previous page")
     return Selection(one_of(request, "cause", CAUSES), cursor, limit, fields)

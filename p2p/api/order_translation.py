@@ -61,7 +61,7 @@ class OrderTranslation:
     # ---- orders ----
 
     async def _promotion(self, content: bytes) -> bytes:
-        form = parse_form(content, PromoteForm)
+        form = parse_form(content, PromoteForm, lenient=True)
         if form.dry_run:
             await require_model(self._node, form)
             return content
@@ -70,7 +70,7 @@ class OrderTranslation:
         return changed(content, {"model_path": self._offered(path, sha256)})
 
     async def _distribution(self, content: bytes) -> bytes:
-        form = parse_form(content, DistributeForm)
+        form = parse_form(content, DistributeForm, lenient=True)
         path, sha256 = await file_of(self._node, form.model_path)
         key = ConfigKey.parse(learner_of(self._node, form, path, sha256).game)
         if form.force:
@@ -84,7 +84,7 @@ class OrderTranslation:
         return version_path(sha256)
 
     async def _rollback(self, content: bytes) -> bytes:
-        form = parse_form(content, RollbackSection)
+        form = parse_form(content, RollbackSection, lenient=True)
         numbers = await self._numbers(str(ConfigKey.parse(form.game)))
         return changed(content, {"to_version": None, "to_sha256": numbers.select(form.to_version, form.to_sha256)})
 

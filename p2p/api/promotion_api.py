@@ -110,12 +110,12 @@ def _rollbacks(node: NodeFacade) -> Handlers:
         return json_answer(RollbacksAnswer(rollbacks=events))
 
     async def should(request: web.Request) -> web.Response:
-        game = str(ConfigKey.parse(request.match_info["game"]))
+        game = str(ConfigKey.parse_typed(request.match_info["game"]))
         found, reason = await asyncio.to_thread(node.rollback.should_rollback, game)
         return json_answer(ShouldAnswer(should_rollback=found, reason=reason))
 
     async def baseline(request: web.Request) -> web.Response:
-        game = str(ConfigKey.parse(request.match_info["game"]))
+        game = str(ConfigKey.parse_typed(request.match_info["game"]))
         form = await body_of(request, BaselineForm)
         await node.rollback.set_baseline(game, form.metrics)
         return json_answer(BaselineAnswer(model_id=game, metrics=form.metrics))

@@ -15,10 +15,10 @@ from managers.report.status_records import Status, encode_status
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.api.answers import HealthAnswer
+from p2p.api.cluster_api import one_of
 from p2p.api.metrics import metrics_text
 from p2p.api.node_facade import NodeFacade
 from p2p.api.request_metrics import METRICS_TYPE, RequestCounts, RequestMetrics
-from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, json_answer, serialized_answer
 from ringrift_core.errors import StorageError
 
@@ -46,11 +46,7 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
         return json_answer(answer, 503 if found.status == "failing" else 200)
 
     async def status(request: web.Request) -> web.Response:
-        peers = request.query.get("peers")
-        if peers not in {None, "full"}:
-            raise RequestError(
-                f"query parameter `peers` is {peers[:20]!r}; use `full`, or omit it" if peers else "peers is empty"
-            )
+        peers = one_of(request, "peers", ("full",))
         await source.board.freshen()
         if peers is None:
             return serialized_answer(source.board.content)

@@ -24,7 +24,7 @@ from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.refs import CHUNK_LEAST, ChunkList, ManifestPage, Withdrawal, page_of
 from p2p.exchange.send_speed import SendSpeed
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, number_of, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, number_of, serialized_answer
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
@@ -51,9 +51,9 @@ def blob_handlers(
     """
 
     async def manifest(request: web.Request) -> web.Response:
-        kind, game = _kind(request.query.get("kind")), _game(request.query.get("game"))
+        kind, game = _kind(get_query(request, "kind")), _game(get_query(request, "game"))
         contents = await catalogue.contents()
-        refs, cursor = contents.of(kind, game), request.query.get("cursor")
+        refs, cursor = contents.of(kind, game), get_query(request, "cursor")
         unchanged = request.query.get("unless") == contents.root
         change = None if unchanged or kind or game else catalogue.changes.since(request.query.get("since", ""))
         try:
@@ -218,7 +218,7 @@ def _missing(request: web.Request) -> RequestError:
 
 
 def _kind(text: str | None) -> Kind | None:
-    found = next((kind for kind in KINDS if kind == text), None)
+    found = next((kind for kind in KINDS if kind == (text or "").lower()), None)
     if text is not None and found is None:
         raise RequestError(f"kind is {text[:20]!r}; use {', '.join(KINDS)}")
     return found
@@ -226,6 +226,6 @@ def _kind(text: str | None) -> Kind | None:
 
 def _game(text: str | None) -> str | None:
     try:
-        return None if text is None else str(ConfigKey.parse(text))
+        return None if text is None else str(ConfigKey.parse_typed(text))
     except RulesError as error:
         raise RequestError(str(error)) from None

@@ -11,11 +11,13 @@ from typing import TypeVar
 from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
+from config.lenient import normalize_fields
 from managers.state.ports import BusyError
 from managers.state.schema import NotFinalizedError
 from ringrift_core.errors import InvariantError, RingriftError, RulesError, StorageError
 
 DETAILS_MAX = 10
+NODE_PATHS = ("/cluster/", "/blobs/")  # bodies on these paths come from nodes, and are parsed strictly
 CLIENT_GONE = 499  # status in the metrics for requests whose client disconnected before the response
 CODES = {
     400: "bad_request", 403: "forbidden", 404: "not_found", 405: "method_not_allowed", 409: "conflict",
@@ -82,13 +84,16 @@ def _is_gone(request: web.Request) -> bool:
 
 async def body_of(request: web.Request, form: type[Form]) -> Form:
     """Parse the JSON body of a request, of any content type; an empty body counts as {}. RequestError if invalid."""
-    return parse_form(await request.read(), form)
+    return parse_form(await request.read(), form, lenient=not request.path.startswith(NODE_PATHS))
 
 
-def parse_form(content: bytes, form: type[Form]) -> Form:
-    """Parse a JSON body that was read already; errors as `body_of`."""
+def parse_form(content: bytes, form: type[Form], *, lenient: bool = False) -> Form:
+    """Parse a JSON body that was read already, with `lenient` as people send it; errors as `body_of`."""
     try:
-        return form.model_validate(json.loads(content or b"{}"))
+        fields = json.loads(content or b"{}")
+        if lenient:
+            fields = normalize_fields({} if fields is None else fields, form)
+        return form.model_validate(fields)
     except ValidationError as error:
         faults = error.errors(include_url=False, include_input=False)[:DETAILS_MAX]
         details = tuple(f"{'.'.join(map(str, it['loc'])) or 'body'}: {it['msg']}" for it in faults)

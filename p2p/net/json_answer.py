@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from aiohttp import web
 from pydantic import BaseModel
 
+from config.lenient import normalize
 from p2p.net.errors import Handler, RequestError
 
 Handlers = Mapping[str, Handler]  # by method and pattern, such as "GET /jobs/{id}"
@@ -33,7 +34,14 @@ def limit_of(request: web.Request) -> int:
 
 def number_of(request: web.Request, name: str, least: int, most: int = LIMIT_MAX, usual: int = 0) -> int:
     """A query parameter, `usual` if it is absent; RequestError if it is not a number from `least` to `most`."""
-    text = request.query.get(name, str(usual))
-    if not (text.isascii() and text.isdecimal() and len(text) < 19 and least <= int(text) <= most):
+    text = get_query(request, name) or str(usual)
+    number = normalize(text, {"type": "integer"})
+    if not (isinstance(number, int) and least <= number <= most):
         raise RequestError(f"{name} is {text[:20]!r}; use a number from {least} to {most}")
-    return int(text)
+    return number
+
+
+def get_query(request: web.Request, name: str) -> str | None:
+    """A query parameter; None if it is absent, or is empty or `null`, as clients send a missing value."""
+    text = request.query.get(name, "").strip()
+    return None if text in {"", "null"} else text

@@ -1,8 +1,9 @@
 """Job specs: the instructions for a child process, validated before anything runs (docs/formats/job.md)."""
 
+import json
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Literal, Self
+from typing import Annotated, Literal, Self, get_args
 
 from pydantic import (
     AfterValidator,
@@ -18,9 +19,10 @@ from pydantic import (
 )
 
 from config.hyperparameters import Hyperparameters
+from config.lenient import normalize_fields
 from config.networks import parse_private_network
 from config.text_file import read_text
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.sprt import SprtOutcome
 from ringrift_core.evaluation.thresholds import DOCUMENTED, Thresholds
 from ringrift_core.game.config_key import ConfigKey
@@ -258,11 +260,24 @@ JOBS: TypeAdapter[AnySpec] = TypeAdapter(Job)
 def read_spec(path: Path) -> AnySpec:
     """Read the spec in a file; StorageError names what is wrong with it."""
     try:
-        return JOBS.validate_json(read_text(read_bounded(path, SPEC_BYTES_MAX), str(path)))
+        return _parse_spec(read_text(read_bounded(path, SPEC_BYTES_MAX), str(path)))
     except ValidationError as error:
         raise StorageError(f"{path}: {reasons(error)}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
+
+
+def _parse_spec(text: str) -> AnySpec:
+    """Parse a spec exactly as nodes write it, or else as people do."""
+    try:
+        return JOBS.validate_json(text)
+    except (ValidationError, RulesError):
+        fields = TypeAdapter(dict[str, object]).validate_json(text)
+        kind = keyword(str(fields.get("kind") or "selfplay"))
+        for model in get_args(AnySpec):
+            if kind in get_args(model.model_fields["kind"].annotation):
+                return JOBS.validate_json(json.dumps(normalize_fields(fields, model)))
+        raise
 
 
 def reasons(error: ValidationError) -> str:

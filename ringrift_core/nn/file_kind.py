@@ -41,7 +41,9 @@ def identify_foreign(content: bytes) -> str | None:
     start = content[:1024].removeprefix(b"\xef\xbb\xbf")
     if start.startswith(ZIP):
         return None
-    return next((kind for signature, kind in (SIGNATURES | DAMAGE_SIGNATURES).items() if re.match(signature, start)), None)
+    return next(
+        (kind for signature, kind in (SIGNATURES | DAMAGE_SIGNATURES).items() if re.match(signature, start)), None
+    )
 
 
 def identify_archive(names: list[str]) -> str | None:

@@ -45,8 +45,8 @@ YAML aliases and tags are not supported; `1e-3` is a number. Relative folders st
 the home folder. The path of a folder must be UTF-8.
 
 The file may be UTF-8, or UTF-16 with a byte-order mark, with any line endings. Numbers may be quoted, words such as
-`demo` may be in capitals, and a list of names or addresses may be one string. Values that YAML reads differently than
-most people are errors:
+`demo` may be in capitals, and a list of names or addresses may be one string. `null` counts as not set unless it is an
+allowed value. Values that YAML reads differently than most people are errors:
 
 | instead of | write |
 |---|---|

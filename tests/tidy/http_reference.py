@@ -36,6 +36,10 @@ table as OpenAPI at `/openapi.json`.
 Examples: [the loop](../guide/node.md#http). Credentials, and how a request is checked:
 [security](../design/security.md).
 
+In bodies and queries, `null` stands for an omitted optional field, choices match in any letter case, and numbers and
+booleans may be quoted. A count may be written as `2.0`; an amount such as `ms` is rounded.
+Routes between nodes are strict.
+
 An error is `{"error": {"code", "message", "details"}}`:
 
 | status | reason |

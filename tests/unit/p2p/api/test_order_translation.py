@@ -19,11 +19,12 @@ from p2p.api.forwarding import FORWARDED_BY, Translation
 from p2p.api.order_translation import EARLIER, NOT_HERE_YET, OrderTranslation
 from p2p.exchange.catalogue import Catalogue
 from p2p.net.errors import RequestError
+from ringrift_core.commands.net import export
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from tests.commanded import GAME
 from tests.lone_node import facade_of
-from tests.unit.p2p.api.test_promotion_api import HEX8, Client, asked
+from tests.unit.p2p.api.test_promotion_api import HEX8, Client, asked, get, post
 from tests.unit.registry.nets import SavedNet, family
 
 MINE = "models/mine.pth"
@@ -143,3 +144,31 @@ def test_a_leader_of_an_earlier_version_is_named_as_the_reason(tmp_path: Path, n
         assert found == [EARLIER, EARLIER, "hex8_2p has no champion"]
 
     asked(tmp_path, nets[:1], ask, serving=False)
+
+
+def test_a_dry_run_needs_its_file_on_the_node_that_was_called(tmp_path: Path, nets: list[SavedNet]):
+    async def scenario(client: Client, pipeline: Pipeline) -> None:
+        body = {"board_type": "HEX8", "num_players": "2", "dry_run": True, "reason": None}
+        for path, status in ((None, 200), ("expert", 200), (MINE, 404), (version_path(ABSENT), 404)):
+            assert (await post(client, "/admin/promote", {**body, "model_path": path}))[0] == status
+        body["model_path"] = MINE
+        with pytest.raises(RequestError, match="does not exist"):
+            await told(follower(pipeline)[1]["POST /admin/promote"], body)
+        assert (await client.post("/admin/promote", json=body, headers={FORWARDED_BY: "b"})).status == 200
+
+    asked(tmp_path, nets[:1], scenario, serving=False)
+
+
+def test_an_export_is_forwarded_and_promoted_as_a_standard_checkpoint(tmp_path: Path, nets: list[SavedNet]):
+    export(tmp_path / "models/mine.safetensors", nets[1].path, None)
+
+    async def scenario(client: Client, pipeline: Pipeline) -> None:
+        body = {"model_path": "mine.safetensors", **HEX8, "force": True}
+        forwarded = await told(follower(pipeline)[1]["POST /admin/promote"], body)
+        _, ticket = await post(client, "/admin/promote", body)
+        while ticket["progress"] != "done":
+            _, ticket = await get(client, f"/admin/promote/{ticket['number']}")
+        assert forwarded["model_path"] == version_path(ticket["result"]["sha256"])
+
+    asked(tmp_path, nets[:1], scenario)
+    assert (tmp_path / f"models/canonical_{GAME}.pth").read_bytes().startswith(b"PK")

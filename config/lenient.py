@@ -1,0 +1,114 @@
+"""Rewrites input from people and their programs into the form that its JSON schema expects.
+
+Null stands for an omitted field, choices match in any letter case, numbers and booleans may be quoted, and amounts of
+time or space are rounded. Anything else is left for validation, which names the field. The models themselves are not
+changed, so messages between nodes and stored data stay strict.
+"""
+
+import math
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from typing import Any
+from unicodedata import normalize as normalize_unicode
+
+from pydantic import BaseModel
+
+Schema = Mapping[str, Any]
+
+WORD_CHARS_MAX = 100  # longer text is neither a choice nor a number
+NUMBER = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)(e[-+]?[0-9]+)?")
+THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2}(\.[0-9]{3})+")  # either thousands or decimals
+BOOLEANS = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
+UNITS = frozenset({"ms", "s", "seconds", "minutes", "hours", "mb", "gb"})  # last part of a rounded field's name
+# Fields whose choices are checked after validation, and are all in lower case
+GAME_FIELDS = frozenset({"game", "model_id"})
+LOWER_CASE_FIELDS = frozenset({"board_type", "who", "rules", "to_sha256"})
+
+
+def normalize_fields(value: object, model: type[BaseModel]) -> Any:  # noqa: ANN401 - not validated yet
+    """Parsed JSON or YAML, ready to be validated by a model."""
+    return normalize(value, _build_schema(model))
+
+
+def normalize(value: object, schema: Schema, name: str = "", definitions: Schema | None = None) -> Any:  # noqa: ANN401
+    """The value of the field `name` in the form that its schema expects, or unchanged."""
+    definitions = schema.get("$defs", definitions or {})
+    options = list(expand_options(schema, definitions))
+    if isinstance(value, dict):
+        records = [option for option in options if "properties" in option]
+        return _normalize_record(value, records[0], definitions) if len(records) == 1 else value
+    if isinstance(value, list | tuple):
+        array = next((option for option in options if "items" in option), None)
+        if array is None or len(value) > array.get("maxItems", math.inf) or _is_free_text(array["items"]):
+            return value
+        return type(value)(normalize(item, array["items"], name, definitions) for item in value)
+    return _normalize_scalar(value, options, name)
+
+
+def expand_options(schema: Schema, definitions: Schema) -> Iterator[Schema]:
+    """The alternatives of a schema, with references resolved."""
+    if "$ref" in schema:
+        yield from expand_options(definitions[schema["$ref"].rpartition("/")[2]], definitions)
+    elif "anyOf" in schema:
+        for option in schema["anyOf"]:
+            yield from expand_options(option, definitions)
+    else:
+        yield schema
+
+
+def match_choice(text: str, choices: Iterable[object]) -> str | None:
+    """The choice that a text names, in any letter case; None if there is none."""
+    word = _fold(text)
+    return next((choice for choice in choices if isinstance(choice, str) and choice.casefold() == word), None)
+
+
+@cache
+def _build_schema(model: type[BaseModel]) -> Schema:
+    return model.model_json_schema()
+
+
+def _normalize_record(record: dict[str, object], schema: Schema, definitions: Schema) -> dict[str, object]:
+    result = dict(record)
+    for name in record.keys() & schema["properties"].keys():
+        field = schema["properties"][name]
+        if record[name] is not None:
+            result[name] = normalize(record[name], field, name, definitions)
+        elif name not in schema.get("required", ()) and {"type": "null"} not in field.get("anyOf", ()):
+            del result[name]
+    return result
+
+
+def _normalize_scalar(value: object, options: list[Schema], name: str) -> object:
+    types = {option.get("type") for option in options}
+    if isinstance(value, str) and len(value) <= WORD_CHARS_MAX:
+        choices = (choice for option in options for choice in option.get("enum", [option.get("const")]))
+        if (choice := match_choice(value, choices)) is not None:
+            return choice
+        if name in GAME_FIELDS:
+            return re.sub("[ _-]+", "_", _fold(value))
+        if any(map(_is_free_text, options)):
+            return _fold(value) if name in LOWER_CASE_FIELDS else value
+        value = _unquote(value, types)
+    if isinstance(value, float) and "integer" in types and "number" not in types:
+        if value.is_integer():
+            return int(value)
+        if name.rpartition("_")[2] in UNITS and 0 < value < math.inf:
+            return max(1, round(value))  # 0 often means "off"
+    is_flag = "boolean" in types and not types & {"integer", "number"}
+    return bool(value) if is_flag and isinstance(value, int | float) and value in {0, 1} else value
+
+
+def _unquote(text: str, types: set[Any]) -> object:
+    word = _fold(text)
+    if NUMBER.fullmatch(word) and ("number" in types or ("integer" in types and not THOUSANDS.fullmatch(word))):
+        return int(word) if word.lstrip("+-").isdecimal() else float(word)
+    return BOOLEANS.get(word, text) if "boolean" in types else text
+
+
+def _is_free_text(schema: Schema) -> bool:
+    return schema.get("type") == "string" and "enum" not in schema and "const" not in schema
+
+
+def _fold(text: str) -> str:
+    return normalize_unicode("NFKC", text).strip().casefold()

@@ -1,0 +1,144 @@
+"""Input as people send it: every field of every body, query and file that users write."""
+
+import asyncio
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import get_args
+
+import pytest
+from pydantic import BaseModel, ValidationError
+
+from config.catalog import catalog, value_at
+from config.environment import ConfigError
+from config.hosts_file import SshHost, read_hosts
+from config.lenient import Schema, expand_options, normalize_fields
+from config.loading import load
+from config.rental import MachineRequest
+from config.schema import Configuration
+from p2p.api.promotion_forms import PromoteForm
+from p2p.api.routes import ROUTES
+from p2p.net.errors import NODE_PATHS, RequestError, body_of, parse_form
+from p2p.net.principals import NODES
+from ringrift_core.jobs.spec import AnySpec, read_spec
+from ringrift_core.serving.records import MoveForm
+from tests.games_node import games_node
+
+USER_ROUTES = [route for route in ROUTES if not route.pattern.startswith(NODE_PATHS)]
+BODIES = dict.fromkeys(route.body for route in USER_ROUTES if route.body and route.body.model_fields)
+WORDS = {
+    "game": "hex8_2p",
+    "model_id": "hex8_2p",
+    "board_type": "hex8",
+    "who": "expert",
+    "to_sha256": "abcdef01",
+    "rules": "ab",
+}
+PROMOTE = {"board_type": "HEX8", "num_players": "2", "dry_run": "True", "reason": None}
+
+
+def variants(schema: Schema, definitions: Schema, name: str = "") -> Iterator[tuple[object, object]]:
+    """Pairs of what a person may write, and what it means."""
+    for option in expand_options(schema, definitions):
+        kind = option.get("type")
+        if choices := option.get("enum", [option["const"]] if "const" in option else []):
+            yield from ((str(choice).upper(), choice) for choice in choices)
+        elif kind == "string":
+            yield (WORDS[name].upper(), WORDS[name]) if name in WORDS else (" Text 1 ", " Text 1 ")
+        elif kind == "array" and "items" in option:
+            yield from (([sent], [meant]) for sent, meant in variants(option["items"], definitions, name))
+        for field, below in option.get("properties", {}).items():
+            yield from (({field: sent}, {field: meant}) for sent, meant in variants(below, definitions, field))
+            keeps_null = field in option.get("required", ()) or '"null"' in json.dumps(below.get("anyOf"))
+            yield {field: None}, {field: None} if keeps_null else {}
+        yield from {
+            "integer": (("3", 3), (3.0, 3), (" 3.0", 3)),
+            "number": (("0.5", 0.5), ("1E-3", 0.001)),
+            "boolean": (("TRUE", True), ("false", False), (0, False)),
+        }.get(kind, ())
+
+
+@pytest.mark.parametrize("model", [*BODIES, SshHost, Configuration, *get_args(AnySpec)])
+def test_every_field_is_normalized(model: type[BaseModel]):
+    schema = model.model_json_schema()
+    sent, meant = zip(*variants(schema, schema.get("$defs", {})), strict=True)
+    assert [repr(normalize_fields(fields, model)) for fields in sent] == list(map(repr, meant))
+
+
+def test_every_setting_may_be_quoted_in_capitals_or_null(tmp_path: Path):
+    path, defaults = tmp_path / "settings.yaml", load(environment={}).settings
+    scalars = [key for key, setting in catalog().items() if not setting.types & {"string", "array"}]
+    quoted = {key: str(value).upper() for key in scalars if (value := value_at(defaults, key)) is not None}
+    nulls = {key: None for key, setting in catalog().items() if "null" not in setting.types}
+    for values in (quoted, nulls):
+        path.write_text(json.dumps(values))
+        assert load(path, environment={}).settings == defaults
+
+
+def test_files_accept_ordinary_forms_and_name_a_wrong_field(tmp_path: Path):
+    path = tmp_path / "file"
+    path.write_text('hosts: {a: {ssh_host: null, ssh_port: "2222", status: null}}')
+    assert read_hosts(path).hosts == (SshHost(name="a", ssh_host="a", ssh_port=2222),)
+    path.write_text('rental: {machines: [{provider: Vast, gpu: null, max_dollars_per_hour: "0.45", disk_gb: 30.7}]}')
+    assert load(path).settings.rental.machines == (
+        MachineRequest(provider="vast", max_dollars_per_hour=0.45, disk_gb=31),
+    )
+    path.write_text('rental: {machines: [{provider: vast}, {provider: vast, max_dollars_per_hour: "0,45"}]}')
+    with pytest.raises(ConfigError, match=r"rental\.machines, entry 2: .?max_dollars_per_hour"):
+        load(path)
+    spec = {
+        "kind": "Selfplay",
+        "game": "Hex8_2P",
+        "model": "random",
+        "out": "o",
+        "seed": "1",
+        "games": 2,
+        "device": None,
+    }
+    path.write_text(json.dumps(spec))
+    assert (read_spec(path).game, read_spec(path).device) == ("hex8_2p", "auto")
+
+
+def test_a_time_is_rounded():
+    bodies = (json.dumps({"game": "hex8_2p", "ms": ms}).encode() for ms in (333.3, "333.7", 0.2))
+    assert [parse_form(body, MoveForm, lenient=True).ms for body in bodies] == [333, 334, 1]
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("sims", 2.5), ("ms", -0.4), ("ms", "1e999"), ("ms", float("nan")), ("ms", "1,5"), ("level", "Best"), ("x", None)],
+)
+def test_what_makes_no_sense_is_refused_by_name(field: str, value: object):
+    with pytest.raises(RequestError) as refusal:
+        parse_form(json.dumps({"game": "hex8_2p", field: value}).encode(), MoveForm, lenient=True)
+    assert refusal.value.details[0].startswith(f"{field}: ")
+
+
+def test_messages_between_nodes_and_stored_records_stay_strict():
+    class Message:
+        path = "/cluster/propose"
+
+        async def read(self) -> bytes:
+            return json.dumps(PROMOTE).encode()
+
+    assert [route.pattern for route in USER_ROUTES if route.body and route.principals <= NODES] == []
+    with pytest.raises(RequestError):
+        asyncio.run(body_of(Message(), PromoteForm))
+    with pytest.raises(ValidationError):
+        MachineRequest.model_validate_json('{"provider": "Vast"}')
+
+
+def test_a_node_accepts_ordinary_queries(tmp_path: Path):
+    words = {"game": "Hex8-2P", "peers": "FULL", "status": "Active", "kind": "Selfplay", "weight": "Outcome",
+             "cause": "Any", "fields": "Node_ID, node_id", "result": "Ring", "types": "training_completed"}  # fmt: skip
+
+    async def run() -> None:
+        async with games_node(tmp_path, as_admin=True) as node:
+            for route in (route for route in USER_ROUTES if route.queries and "{" not in route.pattern):
+                for query in route.queries:
+                    word = "Net" if (route.pattern, query.name) == ("/manifest", "kind") else words.get(query.name, "")
+                    await node.ask("GET", f"{route.pattern}?{query.name}={'5.0' if query.number else word}")
+                    if route.pattern not in {"/curves", "/play/players"}:  # these require a game
+                        await node.ask("GET", f"{route.pattern}?{query.name}=null")
+
+    asyncio.run(run())
