@@ -208,6 +208,12 @@ VARIABLES = {
         default="not set",
         secret=True,
     ),
+    "RINGRIFT_SERVE_NOTIFY_URL": Variable(
+        "URL to which `ringrift serve` posts its problems, or a comma-separated list",
+        TEXT,
+        default="not set",
+        secret=True,
+    ),
     "VAST_API_KEY": Variable(
         "API key of a Vast.ai account; lets this node rent machines", TEXT, default="not set", secret=True
     ),

@@ -28,8 +28,6 @@ from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_
 ORIGIN_BYTES_MAX = 1 << 12
 SAVE_RETRY_S = 30.0
 
-Stamp = tuple[int, int, int]  # of a file; it changes whenever the file does
-
 logger = logging.getLogger(__name__)
 
 
@@ -132,12 +130,6 @@ class ChampionFolder:
 
     def _copy_path(self, game: str) -> Path:
         return ModelFiles(self.path).canonical(ConfigKey.parse(game))
-
-
-def stamp_of(path: Path) -> Stamp:
-    """The stamp of a file; OSError if there is none."""
-    found = path.stat()
-    return found.st_ino, found.st_size, found.st_ctime_ns
 
 
 def read_champion(game: str, path: Path) -> ChampionFile:

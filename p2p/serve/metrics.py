@@ -7,6 +7,10 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from managers.jobs.move_workers import MoveWorkers
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duty import DutyRegistry
+from p2p.api.condition_metric import condition_metric
+from p2p.api.duty_metrics import collect_duty_metrics
 from p2p.api.move_api import Champions
 from ringrift_core.game.config_key import CONFIG_KEYS
 
@@ -16,10 +20,19 @@ BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0
 class ServeMetrics(Collector):
     """Counts requests, and reads the other figures when it is asked for them."""
 
-    def __init__(self, workers: MoveWorkers, champions: Champions, problems: Callable[[], list[str]]) -> None:
+    def __init__(
+        self,
+        workers: MoveWorkers,
+        champions: Champions,
+        problems: Callable[[], list[str]],
+        conditions: ConditionRegistry,
+        duties: DutyRegistry,
+    ) -> None:
         self._workers = workers
         self._champions = champions
         self._problems = problems
+        self._conditions = conditions
+        self._duties = duties
         self._registry = CollectorRegistry()
         self._requests = Counter(
             "ringrift_serve_requests", "Requests answered.", ("route", "status", "caller"), registry=self._registry
@@ -57,3 +70,5 @@ class ServeMetrics(Collector):
             if (player := self._champions.player(game)) is not None:
                 versions.add_metric((game, player.sha256 or ""), player.version or 0)
         yield versions
+        yield condition_metric(self._conditions.active)
+        yield from collect_duty_metrics(self._duties.statuses)

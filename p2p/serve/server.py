@@ -10,14 +10,16 @@ import resource
 import signal
 import socket
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import numpy as np
 from aiohttp import web
-from pydantic import BaseModel
+from pydantic import BaseModel, ValidationError
 
+from config.environment import ConfigError, secret_of
+from config.sections import NotifySettings
 from managers.jobs.move_workers import OPEN_MAX, MoveWorkers
 from managers.runtime.condition import Condition, ConditionRegistry, Severity, Transition
 from managers.runtime.duty import DutyRegistry, DutyStatus
@@ -39,6 +41,7 @@ from p2p.net.refusal_log import RefusalLog
 from p2p.net.tls import is_loopback
 from p2p.node.stop import handle_sighup
 from p2p.node.systemd import Systemd
+from p2p.notify.notifier import Sender, standalone_service
 from p2p.serve.access import ServeAccess
 from p2p.serve.callers import CallerLimits
 from p2p.serve.champion_folder import ChampionFolder
@@ -57,6 +60,7 @@ WARM_START_S = 15.0  # that a server with saved champions waits for newer ones b
 REFRESH_TIMEOUT_S = 3600.0
 POLL_S = 0.1  # while the server starts or stops
 DRAIN_S = MS_MAX / 1000 + 5.0  # for open requests at the end
+NOTIFY_VARIABLE = "RINGRIFT_SERVE_NOTIFY_URL"
 BACKLOG = 1024
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 SPARE_FILES = 256  # file handles that connections leave to everything else
@@ -99,7 +103,8 @@ class MoveServer:
         self._conditions.add_source(lambda: self.access.conditions(self._clock()))
         sources = _build_sources(options, self.access)
         self._follower = Follower(sources, self._champions, self._duties) if sources else None
-        self._metrics = ServeMetrics(self._workers, self._champions, self._problems)
+        self._metrics = ServeMetrics(self._workers, self._champions, self._problems, self._conditions, self._duties)
+        self._notifiers = _build_notifiers(options, environment, self._conditions, self._clock)
         self._door = Door(ROUTES, CallerLimits(options.open_max, options.per_s), options.origins, self._metrics)
         if options.tokens is not None:
             self.access.watch_callers(options.tokens, self._door)
@@ -205,7 +210,7 @@ class MoveServer:
         async def follow(_beat: Beat) -> None:
             await every(FOLLOW_S if self._options.nodes else FILES_S, self._follow, timeout_s=REFRESH_TIMEOUT_S)
 
-        return [Service(name="FOLLOW", run=follow), self._conditions.service]
+        return [Service(name="FOLLOW", run=follow), self._conditions.service, *self._notifiers]
 
     async def _load_champions(self) -> None:
         """Load the saved champions, then the current ones; a source that hangs delays the start only for a while."""
@@ -255,6 +260,21 @@ def _build_sources(options: ServeOptions, access: ServeAccess) -> list[Source]:
     if options.nodes:
         return [NodeSource(url, access.credentials, access.trust) for url in options.nodes]
     return [FolderSource(Path(folder)) for folder in options.follow]
+
+
+def _build_notifiers(
+    options: ServeOptions, environment: Mapping[str, str], conditions: ConditionRegistry, clock: Callable[[], float]
+) -> list[Service]:
+    """The service that posts conditions to webhooks, if any are set."""
+    if (text := secret_of(NOTIFY_VARIABLE, environment)) is None:
+        return []
+    try:
+        urls = NotifySettings.model_validate({"urls": text}).receivers.values()
+    except ValidationError:  # its text would show the secret
+        raise ConfigError(f"{NOTIFY_VARIABLE} is invalid; use http:// or https:// URLs, separated by commas") from None
+    receivers = {f"{NOTIFY_VARIABLE}[{index}]": url for index, url in enumerate(urls)}
+    sender = Sender(f"serve@{socket.gethostname()[:50]}:{options.port}", lambda: "")
+    return [standalone_service(receivers, sender, conditions, clock)]
 
 
 def _log_transition(transition: Transition) -> None:

@@ -20,7 +20,7 @@ from p2p.net.http_client import HttpClient
 from p2p.net.tls import client_context
 from p2p.net.unreached import what_happened
 from p2p.node.settings_sync import load_started
-from p2p.serve.champion_folder import Stamp, read_champion, stamp_of
+from p2p.serve.champion_folder import read_champion
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -36,6 +36,8 @@ HINTS = {
     503: "; it has not received its champion's net yet",
 }
 CHECK_FOLDER = "Restore the folder, and check that this user can read it."
+
+Stamp = tuple[int, int, int]  # of a file; it changes whenever the file does
 
 
 class FollowError(StorageError):
@@ -161,7 +163,8 @@ class FolderSource:
         return next((path for path in paths if path.exists()), None)
 
     def _identify(self, game: str, path: Path) -> tuple[Path, Stamp, str]:
-        stamp, previous = stamp_of(path), self._files.get(game)
+        status, previous = path.stat(), self._files.get(game)
+        stamp = status.st_ino, status.st_size, status.st_ctime_ns
         if previous is not None and previous[1] == stamp and previous[2]:
             return previous
         try:

@@ -197,7 +197,7 @@ def test_a_search_ends_when_its_caller_leaves(server: ServeProcess, route: str):
 
 def test_the_guide_has_every_metric_and_the_description_every_route(server: ServeProcess):
     names = set(re.findall(r"# TYPE (\w+)", server.ask("/metrics")[1]))
-    assert {it for it in names if not it.endswith("_created")} == set(re.findall(r"`(ringrift_serve_\w+)`", GUIDE))
+    assert {it for it in names if not it.endswith("_created")} == set(re.findall(r"`(ringrift_\w+)`", GUIDE))
     paths = server.ask("/openapi.json")[1]["paths"]
     assert set(paths) == {"/move", "/analysis", "/position", "/players", "/health", "/metrics", "/openapi.json"}
 

@@ -139,7 +139,7 @@ def test_a_secret_is_no_setting_has_no_source_and_is_in_no_remark():
 
 def test_a_job_gets_no_secret():
     tokens, keys = {"RINGRIFT_ADMIN_TOKEN", "RINGRIFT_CLUSTER_AUTH_TOKEN"}, {"VAST_API_KEY", "RUNPOD_API_KEY"}
-    assert set(SECRETS) == tokens | keys
+    assert set(SECRETS) == tokens | keys | {"RINGRIFT_SERVE_NOTIFY_URL"}
     order = Order(name="j", fence=1, kind="selfplay", spec=b"{}", folder=Path("j"))
     environment = job_environment(dict.fromkeys(SECRETS, ADMIN) | {"PATH": "/bin"}, order, "mark")
     assert ADMIN not in environment.values()
