@@ -13,7 +13,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak backup-soak upgrade gpu-sim hosts ddp night night-sim environments fmt clean
+.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak backup-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -44,6 +44,7 @@ tools: $(BIN)/python  ## programs that some tests need, where they can be instal
 	@sh tests/get_typescript.sh $(BIN)
 	@sh tests/get_slurm.sh
 	@sh tests/get_web_servers.sh $(VENV)/web
+	@sh tests/get_container_tools.sh $(VENV)/containers
 
 bench: $(VENV)/run.stamp  ## engine, shards, search, selfplay, training and the node with their bounds, as JSON
 	$(BIN)/python benchmarks/engine.py
@@ -134,6 +135,11 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	$(BIN)/python -m tests.soak.ddp_nodes $(OUT)/hosts/ddp slurm
 	$(BIN)/python -m tests.soak.ddp_faults $(OUT)/hosts/ddp
 	$(BIN)/python -m tests.killer cluster $(OUT)/hosts/killed --hosts --kills 100
+
+containers: $(VENV)/dev.stamp kernels tools  ## as root: the Compose and Kubernetes files in namespaces, with late names and new addresses
+	@{ command -v bwrap && command -v tini; } >/dev/null || { apt-get -q update && apt-get install -q -y --no-install-recommends bubblewrap tini; }
+	rm -rf $(OUT)/containers
+	$(BIN)/python -m tests.soak.containers $(OUT)/containers
 
 ddp: $(VENV)/dev.stamp kernels  ## as root, on two idle cores: two nodes train through torch.distributed; speed, weights, either one lost
 	@sh tests/get_network_tools.sh

@@ -122,10 +122,10 @@ class NodeSettings(Section):
     )
     bootstrap_expect: int | None = Field(
         default=None,
-        ge=0,
+        ge=1,
         le=PEERS_MAX + 1,
         description="number of nodes that must agree before a cluster is formed; null: a majority of the "
-        "peers and this node; 0: only join an existing cluster",
+        "peers and this node",
     )
     initial_schema: int | None = Field(
         default=None,
@@ -135,6 +135,9 @@ class NodeSettings(Section):
         "upgrade is finalized; null: the newest",
     )
     spot: bool = Field(default=False, description="this machine may be reclaimed, so it votes only as a last resort")
+    non_voter: bool = Field(
+        default=False, description="only join an existing cluster, and never vote; for nodes with a temporary folder"
+    )
     forget_after_hours: float = Field(
         default=168, ge=0, le=1e6, description="time out of contact after which the leader removes a node; 0: never"
     )
@@ -161,6 +164,4 @@ class NodeSettings(Section):
     def _peers_are_met(self) -> Self:
         if self.peers and not self.raft_enabled:
             raise ValueError("raft_enabled is false, but peers are set; set it to true, or remove the peers")
-        if self.bootstrap_expect == 0 and not self.peers:
-            raise ValueError("bootstrap_expect is 0, so this node only joins an existing cluster; set its peers")
         return self

@@ -24,6 +24,7 @@ from p2p.net.errors import Handler, RequestError
 from p2p.net.json_body import check_json, read_body
 from p2p.net.lanes import classify_request
 from p2p.net.local_proxies import LocalProxies
+from p2p.net.node_calls import ELSEWHERE
 from p2p.net.node_errors import NO_PATH
 from p2p.net.origin import LOOPBACK_NAMES, SOCKET_NAMES, HostHeader, PageOrigin, host_of, page_of
 from p2p.net.peer import ConnectionKind, Peer, is_address, peer_of
@@ -319,6 +320,8 @@ def _answer(error: RequestRefused, peer: Peer) -> web.Response:
     refusal = error.refusal
     content = {"code": refusal.code, "message": refusal.message, "details": dict(refusal.details)}
     answer = web.json_response({"error": content}, status=refusal.status, headers=error.headers)
+    if refusal.code in ELSEWHERE:  # the caller resolves the name again only for a new connection
+        answer.force_close()
     if error.end_cookie:
         answer.del_cookie(error.end_cookie, path=cookie_path(peer))
     return answer

@@ -47,7 +47,7 @@ BootstrapExpectOption = Annotated[
     int | None,
     typer.Option(
         help="Number of nodes that must agree to form a cluster (default: a majority, counting the peers "
-        "and this node); 0: only join an existing cluster."
+        "and this node)."
     ),
 ]
 SpotOption = Annotated[

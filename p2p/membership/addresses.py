@@ -64,7 +64,7 @@ def published(node: NodeSettings, reached: Sequence[str] | None) -> tuple[str, .
 
 def raft_address(node: NodeSettings, addresses: Sequence[str]) -> str:
     """HOST:PORT for other voters, by the addresses in the node's record; "" if it cannot vote."""
-    return addresses[0] if node.raft_enabled and addresses else ""
+    return addresses[0] if node.raft_enabled and not node.non_voter and addresses else ""
 
 
 def raft_addresses(member: Member, found: str | None) -> tuple[str, ...]:

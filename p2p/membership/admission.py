@@ -203,7 +203,7 @@ class Admission:
         if known.public_key not in {"", record.public_key}:
             text = (
                 f"the name {record.node} is already in use: choose another (--node-id), or restore that node's "
-                "identity/node.key"
+                f"identity/node.key; if its data is lost, run `ringrift-p2p nodes remove {record.node}` on a member"
             )
             return Refusal("other_key", 409, text)
         if known.session >= record.session:

@@ -7,12 +7,13 @@ and reveals nothing about the cluster.
 A wrong address may belong to a stranger. It is retried with a growing backoff, especially in large clusters: eventually
 it gets one request every two seconds from the whole cluster. Other addresses and new sessions of a member are tried at
 once, but at most TRIES_MAX in a row. An address that was proven before needs no pauses at first: the member may be
-restarting.
+restarting. Addresses in this node's own list of peers come from its operator, so they are retried every few seconds:
+their names may resolve late.
 """
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from random import Random  # noqa: TID251 - as a type
 
@@ -22,6 +23,7 @@ from managers.state.ports import StateSource
 TRIES_MAX = 8  # of a member that fail in a row: as many as it can name addresses
 PAUSE_S = 1.0  # before an address is tried again; doubles with each failure
 PAUSE_MAX_S = 120.0
+PEER_PAUSE_S = 2.0  # before an address in the list of peers is tried again
 EACH_S = 2.0  # that each member of a large cluster adds to the longest pause
 SMALL = 50  # members; in larger clusters not all nodes try the address of a new guest in the same second
 CROWD_S = 0.02  # that each member adds to the time in which they do
@@ -52,7 +54,15 @@ class _Tries:
 class AddressProofs:
     """The addresses that this node has tried."""
 
-    def __init__(self, prove: Prove, source: StateSource, monotonic: Callable[[], float], rng: Random) -> None:
+    def __init__(
+        self,
+        prove: Prove,
+        source: StateSource,
+        monotonic: Callable[[], float],
+        rng: Random,
+        peers: Collection[str] = (),
+    ) -> None:
+        self._peers = peers
         self._prove = prove
         self._source = source
         self._monotonic = monotonic
@@ -72,24 +82,28 @@ class AddressProofs:
         if place.session == member.session:
             return True
         if place.asking is None:
-            if not self._may_try(member, place):
+            if not self._may_try(member, address, place):
                 return False
             place.asking = asyncio.create_task(self._ask(member, address, place))
         return await asyncio.shield(place.asking)  # which continues if this call has no time left
 
     async def _ask(self, member: Member, address: str, place: _Place) -> bool:
         place.tried = member.session
-        self._left(member.node).left -= 1
+        is_peer = self._is_peer(member, address)
+        cost = 0 if is_peer else 1
+        self._left(member.node).left -= cost
         try:
             is_there = await self._prove(member, address)
         finally:
             place.asking = None
         if is_there:
-            self._left(member.node).left += 1
+            self._left(member.node).left += cost
             place.session, place.failures = member.session, 0
         else:
             place.failures += 1
-            pause_s = min(PAUSE_S * 2.0 ** min(place.failures - 1, 20), self._pause_max_s())
+            pause_s = min(
+                PAUSE_S * 2.0 ** min(place.failures - 1, 20), PEER_PAUSE_S if is_peer else self._pause_max_s()
+            )
             place.again_at = self._monotonic() + pause_s * self._rng.uniform(0.5, 1.5)
         return is_there
 
@@ -104,11 +118,15 @@ class AddressProofs:
             self._places.popitem(last=False)
         return self._places[key]
 
-    def _may_try(self, member: Member, place: _Place) -> bool:
+    def _may_try(self, member: Member, address: str, place: _Place) -> bool:
         if place.session and place.failures < TRIES_MAX:
             return True
         is_new = place.tried != member.session and place.failures > 0
-        return (is_new or self._monotonic() >= place.again_at) and self._left(member.node).left >= 1
+        has_budget = self._is_peer(member, address) or self._left(member.node).left >= 1
+        return (is_new or self._monotonic() >= place.again_at) and has_budget
+
+    def _is_peer(self, member: Member, address: str) -> bool:
+        return address in self._peers and not member.is_guest
 
     def _left(self, node: str) -> _Tries:
         """The tries of a node, of which a new one comes after each longest pause."""

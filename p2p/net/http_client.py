@@ -23,6 +23,7 @@ from yarl import URL
 from managers.state.schema_marks import SCHEMA_NEWEST
 from p2p.net.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_context
 from p2p.net.lanes import Lane
+from p2p.net.resolver import RESOLVER
 from p2p.net.schema_fence import SCHEMA_HEADER
 from p2p.net.segments import limited_socket
 from p2p.net.tls import NodeTrust
@@ -149,6 +150,7 @@ class HttpClient:
                 limit=CONNECTIONS_MAX,
                 limit_per_host=self._per_node_max,
                 keepalive_timeout=KEPT_S,
+                resolver=RESOLVER,
                 socket_factory=limited_socket,
             ),
             cookie_jar=aiohttp.DummyCookieJar(),

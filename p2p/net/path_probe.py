@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from aiohttp import AddrInfoType
 
 from p2p.net.peer import is_loopback
+from p2p.net.resolver import RESOLVER
 from p2p.net.segments import connected
 
 ANY = 0  # a segment size without a limit
@@ -68,9 +69,7 @@ class PathProbe:
         host, _, port = address.rpartition(":")
         with suppress(OSError, ValueError):
             async with asyncio.timeout(FIRST_S):
-                found = await asyncio.get_running_loop().getaddrinfo(
-                    host.strip("[]"), int(port), type=socket.SOCK_STREAM
-                )
+                found = await RESOLVER.lookup(host.strip("[]"), int(port))
             place = min(found, key=lambda it: it[0] != socket.AF_INET)  # nodes listen at 0.0.0.0 far more often than ::
             if int(port) and not is_loopback(str(place[4][0])):
                 return PathProbe(address, place, tls)

@@ -13,6 +13,7 @@ from types import MappingProxyType
 from aiohttp import AddrInfoType
 
 from p2p.net.peer import is_loopback
+from p2p.net.resolver import RESOLVER
 
 SAFE_BYTES = 1200  # with headers less than the 1,280 bytes that every IPv6 path, and nearly every VPN, carries
 # The largest segments that reach an IP address, as far as the node of this task has found limits (path_watch.py)
@@ -44,7 +45,7 @@ async def connected(place: AddrInfoType, segment_bytes: int) -> socket.socket:
 
 async def safe_connection(host: str, port: int) -> socket.socket:
     """A connection with segments of SAFE_BYTES to the first address of a host that takes one; OSError if none does."""
-    *others, last = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    *others, last = await RESOLVER.lookup(host, port)
     for place in others:
         with suppress(OSError):
             return await connected(place, SAFE_BYTES)

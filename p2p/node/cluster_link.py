@@ -78,7 +78,7 @@ class ClusterLink:
         pace = RateLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         proof_calls = ProofCalls(basics.tls, PROVE_S, self.find_key_pin)
         prove = partial(is_at, proof_calls)
-        proofs = AddressProofs(prove, self, time.monotonic, CHANCE)
+        proofs = AddressProofs(prove, self, time.monotonic, CHANCE, node.peers)
         self.relays = Relays(caller, self.addresses_of, self, trust, pace, proofs.is_there)
         create_calls = partial(
             NodeCalls, caller, self.addresses_of,

@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
+from config.environment import ConfigError
 from config.node_section import NodeSettings
 from managers.cluster.own_record import OwnRecord, join_of
 from managers.cluster.versions import PRESENT
@@ -100,6 +101,11 @@ async def linked(
                 entry = await join(basics, joins, hindered)
                 kind = ConsensusMode.ALONE if entry.kind is EntryKind.FOUNDER else ConsensusMode.FOLLOWER
                 cluster_id, contacts = entry.cluster_id, entry.contacts
+            if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
+                raise ConfigError(
+                    "node.non_voter is set, but this node already votes or has no peers to join; remove the setting, "
+                    "or use --peers and an empty --data-dir"
+                )
             link = ClusterLink(basics, BEGINNINGS[kind], cluster_id, contacts)
             try:
                 await stack.enter_async_context(link.running())
@@ -188,7 +194,7 @@ async def _inputs_of(arrival: Arrival) -> BootstrapInput:
         node=node.node_id,
         life=secrets.token_hex(LIFE_BYTES),
         peers=tuple(strangers(node.peers, own)),
-        expect=node.bootstrap_expect,
+        expect=0 if node.non_voter else node.bootstrap_expect,
         new_id=secrets.token_hex(ID_BYTES),
         chance=secrets.randbelow(1 << 20) / (1 << 20),
         contacts=tuple(it.address for it in contacts if it.node != node.node_id),

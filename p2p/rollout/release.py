@@ -40,7 +40,7 @@ class Release:
     def of(checkout: Path, programs: str | None = None) -> "Release":
         """The release that a checkout of the source makes; equal sources make equal archives."""
         paths = (path for part in PARTS for path in sorted([checkout / part, *(checkout / part).rglob("*")]))
-        files = (path for path in paths if path.is_file() and not {OWN, "__pycache__"} & {*path.parts})
+        files = (path for path in paths if path.is_file() and not {OWN, ".env", "__pycache__"} & {*path.parts})
         return Release(archive_of({str(path.relative_to(checkout)): path for path in files}), programs)
 
     @property

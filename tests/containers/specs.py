@@ -59,7 +59,7 @@ def find_tool(name):
 
 def run_tool(name, *arguments, environment=None, stdin=""):
     """Run a tool without the user's configuration, engine or cluster, and return its output; warnings are errors."""
-    isolated = {"HOME": os.devnull, "DOCKER_CONFIG": str(TOOLS), "DOCKER_HOST": f"unix://{TOOLS}/none"}
+    isolated = {"HOME": str(TOOLS), "DOCKER_CONFIG": str(TOOLS), "DOCKER_HOST": f"unix://{TOOLS}/none"}
     command, environment = [find_tool(name), *arguments], isolated | (environment or {})
     result = subprocess.run(command, env=environment, input=stdin, capture_output=True, text=True, check=False)
     assert (result.returncode, result.stderr) == (0, ""), result.stderr

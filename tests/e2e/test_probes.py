@@ -59,6 +59,11 @@ def test_a_node_is_always_live_but_ready_only_with_a_quorum(cluster, tmp_path):
     assert cluster.command(*check, "--live").returncode == 0
 
 
+def test_a_non_voter_does_not_start_a_cluster_of_its_own(cluster, tmp_path):
+    result = cluster.command(f"--data-dir={tmp_path}", "--port=0", "--set=node.non_voter=true")
+    assert (result.returncode, "node.non_voter is set" in result.stderr) == (2, True), result.stderr
+
+
 def test_serve_is_live_while_it_starts_and_ready_without_its_cluster():
     port, probe_port = free_ports(2)
     script = read_image("deploy/serve/Containerfile").health_check[-1].replace("8761", str(probe_port))

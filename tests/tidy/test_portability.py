@@ -28,6 +28,7 @@ PORTABLE = {
         SIG_UNBLOCK Signals getsignal pthread_sigmask signal""",
     "socket": """AF_INET AF_INET6 AF_UNIX AI_PASSIVE IPPROTO_TCP MSG_PEEK SHUT_RDWR SHUT_WR SOCK_DGRAM SOCK_STREAM
         SOL_SOCKET SO_KEEPALIVE SO_REUSEADDR TCP_MAXSEG create_connection create_server getaddrinfo gethostname
+        AF_UNSPEC AI_NUMERICHOST AI_NUMERICSERV EAI_AGAIN AddressFamily gaierror
         inet_ntop recv_fds send_fds socket socketpair""",
     "termios": "",
     "time": "CLOCK_MONOTONIC clock_gettime monotonic perf_counter process_time sleep time",

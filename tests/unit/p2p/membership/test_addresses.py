@@ -59,3 +59,7 @@ def test_a_rented_container_has_the_others_try_what_its_provider_says(
     assert published(node, None) == (address or f"{host_name()}:8770",)
     assert published(node, ()) == ()
     assert (address in own_addresses(node)) == (address is not None)
+
+
+def test_a_non_voter_has_no_raft_address():
+    assert [raft_address(NodeSettings(non_voter=non_voter), (IP,)) for non_voter in (False, True)] == [IP, ""]

@@ -142,3 +142,16 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
         assert seen == [("/cluster/proof", None)] * 2
 
     asyncio.run(test())
+
+
+def test_a_configured_peer_is_found_soon_after_its_name_resolves():
+    world = World()
+    world.proofs = AddressProofs(world.prove, world, lambda: world.now, Random(1), peers=("b:1",))
+    for tick in range(600):
+        world.now = tick / 10
+        assert world.call("b:1", "old-address:1") == [False, False]
+    addresses = [address for _, address in world.asked]
+    assert addresses.count("b:1") <= 60
+    assert addresses.count("old-address:1") <= TRIES_MAX
+    world.now, world.right = world.now + 5, {"b:1"}
+    assert world.call("b:1") == [True]

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from p2p.rollout.release import Release
 from p2p.rollout.rollout import roll_out
 from ringrift_core.errors import RingriftError
 
@@ -79,3 +80,10 @@ def test_the_first_of_new_machines_founds_a_cluster_which_the_others_join():
     machines = [Recorder(name, steps, is_new=True) for name in "ab"]
     assert rolled_out(machines)[0]
     assert [it.told for it in machines] == [[""], ["a:8770"]]
+
+
+def test_a_release_leaves_out_the_tokens_of_compose(tmp_path):
+    (tmp_path / "deploy/compose").mkdir(parents=True)
+    release = Release.of(tmp_path)
+    (tmp_path / "deploy/compose/.env").write_text("RINGRIFT_ADMIN_TOKEN=secret")
+    assert Release.of(tmp_path) == release

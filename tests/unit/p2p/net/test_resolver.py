@@ -1,0 +1,125 @@
+"""Calls to other nodes while DNS hangs, fails or returns an old address."""
+
+import asyncio
+import secrets
+import socket
+import threading
+from contextlib import suppress
+
+import aiohttp
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+
+from config.node_section import NodeSettings
+from p2p.api.access import names_of
+from p2p.net import resolver
+from p2p.net.http_client import HttpClient
+from p2p.net.node_calls import Unreachable
+from p2p.net.segments import safe_connection
+from tests.mesh_nodes import Mesh
+from tests.waiting import until
+
+
+class FakeDns:
+    """Resolves one new name to the loopback address."""
+
+    def __init__(self):
+        self.name = f"{secrets.token_hex(4)}.test"
+        self.responding = threading.Event()
+        self.responding.set()
+        self.error = None
+        self.queries = 0
+        self._getaddrinfo = socket.getaddrinfo
+
+    def getaddrinfo(self, host, *arguments, **options):
+        if host == self.name:
+            self.queries += 1
+            self.responding.wait(10)
+            if self.error is not None:
+                raise socket.gaierror(self.error, "lookup failed")
+        return self._getaddrinfo("127.0.0.1", *arguments, **options)
+
+
+@pytest.fixture
+def dns(monkeypatch):
+    dns = FakeDns()
+    monkeypatch.setattr(socket, "getaddrinfo", dns.getaddrinfo)
+    monkeypatch.setattr(resolver, "STALE_AFTER_S", 0.05)
+    yield dns
+    dns.responding.set()
+
+
+async def connect_http(host, port):
+    async with HttpClient() as http:
+        await http.ask("GET", f"{host}:{port}", "/", limits=aiohttp.ClientTimeout(), bytes_max=100)
+
+
+async def connect_raft(host, port):
+    (await safe_connection(host, port)).close()
+
+
+@pytest.mark.parametrize("connect", [connect_http, connect_raft])
+def test_retries_share_a_hanging_lookup_and_leave_the_thread_pool_free(dns, connect):
+    async def test():
+        async with TestServer(web.Application()) as server, asyncio.timeout(8):
+            dns.responding.clear()
+            patient_call = asyncio.create_task(connect(dns.name, server.port))
+            for _ in range(40):
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(0.005):
+                        await connect(dns.name, server.port)
+            await asyncio.to_thread(dns.responding.set)
+            await patient_call
+        assert dns.queries == 1
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize("connect", [connect_http, connect_raft])
+def test_the_last_address_is_used_while_dns_fails_or_hangs(dns, connect):
+    async def test():
+        async with TestServer(web.Application()) as server, asyncio.timeout(8):
+            await connect(dns.name, server.port)
+            dns.error = socket.EAI_AGAIN
+            await connect(dns.name, server.port)
+            dns.responding.clear()
+            await connect(dns.name, server.port)
+
+    asyncio.run(test())
+
+
+def test_a_deleted_name_is_forgotten_and_resolves_as_soon_as_it_returns(dns, monkeypatch):
+    monkeypatch.setattr(resolver, "STALE_AFTER_S", 60)
+    lookup = resolver.Resolver().lookup
+    addresses = asyncio.run(lookup(dns.name, 8770))
+    for dns.error in (socket.EAI_NONAME, socket.EAI_AGAIN):
+        with pytest.raises(socket.gaierror):
+            asyncio.run(lookup(dns.name, 8770))
+    dns.error = None
+    assert asyncio.run(lookup(dns.name, 8770)) == addresses
+
+
+@pytest.mark.parametrize("by_name", [True, False])
+def test_a_connection_to_the_wrong_node_is_not_reused(dns, by_name):
+    """Retries would keep it alive, so its name would never be resolved again."""
+
+    async def jobs(_request):
+        return web.Response()
+
+    async def test():
+        mesh = Mesh()
+        mesh.join("a", "b", "c")
+        async with mesh.serving("c", {"GET /jobs": jobs}) as server, mesh.calls("a") as calls:
+            mesh.addresses["b"] = (f"{dns.name if by_name else '127.0.0.1'}:{server.port}",)
+            with pytest.raises(Unreachable) as refusal:
+                await calls.ask("b", "GET", "/jobs", timeout_s=30, bytes_max=100)
+            assert refusal.value.codes == {"other_host" if by_name else "other_audience"}
+            await until(lambda: not server.runner.server.connections, limit_s=8)
+
+    asyncio.run(test())
+
+
+def test_a_node_accepts_its_qualified_name_in_the_list_of_peers_but_not_those_of_others():
+    names = names_of(NodeSettings(node_id="pod-1", peers="Pod-1.voters.svc,pod-10.voters.svc"))
+    assert {name for name in names if name.endswith(".svc")} == {"pod-1.voters.svc"}
