@@ -11,7 +11,7 @@ from pathlib import Path
 from managers.runtime.node_folder import NodeFolder
 from managers.state.machine import StateMachine
 from p2p.backup.backup import MissingChampionError, write_backup
-from p2p.backup.drive import BackupInProgressError
+from p2p.backup.lock import BackupInProgressError
 from p2p.net.node_client import NotRunning, fetch
 from ringrift_core.errors import RingriftError, StorageError
 

@@ -14,9 +14,10 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.backup.contents import FILE_BYTES_MAX, INVENTORY, PREVIOUS, Inventory, read_inventory
-from p2p.backup.drive import LOCK, describe_unmounted, lock_backup, remember_drive
+from p2p.backup.drive import describe_unmounted, remember_drive
 from p2p.backup.files import LAYOUT, DataFile, list_files, list_subfolders, select_newest
 from p2p.backup.head import HEAD, STATE, BackupHead, read_head
+from p2p.backup.lock import LOCK, lock_backup
 from p2p.backup.restore import is_successor
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import (

@@ -239,9 +239,6 @@ class Node:
         role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
         targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
         self._backups = tuple(ExternalSync(folder.root, path, hours, role, run.clock, local.duties) for path in targets)
-        local.conditions.add_source(partial(exchange.catalogue.list_conditions, local.name))
-        for backup in self._backups:
-            local.conditions.add_source(partial(backup.list_conditions, local.name))
         self._connect_listeners()
 
     def _connect_listeners(self) -> None:
@@ -250,6 +247,9 @@ class Node:
         local, pipeline, exchange = self.local, self.pipeline, self.exchange
         for source in (self._network_conditions, self.settings_sync.conditions, self.renting.conditions):
             local.conditions.add_source(source)
+        local.conditions.add_source(partial(exchange.catalogue.list_conditions, local.name))
+        for backup in self._backups:
+            local.conditions.add_source(partial(backup.list_conditions, local.name))
         pipeline.start_hooks.append(self.settings_sync.reconcile)
         link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
         consensus.on_applied(lambda _before, after, _result: local.observe_time(after.now))
