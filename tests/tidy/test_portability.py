@@ -20,7 +20,8 @@ PORTABLE = {
     "os": """O_APPEND O_CLOEXEC O_CREAT O_EXCL O_NONBLOCK O_RDONLY O_RDWR O_WRONLY R_OK WNOHANG W_OK X_OK _exit access
         close cpu_count devnull dup dup2 environ fdopen fsencode fstat fsync ftruncate getpgid getpgrp getpid getppid
         getsid getuid kill killpg link listdir nice open path pathsep pipe pread pwrite read replace scandir statvfs
-        strerror symlink utime wait4 waitpid waitstatus_to_exitcode write stat ST_RDONLY EX_TEMPFAIL stat_result walk""",
+        strerror symlink utime wait4 waitpid waitstatus_to_exitcode write stat ST_RDONLY
+        EX_TEMPFAIL stat_result walk""",
     "resource": "RLIMIT_NOFILE RLIM_INFINITY RUSAGE_CHILDREN RUSAGE_SELF getrlimit getrusage setrlimit",
     "select": "select",
     "selectors": "DefaultSelector EVENT_READ",
