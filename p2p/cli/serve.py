@@ -15,6 +15,14 @@ FollowOption = Annotated[
         ),
     ),
 ]
+ProbePortOption = Annotated[
+    int | None,
+    typer.Option(min=1, max=65535, help="Also serve /livez and /readyz on this port, from startup, without TLS."),
+]
+OriginOption = Annotated[
+    list[str] | None,
+    typer.Option(help="Origin allowed to call the API, such as https://example.org, or * for all (repeatable)."),
+]
 
 
 def serve(
@@ -37,16 +45,10 @@ def serve(
     max_rate: Annotated[
         float | None, typer.Option(min=0.001, help="Maximum requests per second per caller (default: no limit).")
     ] = None,
-    allow_origin: Annotated[
-        list[str] | None,
-        typer.Option(help="Origin allowed to call the API, such as https://example.org, or * for all (repeatable)."),
-    ] = None,
+    allow_origin: OriginOption = None,
     tls_cert: Annotated[Path | None, typer.Option(help="Certificate for HTTPS (PEM).")] = None,
     tls_key: Annotated[Path | None, typer.Option(help="Key of that certificate.")] = None,
-    probe_port: Annotated[
-        int | None,
-        typer.Option(min=1, max=65535, help="Also serve /livez and /readyz on this port, from startup, without TLS."),
-    ] = None,
+    probe_port: ProbePortOption = None,
     cluster_token_file: Annotated[
         Path | None,
         typer.Option(help="File with the token of the followed cluster, unless RINGRIFT_CLUSTER_AUTH_TOKEN is set."),

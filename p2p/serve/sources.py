@@ -32,7 +32,7 @@ DOWNLOAD_S = 300.0  # for one net
 STALL_S = 30.0  # of a download without a byte
 PLAYERS_BYTES_MAX = 1 << 20
 HINTS = {
-    404: "; it may be running an earlier version of RingRift, or its champion has just changed",
+    404: "; it may be starting or running an earlier version of RingRift, or its champion has just changed",
     503: "; it has not received its champion's net yet",
 }
 CHECK_FOLDER = "Restore the folder, and check that this user can read it."

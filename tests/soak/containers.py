@@ -6,11 +6,12 @@ Needs root, iproute2, bubblewrap and tini. Prints each step with its duration, a
 """
 
 import argparse
+import json
 import os
 import shutil
 import sys
 import time
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from ringrift_core.game.config_key import ConfigKey
@@ -272,6 +273,9 @@ def run_workloads(cluster):
     with step("its replacement starts with an empty folder and the same address, and plays"):
         cluster.start("ringrift-worker-b", address=worker.address)
         cluster.wait(lambda: list_shards(cluster.nodes["ringrift-worker-b"]) - copies, COMPUTE_S)
+    with step("it trains a candidate"):
+        cluster.run(VOTERS[0], "ringrift-p2p config set training.trigger_threshold_games=10 training.steps=5")
+        cluster.wait(lambda: voter.request("/events?types=TRAINING_COMPLETED")[1].get("events"), COMPUTE_S)
     with step("SIGTERM stops a pod that is still starting"):
         cluster.start("ringrift-worker-c")
         worker = cluster.containers.pop("ringrift-worker-c")
@@ -280,7 +284,13 @@ def run_workloads(cluster):
 
 
 def list_shards(container):
-    return {path.name for path in container.folder.rglob("*.npz") if not path.name.startswith(".")}
+    """The names of a node's shards before any merge."""
+    names = set()
+    for path in container.folder.rglob("[0-9a-f]*.npz"):
+        with suppress(FileNotFoundError):
+            parts = json.loads(path.with_suffix(".json").read_text()).get("parts") or [{"stem": path.stem}]
+            names.update(part["stem"] for part in parts)
+    return names
 
 
 def run_compose(cluster):
@@ -332,7 +342,7 @@ def main():
         with closing(platform(arguments.folder.absolute() / name, network)) as cluster:
             run(cluster)
             with step(f"{name}: all containers stop within their grace period"):
-                cluster.stop(*cluster.containers)
+                cluster.stop(*reversed(cluster.containers))
 
 
 if __name__ == "__main__":

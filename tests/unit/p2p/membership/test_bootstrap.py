@@ -311,3 +311,15 @@ def test_a_node_that_expects_zero_joins_a_cluster_but_never_helps_to_found_one()
     assert worker.step(60, heard("p", cluster=X.cluster_id)) == [Keep(X)]
     worker.step(60, Kept(X))
     assert worker.entered.kind is EntryKind.FOLLOWER
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_voters_that_expect_each_other_form_one_cluster_with_workers_despite_losses(seed: int):
+    voters = ("c", "d", "e")
+    expect = {name: 3 if name in voters else 0 for name in NAMES}
+    pods = World(dict.fromkeys(NAMES, voters), expect, np.random.default_rng(seed), loss=0.5)
+    for name in NAMES:
+        pods.start(name)
+    pods.run(120)
+    (founder,) = pods.founded.values()
+    assert (founder in voters, set(pods.members)) == (True, set(NAMES))
