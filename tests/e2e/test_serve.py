@@ -199,7 +199,17 @@ def test_the_guide_has_every_metric_and_the_description_every_route(server: Serv
     names = set(re.findall(r"# TYPE (\w+)", server.ask("/metrics")[1]))
     assert {it for it in names if not it.endswith("_created")} == set(re.findall(r"`(ringrift_\w+)`", GUIDE))
     paths = server.ask("/openapi.json")[1]["paths"]
-    assert set(paths) == {"/move", "/analysis", "/position", "/players", "/health", "/metrics", "/openapi.json"}
+    assert set(paths) == {
+        "/move",
+        "/analysis",
+        "/position",
+        "/players",
+        "/health",
+        "/metrics",
+        "/openapi.json",
+        "/livez",
+        "/readyz",
+    }
 
 
 def test_tokens_limits_and_an_end_that_answers_the_open_request(tmp_path: Path):
