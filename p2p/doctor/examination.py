@@ -20,6 +20,7 @@ from p2p.doctor.peer_probe import peers_found
 from p2p.net.credentials import load_cluster_tokens
 from p2p.net.tls import client_context
 from ringrift_core.capacity import usable_cores
+from ringrift_core.errors import RingriftError
 
 
 def collect_facts(
@@ -42,7 +43,11 @@ def collect_facts(
     running, apart_s = node_probe.running_found(folder) if held else (None, None)
     works = running is not None and running.pid is not None and not running.trouble
     if running is not None and running.pid is not None and works:
-        settings = node_probe.with_running_settings(settings, folder, running.pid)
+        try:
+            settings = node_probe.with_running_settings(settings, folder, running.pid)
+        except RingriftError as error:
+            if not running.waits:  # a node that is still joining does not serve its settings
+                sources = sources.model_copy(update={"running_error": str(error)})
     listening = node_probe.listening_found(settings).model_copy(update={"now": works})
     folder_facts = machine_probe.folder_found(folder, held=held)
     return DoctorFacts(

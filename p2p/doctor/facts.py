@@ -21,6 +21,7 @@ class SettingsFacts(Fact):
 
     trouble: str = ""  # why they cannot be read
     remarks: tuple[str, ...] = ()  # warnings, such as settings that are ignored
+    running_error: str = ""  # why those of the running node are unknown
 
 
 class ClockFacts(Fact):

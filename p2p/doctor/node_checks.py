@@ -30,6 +30,8 @@ def check_settings(facts: SettingsFacts) -> Condition:
     """Whether the settings can be read, and which of them are ignored or doubtful."""
     if facts.trouble:
         return fail("settings", facts.trouble, "fix the invalid setting; the remaining checks use the default settings")
+    if facts.running_error:
+        return warn("settings", f"those of the running node could not be checked: {facts.running_error}", RETRY)
     if facts.remarks:
         return warn("settings", "; ".join(facts.remarks), "fix or remove the ignored settings")
     return ok("settings", "readable")

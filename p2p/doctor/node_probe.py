@@ -115,16 +115,18 @@ def gpu_use(status: Mapping[str, object]) -> Mapping[str, object]:
 def with_running_settings(settings: Settings, folder: Path, pid: int) -> Settings:
     """Replace the section `node` of the settings with that of the running node; unchanged if that is not available.
 
-    Files that it names relative to its working directory are made absolute.
+    Files that it names relative to its working directory are made absolute. RingriftError if it does not respond.
     """
+    content = _object(fetch(folder, "GET", "/config", timeout_s=ANSWER_S))
     try:
-        content = _object(fetch(folder, "GET", "/config", timeout_s=ANSWER_S))
         section = _part(_part(content, "settings"), "node")
         if "node_id" not in section:
             return settings
-        node = NodeSettings.model_validate({**section, "peers": tuple(_list(section.get("peers")))})
+        node = NodeSettings.model_validate(
+            {name: tuple(value) if isinstance(value, list) else value for name, value in section.items()}
+        )
         home = Path(psutil.Process(pid).cwd())
-    except (RingriftError, ValidationError, psutil.Error, OSError):
+    except (ValidationError, psutil.Error, OSError):
         return settings
     named = {name: home / path for name in FILES if (path := getattr(node, name)) is not None}
     return settings.model_copy(update={"node": node.model_copy(update=named)})

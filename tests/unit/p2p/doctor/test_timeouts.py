@@ -1,9 +1,12 @@
 """A check that timed out says so, and blames nothing that it has not seen."""
 
+from config.node_section import NodeSettings
+from config.schema import Settings
 from managers.runtime.condition import Severity
-from p2p.doctor import machine_checks, machine_probe, node_checks, peer_probe
-from p2p.doctor.facts import FileLimitFacts, GpuFacts
+from p2p.doctor import examination, machine_checks, machine_probe, node_checks, node_probe, peer_probe
+from p2p.doctor.facts import FileLimitFacts, GpuFacts, RunningFacts, SettingsFacts
 from p2p.net.http_client import HttpClient
+from ringrift_core.errors import RingriftError
 from tests.recorded_node import RecordedNode
 
 
@@ -42,3 +45,16 @@ def test_a_peer_whose_cluster_could_not_be_checked_is_not_ok(monkeypatch):
 
 def test_a_sufficient_file_limit_does_not_read_like_a_warning():
     assert machine_checks.check_files(FileLimitFacts(soft=20000, hard=20000)).message == "up to 20000 per process"
+
+
+def test_settings_that_a_running_node_did_not_send_in_time_are_not_ok(tmp_path, monkeypatch):
+    def fetch(*_args, **_options):
+        raise RingriftError("it has not responded within 5 s")
+
+    monkeypatch.setattr(machine_probe, "CHILD_S", 0.01)
+    monkeypatch.setattr(node_probe, "is_held", lambda _folder: True)
+    monkeypatch.setattr(node_probe, "running_found", lambda _folder: (RunningFacts(pid=1), None))
+    monkeypatch.setattr(node_probe, "fetch", fetch)
+    settings = Settings(node=NodeSettings(data_dir=tmp_path, port=0, metrics_port=0, health_port=0))
+    facts = examination.collect_facts(settings, SettingsFacts(), [], {}, float)
+    assert "could not be checked: it has not responded within 5 s" in str(node_checks.check_settings(facts.settings))
