@@ -138,7 +138,7 @@ def test_a_service_that_ends_says_so_and_may_begin_again():
         await until(lambda: all(it.gossip.observations()["a"].has_left for it in others))
         one.begin()
         await until(lambda: all("a" in it.heard for it in others) and len(one.heard) == len(others))
-        assert not one.gossip.remark
+        assert "NodeDuplicated" not in {condition.type for condition in one.gossip.conditions}
 
     run(test)
 
