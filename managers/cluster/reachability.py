@@ -4,6 +4,8 @@ Leases (silence.py) stop counting when many members vanish at once, because this
 That is exactly when a person needs to know, so outages are detected from this view.
 """
 
+from collections.abc import Collection
+
 from managers.cluster.membership import Membership
 from managers.state.cluster_state import ClusterState
 
@@ -18,8 +20,13 @@ class Reachability:
         self.unreachable: set[str] = set()
         self.stopped: set[str] = set()  # announced their shutdown
 
-    def update(self, state: ClusterState, at: float, lease_s: float, *, is_leader: bool) -> None:
-        """Combine gossip, heartbeats and leases; `at` is monotonic seconds."""
+    def update(
+        self, state: ClusterState, at: float, lease_s: float, *, is_leader: bool, disconnected: Collection[str] = ()
+    ) -> None:
+        """Combine gossip, heartbeats and leases; `at` is monotonic seconds.
+
+        `disconnected` are members to which this node has lost its connection; they count only in a mass failure.
+        """
         membership, others = self._membership, state.members.keys() - {self._node}
         observed = {
             node: observation
@@ -37,5 +44,6 @@ class Reachability:
         missing = {*self._suspected_at, *membership.silent_s(state, membership.known_until(at))} - alive
         if membership.gossip.is_cut_off:  # gossip probes only neighbours, so its view of the rest is out of date
             missing |= (others - alive) | (others & membership.sightings.latest.keys() if is_leader else set())
+            missing |= others.intersection(disconnected)
         self.unreachable = missing - reporting
         self.reachable = (alive | reporting) - self.unreachable

@@ -9,15 +9,15 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from managers.report.outages import SUSPENDED_S
+from managers.report.outages import RESTART_S, SUSPENDED_S
 from managers.report.words import NAMES_MAX, ended, listed, sentence
 from managers.runtime.condition import Condition, ConditionKey
 from managers.runtime.condition_type import OUTAGE_TYPES, ConditionType
 from managers.runtime.duty import DutyStatus
 
 DEBOUNCE_S = 5.0  # for which a condition must hold, or be gone
-QUIET_START_S = 15.0  # after a start or a sleep, no incident opens
-QUORUM_WAIT_S = 60.0  # the same while the voters have yet to find each other
+QUIET_START_S = 15.0  # no incident opens until this long after a starting or waking node has found its quorum
+QUORUM_WAIT_S = 60.0  # after which the missing quorum itself is an incident
 OUTAGES_KNOWN_S = 50.0  # after a start, by when a persisting outage is detected again
 ALL_KNOWN_S = 150.0  # the same for other conditions, and after a change of leader
 STALE_S = 10.0  # after a change of leader, conditions may still come from the previous status
@@ -52,7 +52,7 @@ class IncidentTracker:
         self.open: dict[ConditionKey, Condition] = {}
         self.observer = Observer()
         self._now = self._awake_since = self._role_since = -math.inf
-        self._had_quorum = False
+        self._quiet_until = math.inf
         self._first_seen: dict[ConditionKey, float] = {}
         self._last_seen: dict[ConditionKey, float] = {}
         self._confirmed: dict[ConditionKey, None] = {}  # seen in the present role, so their absence is meaningful
@@ -60,13 +60,12 @@ class IncidentTracker:
     def update(self, now: float, conditions: Iterable[Condition], observer: Observer) -> list[IncidentChange]:
         """Take the conditions that hold now, and return what has changed."""
         self._advance(now, observer)
-        is_quiet = now - self._awake_since < (QUIET_START_S if self._had_quorum else QUORUM_WAIT_S)
         changes = []
         for key, condition in {condition.key: condition for condition in conditions}.items():
             self._last_seen[key] = now
             if now - self._role_since >= STALE_S:
                 self._confirmed[key] = None
-            if now - self._first_seen.setdefault(key, now) >= DEBOUNCE_S and not is_quiet:
+            if now - self._first_seen.setdefault(key, now) >= DEBOUNCE_S and not self._is_quiet(condition):
                 if key not in self.open or self.open[key].severity is not condition.severity:
                     changes.append(IncidentChange("raised", condition))
                 self.open[key] = condition
@@ -103,16 +102,21 @@ class IncidentTracker:
             return None
         return "resolved" if observer.is_leader else "handed_over"
 
+    def _is_quiet(self, condition: Condition) -> bool:
+        is_overdue = condition.type is ConditionType.QUORUM_LOST and self._now - self._awake_since >= QUORUM_WAIT_S
+        return self._now < self._quiet_until and not is_overdue
+
     def _advance(self, now: float, observer: Observer) -> None:
         has_slept = now - self._now > SUSPENDED_S
         if has_slept:
-            self._awake_since, self._had_quorum = now, False
+            self._awake_since, self._quiet_until = now, now + RESTART_S
             self._first_seen, self._last_seen = {}, {}
         if has_slept or observer.is_leader != self.observer.is_leader:
             self._role_since, self._confirmed = now, {}
         while len(self._confirmed) > CONFIRMED_MAX:
             del self._confirmed[next(iter(self._confirmed))]
-        self._had_quorum |= observer.has_quorum and not has_slept
+        if observer.has_quorum and not has_slept:
+            self._quiet_until = min(self._quiet_until, now + QUIET_START_S)
         self._now, self.observer = now, observer
 
 

@@ -48,7 +48,7 @@ class IncidentMonitor:
         """`link` returns the URL at which people reach this node, or ""."""
         self._local = local = node.local
         self._voters, self._board, self._store = node.voters, board, node.link.basics.kept
-        self._is_guest = node.link.basics.is_guest
+        self._gossip, self._is_guest = node.gossip, node.link.basics.is_guest
         self._reachability = Reachability(local.name, local.membership)
         self._detector, self._tracker = OutageDetector(), IncidentTracker()
         self._outages: list[Condition] = []
@@ -127,7 +127,9 @@ class IncidentMonitor:
 
     def _observe(self) -> Connectivity:
         local, contact, unfit = self._local, self._reachability, self._local.unfit
-        contact.update(local.state, time.monotonic(), local.settings.jobs.lease_seconds, is_leader=local.leads)
+        disconnected = self._voters.missing if self._gossip.peers() else local.state.members
+        lease_s = local.settings.jobs.lease_seconds
+        contact.update(local.state, time.monotonic(), lease_s, is_leader=local.leads, disconnected=disconnected)
         self._paused &= contact.unreachable  # a silent node no longer says that it is paused
         self._paused |= {node for node, why in unfit.items() if resolve_reason("", why) in INTENDED}
         return Connectivity(

@@ -41,7 +41,12 @@ class SimNode:
     leads = property(lambda self: self.state.roles[LEADER].node == self.name and self.world.has_quorum)
 
     def resume(self):
-        self.running = asyncio.gather(self.track(), self.notifier.run(lambda: None), return_exceptions=True)
+        self.running = asyncio.create_task(self.run())
+
+    async def run(self):
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.track())
+            tasks.create_task(self.notifier.run(lambda: None))
 
     async def track(self):
         world = self.world
@@ -135,6 +140,7 @@ def virtual(test):
     @wraps(test)
     def run(**fixtures):
         run_virtual(test(**fixtures))
+        assert all(node.running.cancelled() for node in fixtures["world"].nodes.values()), "a crash is not silence"
 
     return run
 
@@ -353,3 +359,13 @@ async def test_a_process_without_a_cluster_notifies_on_its_own(world):
     assert await world.collect() == ["The backup is overdue. Check the disk."]
     conditions.clear()
     assert await world.collect() == ["Resolved: The backup is overdue."]
+
+
+def test_a_slow_first_election_opens_no_incident_but_a_missing_quorum_does():
+    failing = Condition(type=ConditionType.NODE_FAILING, node="a", message="a is failing.")
+    lost = Condition(type=ConditionType.QUORUM_LOST, message="No majority.")
+    slow, alone = IncidentTracker(), IncidentTracker()
+    for now in range(100):
+        assert slow.update(now, [failing], Observer("a", has_quorum=now >= 90)) == []
+        alone.update(now, [failing, lost], Observer("a", has_quorum=False))
+    assert list(alone.open.values()) == [lost]
