@@ -119,7 +119,7 @@ class ClusterUsageResponse(StateRecord):
     """The use of all machines."""
 
     nodes: dict[str, NodeUsageRow]
-    recent_minutes: int  # the most that a row has
+    recent_minutes: int  # no row has more
     mean: UsageSeries  # of the machines that were reporting
     note: Line = ""  # why figures are missing
 

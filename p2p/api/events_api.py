@@ -6,6 +6,8 @@ POST /events  {"type", "payload", "source"}    202: passed to this node's subscr
 """
 
 import asyncio
+import sys
+from dataclasses import replace
 from typing import get_args
 
 from aiohttp import web
@@ -19,7 +21,7 @@ from p2p.api.cluster_api import game_of
 from p2p.api.event_stream import EventStreams
 from p2p.api.forms import EventForm
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, get_query, json_answer, limit_of, serialized_answer
+from p2p.net.json_answer import Handlers, get_query, json_answer, limit_of, number_of, serialized_answer
 
 STREAM = "text/event-stream"
 LAST_ID = "Last-Event-ID"
@@ -35,7 +37,9 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
             last = request.headers.get(LAST_ID)
             cursor = cursor_of(last) if last else since_of(request)
             return await streams.answer(request, journal.end if cursor is None else cursor, wanted)
-        page = journal.after(since_of(request), limit_of(request), wanted)
+        limit, is_newest = limit_of(request), number_of(request, "newest", 0, 1)
+        page = journal.after(since_of(request), sys.maxsize if is_newest else limit, wanted)
+        page = replace(page, entries=page.entries[-limit:])
         return serialized_answer(await asyncio.to_thread(page_json, page))
 
     async def publish(request: web.Request) -> web.Response:

@@ -133,6 +133,7 @@ EVENTS = (
         "earliest event kept",
     ),
     Query("limit", "maximum results, 1 to 1000 (default 100)", number=True),
+    Query("newest", "1: the last `limit` matching events instead of the first", number=True),
     Query("types", "only these event types, separated by commas"),
     Query(
         "weight", "only events in these categories: one or more of `outcome`, `trouble` and `step`, separated by commas"

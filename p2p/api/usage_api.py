@@ -29,7 +29,7 @@ from p2p.net.json_answer import Handlers, json_answer, number_of, serialized_ans
 
 SAMPLE_S = 10.0
 FRESH_S = 1.0
-RECENT_MINUTES_MAX = 60
+RECENT_MINUTES_MIN, RECENT_MINUTES_MAX = 5, 60
 RECENT_SAMPLES_MAX = 10_000  # of all machines in one response
 DEFAULT_HOURS = 24
 NON_VOTER_ROLES = {Origin.OWN: "worker", Origin.RENTED: "rented", Origin.INVITED: "guest"}
@@ -126,7 +126,7 @@ def build_cluster_usage(
 ) -> ClusterUsageResponse:
     """A row for each member; the larger the cluster, the fewer recent minutes each row has."""
     jobs = state.jobs.by_node()
-    minutes = min(RECENT_MINUTES_MAX, max(2, RECENT_SAMPLES_MAX // max(1, len(state.members))))
+    minutes = min(RECENT_MINUTES_MAX, max(RECENT_MINUTES_MIN, RECENT_SAMPLES_MAX // max(1, len(state.members))))
     nodes = {
         node: NodeUsageRow(
             role=_name_role(state, member),
@@ -137,7 +137,8 @@ def build_cluster_usage(
         for node, member in state.members.items()
     }
     mean = downsample(history.timeline(CLUSTER, 0.0))
-    return ClusterUsageResponse(nodes=nodes, recent_minutes=minutes, mean=mean, note=note)
+    lengths = (len(values) for row in nodes.values() for values in row.recent.values())
+    return ClusterUsageResponse(nodes=nodes, recent_minutes=max([RECENT_MINUTES_MIN, *lengths]), mean=mean, note=note)
 
 
 def _name_role(state: ClusterState, member: Member) -> str:

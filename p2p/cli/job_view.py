@@ -17,7 +17,8 @@ HISTORY_MAX = 20  # events, the latest
 def describe_job(job: JobDetail) -> list[str]:
     """The lines of `ringrift-p2p jobs ID`; what is unknown or does not apply is left out."""
     lines = list(_format_fields(_summarize(job)))
-    for title, record in (("Task", job.spec), ("Result", job.outcome or {})):
+    task = job.spec | ({"games": "until stopped"} if job.kind == "selfplay" and job.spec.get("games") == 0 else {})
+    for title, record in (("Task", task), ("Result", job.outcome or {})):
         fields = {name: value for name, value in record.items() if name not in {"kind", "game"}}
         if section := list(_format_fields(fields, INDENT)):
             lines += ["", title, *section]

@@ -1,5 +1,6 @@
 // What happened while I slept? Outcomes and troubles; steps on request. Alike events in a row are one line.
 import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
+import { INCIDENT_TYPES } from './activity.js';
 import { Refused, ask, now, useAnswer, useEvents } from './node.js';
 import { Ago, Lead, Missing, Sign, html, useKept } from './parts.js';
 import { record } from './recorded.js';
@@ -62,7 +63,7 @@ function grouped(rows) {
     `${row.type} ${row.payload?.config_key ?? ''} ${(row.text ?? '').replace(/[0-9a-f]{8,}|[\d.,]+/g, '#')}`;
   for (const row of rows) {
     const last = found.at(-1);
-    if (last && !row.gap && keyOf(last.row) === keyOf(row)) last.times += 1;
+    if (last && !row.gap && !INCIDENT_TYPES.includes(row.type) && keyOf(last.row) === keyOf(row)) last.times += 1;
     else found.push({ row, times: 1 });
   }
   return found;

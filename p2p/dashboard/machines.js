@@ -18,7 +18,7 @@ const MANY = 20; // reasons, from which on there is a row for each cause
 const ADD = '+'; // in the address, in place of a name: how to add a machine
 const LOW = 0.9; // share of the expected speed that needs no explanation
 const CAUSES = {
-  silent: 'Silent',
+  silent: 'Down',
   heat: 'Heat',
   quota: 'Quota',
   disk: 'Disk',

@@ -1,5 +1,6 @@
 // Is it getting stronger? What is wrong, and what does it cost?
 import { useEffect, useState } from './vendor/hooks.mjs';
+import { Duties, RecentEvents } from './activity.js';
 import { Board } from './board.js';
 import { EloChart, HEURISTIC_ELO, eloNeeded } from './charts.js';
 import { Curves } from './curves.js';
@@ -15,7 +16,6 @@ const STEPS = ['Games', 'Training', 'Gauntlet', 'Champion'];
 const SHOWN = 3; // troubles; the others on request
 const STILL_S = 6 * 3600; // without a new champion
 const MANY = 5; // boards, from which on the charts are small
-const STARTING_S = 120; // in which a node's troubles are those of its start
 const PLY_MS = 700; // of a game that is replayed
 const RANGES = [
   [Infinity, 'All time'],
@@ -162,24 +162,6 @@ function LatestGame() {
   </section>`;
 }
 
-/** The latest outcomes. A node knows only those since its start, so champions from before it are added. */
-function Lately({ status }) {
-  const began = status.at - status.uptime_s;
-  const champions = status.games.filter((it) => it.champion?.since < began).map(({ game, champion }) => ({
-    at: champion.since, text: `${game}: v${champion.version} became champion` }));
-  const outcomes = status.recent.filter((it) => it.weight === 'outcome'
-    && !(it.event === 'recovered' && it.at < began + STARTING_S));
-  const rows = [...champions, ...outcomes].sort((a, b) => a.at - b.at).slice(-6).reverse();
-  if (rows.length === 0) return null;
-  return html`<section class="panel pad">
-    <div class="head"><h2>Recent events</h2><a class="t f" href="#events">all events</a></div>
-    <ul class="lately">
-      ${rows.map((it) => html`<li key=${it.at + it.text}><span class="t f"><${Ago} at=${it.at}
-        /></span>${it.job ? html`<a href="#jobs/${it.job}">${capital(it.text)}</a>` : capital(it.text)}</li>`)}
-    </ul>
-  </section>`;
-}
-
 /** Whether the other nodes, if there are any, keep their quorum without this one. */
 function isSafeToStop({ node_id: node, voters, missing_voters: missing = [], peers }) {
   const others = voters.filter((voter) => voter !== node && !missing.includes(voter));
@@ -230,6 +212,7 @@ export function Overview({ status, advice }) {
       ...(range === Infinity ? [{ elo: HEURISTIC_ELO }] : [])];
   };
   const heightElo = Math.max(120, ...data.games.map((it) => eloNeeded(inRange(it.game)) * 1.08));
+  const activity = html`<${RecentEvents} status=${data} /><${Duties} status=${data} />`;
   const isSmall = data.games.length >= MANY;
   const games = isSmall ? [...data.games].sort((a, b) => (a.champion?.since ?? 0) - (b.champion?.since ?? 0))
     : data.games;
@@ -239,7 +222,8 @@ export function Overview({ status, advice }) {
     ${advice.data && html`<${Troubles} advice=${advice.data} />`}
     ${isFirst
       ? html`<${FirstMinutes} games=${data.games} mayStop=${isSafeToStop(data)}
-        /><${Curves} games=${names} /><${Money} efficiency=${data.gpu_efficiency} />`
+        /><${Curves} games=${names} /><${Money} efficiency=${data.gpu_efficiency} />
+          <div class="two lower">${activity}</div>`
       : html`<div class="head">
             <h2>Strength</h2>
             <span class="t f legend"><span><b
@@ -256,7 +240,7 @@ export function Overview({ status, advice }) {
           </div>
           <${Curves} games=${names} />
           <${Money} efficiency=${data.gpu_efficiency} />
-          <div class="two lower"><${Lately} status=${data} /><${LiveBoard} otherwise=${html`<${LatestGame} />`} /></div>`}
+          <div class="two lower"><div class="stack">${activity}</div><${LiveBoard} otherwise=${html`<${LatestGame} />`} /></div>`}
   `;
 }
 

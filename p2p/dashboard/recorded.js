@@ -28,6 +28,8 @@ export function recorded(path) {
   const rows = found[route].filter((row) =>
     ['game', 'kind', 'weight', 'node'].every((name) => !asked[name] || asked[name].split(',').includes(row[name]))
     && (!asked.model || row.net === asked.model || row.seats?.some((seat) => seat.sha256 === asked.model))
+    && (!asked.types || asked.types.split(',').includes(row.type))
     && (!asked.status || (asked.status === 'ended') === ENDED.includes(row.status)));
-  return [200, { ...found, [route]: rows.slice(0, asked.limit), next: rows.length > asked.limit ? 'more' : null }];
+  const page = asked.newest ? rows.slice(-asked.limit) : rows.slice(0, asked.limit);
+  return [200, { ...found, [route]: page, next: rows.length > asked.limit ? 'more' : null }];
 }

@@ -42,8 +42,10 @@ logger = logging.getLogger(__name__)
 class PendingFailure:
     """A failed attempt whose tail some holder still lacks."""
 
-    job: str
-    upload: LogTailUpload
+    job: Job
+    process: str
+    reason: str
+    upload: LogTailUpload | None = None  # read once, because the next attempt may append to the same log
     settled: set[str] = field(default_factory=set)  # holders that have stored or rejected the tail
     tried: asyncio.Event = field(default_factory=asyncio.Event)
     retry_at: float = 0.0
@@ -92,11 +94,11 @@ class LogShipper:
 
     async def save_failure(self, job: Job, process: str, reason: str) -> None:
         """Queue the tail of the process that failed, and wait briefly: a failure may get this machine returned."""
+        failure = PendingFailure(job, process, reason)
+        self._failures = [*self._failures, failure][-PENDING_MAX:]
+        self._wake.set()
         with suppress(TimeoutError):  # the service keeps trying
             async with asyncio.timeout(FAILURE_WAIT_S):
-                failure = PendingFailure(job.id, await self._read_upload(job, process, reason))
-                self._failures = [*self._failures, failure][-PENDING_MAX:]
-                self._wake.set()
                 await failure.tried.wait()
 
     async def ship(self) -> None:
@@ -134,8 +136,11 @@ class LogShipper:
             self._sent_bytes[job.fence] = upload.end
 
     async def _ship_failure(self, failure: PendingFailure, holders: list[str]) -> None:
+        failure.upload = upload = failure.upload or await self._read_upload(
+            failure.job, failure.process, failure.reason
+        )
         lacking = [holder for holder in holders if holder not in failure.settled]
-        results = await asyncio.gather(*(self._send(holder, failure.job, failure.upload) for holder in lacking))
+        results = await asyncio.gather(*(self._send(holder, failure.job.id, upload) for holder in lacking))
         failure.settled.update(holder for holder, is_settled in zip(lacking, results, strict=True) if is_settled)
         failure.tried.set()
         if holders and all(results):

@@ -20,9 +20,9 @@ from logging.handlers import QueueHandler, QueueListener, RotatingFileHandler
 from os import fstat
 from os.path import samestat
 from pathlib import Path
-from urllib.parse import quote
 
 from managers.runtime.node_folder import NODE_LOG
+from managers.runtime.redaction import MASK, compile_secrets
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import prepare_folder
 
@@ -32,7 +32,6 @@ FILES_MAX = 4  # older files that are kept
 WAITING_MAX = 10_000  # lines in the queue
 END_S = 5.0  # to write the last lines
 LINE_CHARS_MAX = 8_000  # of the text, traceback included, and as many of all fields together
-HIDDEN = "***"
 PLAIN = re.compile(r"[^\s=\"]+")  # a value that needs no quotes
 NOISY = ("asyncio", "aiohttp")  # only their warnings and errors matter here
 
@@ -105,16 +104,13 @@ class SecretsFilter(logging.Filter):
 
     def __init__(self, secrets: Iterable[str]) -> None:
         super().__init__()
-        self._forms: set[str] = set()
+        self._secrets: set[str] = set()
         self.add(secrets)
 
     def add(self, secrets: Iterable[str]) -> None:
         """Hide these secrets too."""
-        self._forms |= {
-            form for secret in secrets if secret for form in (secret, repr(secret)[1:-1], quote(secret, safe=""))
-        }
-        longest_first = sorted(self._forms, key=len, reverse=True)
-        self._known = re.compile("|".join(map(re.escape, longest_first))) if longest_first else None
+        self._secrets.update(secrets)
+        self._known = compile_secrets(self._secrets)
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Replace the secrets in a record; always True."""
@@ -127,7 +123,7 @@ class SecretsFilter(logging.Filter):
         return True
 
     def _hidden(self, text: str) -> str:
-        return text if self._known is None else self._known.sub(HIDDEN, text)
+        return text if self._known is None else self._known.sub(MASK, text)
 
 
 class BoundedHandler(QueueHandler):

@@ -311,9 +311,8 @@ class Cluster:
         return NodeRow(
             node_id=name, self=number == 3, session=1, cores=16, gpus=1, memory_bytes=1 << 36, alive=share > 0,
             draining=False, joined_at=self.now - DAY_S, public_key="", versions=PRESENT, voter=number < 3,
-            health="ok",
             addresses=(f"10.0.0.{number % 250 + 1}:8770",), heard_ago_s=1.0 if share else 840.0, hardware=hardware,
-            games_per_h=round(expected * share), expected_per_h=expected, speed=share, causes=causes,
+            games_per_h=round(expected * share), expected_per_h=expected, speed=share, causes=causes, health="ok",
         )  # fmt: skip
 
     def on_costs(self, _name: str, _query: Query) -> BaseModel:
@@ -463,6 +462,7 @@ class Cluster:
         wanted = query.get("weight", ",".join(get_args(Weight))).split(",")
         end = 0 if self.is_empty else 40 + self.happened
         some = [self._event(number) for number in range(int(query.get("since", 0)), end)]
+        some = [event for event in some if event.type in query.get("types", event.type).split(",")]
         return EventsAnswer(events=tuple(it for it in some if it.weight in wanted), next=str(end), gap=False)
 
     def next_event(self) -> EventRow:

@@ -123,7 +123,8 @@ def test_a_small_cluster_claims_nothing_that_it_does_not_know():
         shown = await page.js(MAIN)
         for text in ("One machine has not been measured yet.", "only votes", "Add another machine"):
             assert text in shown
-        assert [it for it in ("unknown", "\n0%", "Needs attention") if it in shown] == []
+        assert [it for it in ("unknown", "Needs attention") if it in shown] == []
+        assert "\n0%" not in shown.partition("Average use")[0]  # the axes of its charts begin at 0%
         prepared.is_silent = True
         await page.until(f"document.querySelector('.banner') || (() => {LATER})()")
         await shows(page, "The node may have stopped")

@@ -1,6 +1,9 @@
 """What operators look for: roles and use of machines, logs of lost machines, incidents and duties."""
 
+import time
+
 from managers.cluster.versions import PRESENT
+from tests.browser.prepared import Cluster
 from tests.browser.test_dashboard import browse, go
 from tests.browser.test_numbers import shows
 
@@ -33,10 +36,38 @@ async def a_saved_log_is_labelled(page, prepared):
     await shows(page, "RuntimeError: CUDA error")
 
 
+def add_outage(body, path):
+    """Three machines are down, a champion was rolled back, and training is overdue for one of two games."""
+    content, now = body.model_dump(mode="json", by_alias=True), time.time()
+    if path == "/events" and content["next"] == "0":
+        common = {"type": "CONDITION_RAISED", "timestamp": now, "payload": {"condition": "NodeDown"}}
+        content["events"] = [common | {"event_id": number, "text": f"gpu-{number} is down."} for number in "123"]
+    elif path == "/status":
+        content["recent"] = [{"at": now, "event": "champion_rolled_back", "weight": "trouble", "text": "back to v1"}]
+        content["duties"] = [
+            {"name": "training", "title": "Training of square8_2p", "state": "ok", "last_success_at": now},
+            {"name": "training", "title": "Training of hex8_2p", "state": "overdue", "last_success_at": now - 7200},
+        ]
+    return content
+
+
+async def overview_has_incidents_rollbacks_and_duties(page, prepared):
+    prepared.cluster, prepared.changed = Cluster(state="empty"), add_outage
+    await page.open(prepared.url)
+    for text in ("gpu-1 is down. (2 more like this)", "Back to v1", "Training of hex8_2p\n2 hours ago", "overdue"):
+        await shows(page, text)
+    await go(page, "events")
+    await shows(page, "gpu-2 is down.")
+
+
 def test_views_for_operators():
     async def use(page, prepared):
         await page.open(prepared.url)
-        for check in (machines_have_roles_and_histories, a_saved_log_is_labelled):
+        for check in (
+            machines_have_roles_and_histories,
+            a_saved_log_is_labelled,
+            overview_has_incidents_rollbacks_and_duties,
+        ):
             await check(page, prepared)
 
     browse(use)

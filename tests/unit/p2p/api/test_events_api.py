@@ -303,3 +303,12 @@ def test_the_end_of_what_is_known_is_a_cursor_too():
 
     assert journal.end == (17, LAST)
     ask(answering(with_events(journal)), use)
+
+
+def test_the_newest_events_are_read_without_paging():
+    async def use(client: Client) -> None:
+        whole, newest = [await (await client.get(path)).json() for path in ("/events", "/events?newest=1&limit=2")]
+        assert len(whole["events"]) > 2
+        assert newest == whole | {"events": whole["events"][-2:]}
+
+    ask(answering(with_events()), use)
