@@ -24,7 +24,8 @@ def test_health_status_and_metrics_are_served():
         health = await client.get("/health")
         assert health.status == 200
         assert await health.json() == {
-            "status": "ok", "reasons": [], "degraded": [], "nodes": [], "conditions": [], "node_id": NODE, "uptime_s": 12.5,
+            "status": "ok", "reasons": [], "degraded": [], "nodes": [], "conditions": [], "node_id": NODE,
+            "uptime_s": 12.5,
         }  # fmt: skip
         status = await client.get("/status")
         assert await status.read() == door.content
