@@ -21,6 +21,8 @@ from managers.state.schema import FINALIZE_HINT
 
 RECENT_S = 6 * 3600.0  # in which something should have got stronger
 LEARNING = frozenset({"selfplay", "training", "gauntlet", "promotion"})  # without these a game learns nothing new
+FAILING_GRACE_S = 30.0  # during an election, no node can save the state
+STARTUP_GRACE_S = 90.0  # for the other voters to start
 REASONS_MAX = 3  # that one line gives for several similar problems
 SEE_MACHINES = "Fix the cause on the machine, or remove it (`ringrift-p2p nodes`)."
 SEE_JOBS = "See `ringrift-p2p jobs` for details."
@@ -34,6 +36,14 @@ def diagnose(status: Status) -> tuple[Condition, ...]:
         *(_stuck_work, _waste, _missing_games, _held, _services, _upgrade),
     )
     return tuple(condition for check in checks for condition in check(status))
+
+
+def escalate(condition: Condition, status: Status) -> Condition:
+    """Make NodeFailing critical once neither an election nor a start explains it."""
+    has_lasted = status.at - (condition.since or status.at) >= FAILING_GRACE_S and status.uptime_s >= STARTUP_GRACE_S
+    if condition.type is ConditionType.NODE_FAILING and has_lasted:
+        return condition.model_copy(update={"severity": Severity.CRITICAL})
+    return condition
 
 
 def list_conditions(status: Status) -> list[Condition]:
@@ -116,7 +126,7 @@ def _failure(status: Status) -> Iterator[Condition]:
     if status.health.reasons and has_majority(status):
         yield Condition(
             type=ConditionType.NODE_FAILING,
-            severity=Severity.CRITICAL,
+            severity=Severity.INFO,  # see `escalate`
             message=f"{status.node_id} is failing.",
             detail=sentence("; ".join(status.health.reasons)),
             remedy="Run `ringrift-p2p doctor` on that machine.",

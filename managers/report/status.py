@@ -28,7 +28,7 @@ from managers.promotion.promotion_result import opponent_results
 from managers.promotion.promotion_ticket import Ticket
 from managers.report.cluster_rows import champion_rows, distributions, elo_of, node_rows, promotion_status
 from managers.report.condition_rows import NOTE_TYPES, render_findings, render_wait
-from managers.report.diagnosis import diagnose
+from managers.report.diagnosis import diagnose, escalate
 from managers.report.efficiency_text import describe_efficiency
 from managers.report.estimate import UNKNOWN
 from managers.report.first_guess import FirstGuess
@@ -171,10 +171,11 @@ def status_of(sight: Sight) -> Status:
 def build_status(sight: Sight) -> tuple[Status, tuple[Condition, ...]]:
     """The status of a node, and the conditions that were derived while building it."""
     status, seen = _status_without_conditions(sight), sight.known_nodes
-    derived = tuple(
+    dated = (
         condition.model_copy(update={"since": condition.since or sight.condition_since.get(condition.key, sight.now)})
         for condition in (*diagnose(status), *gpu_conditions(sight.state, sight.now, seen.gpus, seen.machines))
     )
+    derived = tuple(escalate(condition, status) for condition in dated)
     conditions = merge_conditions((*derived, *sight.conditions))
     own = [condition for condition in conditions if not condition.forwarded]
     update: dict[str, object] = {

@@ -13,6 +13,7 @@ from managers.report.status import Sight, status_of
 from managers.report.status_records import CONDITIONS_MAX
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
+from managers.runtime.health import Health
 from managers.state.commands import ChangeSettings, Join
 from managers.state.members import Halt
 from managers.state.settings import ChangeSource
@@ -106,3 +107,11 @@ def test_a_restarted_node_finds_the_resume_in_the_history_of_settings():
     cluster = alone()
     cluster.do(ChangeSettings(expected=0, values={"paused_games": []}, by="a", source=ChangeSource.SET))
     assert ResumeTimes().update(cluster.state, [GAME], cluster.now + HOUR_S) == {GAME: cluster.state.now}
+
+
+@pytest.mark.parametrize(("uptime_s", "for_s", "severity"), [(60, 60, "info"), (900, 2, "info"), (900, 30, "critical")])
+def test_a_start_or_an_election_raises_no_alarm_about_a_failing_node(uptime_s, for_s, severity):
+    settings, health = Settings(), Health(status="failing", reasons=("no leader",))
+    since = {(ConditionType.NODE_FAILING, settings.node.node_id, "", ""): NOW - for_s}
+    sight = Sight(alone().state, settings, NOW, (GAME,), uptime_s=uptime_s, health=health, condition_since=since)
+    assert [condition.severity for condition in status_of(sight).conditions] == [severity]
