@@ -1,11 +1,12 @@
 """The duties that a simulated night can show: those of the learning loop, and the upkeep of rented machines.
 
-Simulated jobs report no progress, so they must finish within their deadlines, which is stricter than on real nodes.
+Running gauntlets count as active. Training runs report no steps, so each must end within its deadline.
 """
 
 from collections import Counter
 
 from managers.cluster.learning_duties import LearningDuties, LearningSnapshot
+from managers.jobs.job_progress import JobProgress
 from managers.rental.duties import find_upkeep_error
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import POLL_GAP_MAX_S, DutyRegistry
@@ -28,7 +29,9 @@ class SimulatedDuties:
         """Catch up with the simulation."""
         sim = self._fleet.sim
         waits = sim.waits.get("AUTO_PROMOTION", ())
-        self._learning.update(LearningSnapshot(sim.state, sim.settings, sim.now(), {}, promotion_waits=waits))
+        gauntlets = (job for job in sim.state.jobs.active.values() if job.kind == "gauntlet" and job.started_at)
+        progress = {job.id: JobProgress(silent_s=0) for job in gauntlets}
+        self._learning.update(LearningSnapshot(sim.state, sim.settings, sim.now(), progress, promotion_waits=waits))
         if not find_upkeep_error(self._fleet.renter.ledger, sim.now()):
             self._rental.record_success()
         while self._now < sim.now():
