@@ -454,6 +454,7 @@ class Pipeline:
                 node.membership.job_progress(state),
                 can_run_jobs=has_cores and not node.is_cut_off(),
                 promotion_waits=node.status.waits.get("AUTO_PROMOTION", ()) if node.leads else None,
+                dispatch_waits=node.status.waits.get("DISPATCHER", ()),
             )
             self._learning.update(snapshot)
 

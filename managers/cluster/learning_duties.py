@@ -10,6 +10,7 @@ from itertools import takewhile
 
 from config.schema import Settings
 from managers.cluster.stalled import plays_games
+from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.deciders.promotion_controller import passed_nets
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
@@ -27,6 +28,7 @@ from managers.state.wording import job_reason
 JOB_DEADLINE_S = 2400.0  # a job may take 30 minutes to fetch its inputs
 HANG_PERIODS = 8  # of `jobs.hang_seconds`, if that is longer
 GAMES_DEADLINE_S = 6 * 3600.0  # games are played in lockstep, so on a slow machine none ends for hours
+MEMORY_WAIT_S = 120.0  # for a machine with enough memory, which may be restarting
 PROMOTION_DEADLINE_S = 2 * 3600.0  # a small leader may have to download a large net and verify its gauntlet
 
 SELFPLAY = DutySpec(
@@ -49,6 +51,7 @@ PROMOTION = DutySpec(
     "A candidate is ready. See AUTO_PROMOTION and MODEL_SYNC in the leader's logs/coordination.log.",
     is_cluster_wide=True,
 )
+MEMORY_REMEDY = "Free some memory, or add a machine that has more."
 DUTY_OF_JOB = {"selfplay": SELFPLAY, "training": TRAINING, "gauntlet": EVALUATION}
 
 
@@ -62,6 +65,7 @@ class LearningSnapshot:
     progress: Mapping[str, JobProgress]  # by job
     can_run_jobs: bool = True  # False without a quorum or a usable machine, which have their own conditions
     promotion_waits: Sequence[Condition] | None = None  # None: this node does not lead
+    dispatch_waits: Sequence[Condition] = ()
 
 
 class _GameDuty:
@@ -94,8 +98,14 @@ class _GameDuty:
         if (job := self.failed_job) is not None:
             remedy = f"It is retried automatically. Run `ringrift-p2p jobs {job.id}` for details."
             if job.cause is JobCause.OUT_OF_MEMORY:
-                remedy = f"Free some memory, or add a machine that has more. {remedy}"
+                remedy = f"{MEMORY_REMEDY} {remedy}"
             self.duty.record_failure(job_reason(job), remedy)
+
+    def record_memory_wait(self, message: str, *, is_busy: bool) -> None:
+        """A job fits on no machine. If `is_busy`, other jobs may free their memory, so the full deadline applies."""
+        self.is_blocked = False
+        if self.duty.status.waiting_s >= (self.deadline_s if is_busy else MEMORY_WAIT_S):
+            self.duty.record_failure(message, MEMORY_REMEDY)
 
 
 class LearningDuties:
@@ -125,6 +135,10 @@ class LearningDuties:
             self._update_jobs(snapshot, game, "training", jobs, is_due=training.obstacle(state, game, now) is None)
             self._update_jobs(snapshot, game, "gauntlet", jobs, is_due=game in unevaluated)
             self._update_promotion(snapshot, game)
+        for wait in snapshot.dispatch_waits:
+            if wait.reason == INSUFFICIENT_MEMORY and wait.subject in DUTY_OF_JOB and wait.game in self._games:
+                is_busy = _is_any_running(jobs) or (wait.subject == "selfplay" and bool(playing))
+                self._duties[DUTY_OF_JOB[wait.subject], wait.game].record_memory_wait(wait.message, is_busy=is_busy)
         for entry in self._duties.values():
             entry.is_pending &= state.halt is None
             entry.is_blocked |= not snapshot.can_run_jobs

@@ -16,8 +16,8 @@ class GamesLostError(LaunchError):
 
     def __init__(self, available: DataCount) -> None:
         super().__init__(
-            f"only {available.games:,} of the games to train on can be found; the others were deleted or are on "
-            "unreachable machines, and will be played again"
+            f"games to train on were deleted or are on unreachable machines ({available.games:,} left); "
+            "selfplay will replace them"
         )
         self.available = available
 

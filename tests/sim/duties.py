@@ -31,7 +31,15 @@ class SimulatedDuties:
         waits = sim.waits.get("AUTO_PROMOTION", ())
         gauntlets = (job for job in sim.state.jobs.active.values() if job.kind == "gauntlet" and job.started_at)
         progress = {job.id: JobProgress(silent_s=0) for job in gauntlets}
-        self._learning.update(LearningSnapshot(sim.state, sim.settings, sim.now(), progress, promotion_waits=waits))
+        snapshot = LearningSnapshot(
+            sim.state,
+            sim.settings,
+            sim.now(),
+            progress,
+            promotion_waits=waits,
+            dispatch_waits=sim.waits.get("DISPATCHER", ()),
+        )
+        self._learning.update(snapshot)
         if not find_upkeep_error(self._fleet.renter.ledger, sim.now()):
             self._rental.record_success()
         while self._now < sim.now():

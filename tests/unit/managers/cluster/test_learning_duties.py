@@ -3,7 +3,8 @@
 import pytest
 
 from config.schema import Settings
-from managers.cluster.learning_duties import JOB_DEADLINE_S, LearningDuties, LearningSnapshot
+from managers.cluster.learning_duties import JOB_DEADLINE_S, MEMORY_WAIT_S, LearningDuties, LearningSnapshot
+from managers.deciders.decision import waiting
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
@@ -100,3 +101,13 @@ def test_lost_games_are_a_failure_only_the_second_time(cluster):
         job = cluster.queued_training()
         cluster.do(Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=None, available=DataCount()))
         assert voter.run() == expected
+
+
+@pytest.mark.parametrize(("is_busy", "limit_s"), [(False, MEMORY_WAIT_S), (True, JOB_DEADLINE_S)])
+def test_run_that_fits_on_no_machine_is_reported(cluster, is_busy, limit_s):
+    if is_busy:
+        cluster.running(cluster.candidate(A))
+    cluster.queued_training()
+    voter, waits = Voter(cluster), [waiting(GAME, "training", "it needs 9 GB", is_stuck=True, lacks_memory=True)]
+    assert not voter.run(limit_s - 10, dispatch_waits=waits)
+    assert voter.run(40, dispatch_waits=waits)["training"] == "Failing"

@@ -1,0 +1,24 @@
+"""A slow download of a champion is normal; one that stops or fails is reported."""
+
+from types import SimpleNamespace
+
+from config.schema import Settings
+from managers.cluster.net_reports import AwaitedNet
+from p2p.exchange.distribution_duty import DEADLINE_MIN_S, DistributionDuty
+from tests.commanded import A, Commanded
+from tests.lone_node import StandIn
+
+
+def test_download_is_reported_only_without_new_chunks():
+    node = StandIn(Commanded(), settings=Settings(), installer=SimpleNamespace(installed={}), is_cut_off=lambda: False)
+    awaited = {}
+    monitor = DistributionDuty(node, lambda: awaited)
+
+    def observe(share, problem=""):
+        awaited[A] = AwaitedNet(share=share, problem=problem)
+        monitor.observe()
+        monitor._duty.advance(0.9 * DEADLINE_MIN_S)
+        return node.duties.statuses[0].state
+
+    assert [observe(share) for share in (0.0, 0.1, 0.2, 0.2, 0.3)] == ["ok", "ok", "ok", "overdue", "ok"]
+    assert observe(0.0, "no node has it") == observe(0.3) == "failing"
