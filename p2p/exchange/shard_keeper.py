@@ -231,6 +231,6 @@ class ShardKeeper:
 
     def _is_paused(self, sha256: str) -> bool:
         left = self._paused.pop(sha256, 0)
-        if left > 1:
+        if left > 0:  # the entry stays until the retry, so that no pass counts as settled before it
             self._paused[sha256] = left - 1
         return left > 0
