@@ -156,6 +156,8 @@ class ExchangeInputs:
             refs = await self._files.table.refs(at_once=True)
             available = await asyncio.to_thread(self._count_available, task, refs)
             if available.rows < required_rows:
+                if errors := self._files.table.io_errors:  # unreadable games are not lost
+                    raise StorageError(errors[0])
                 raise GamesLostError(available)
 
     def _count_available(self, task: TrainingTask, refs: Iterable[Ref]) -> DataCount:

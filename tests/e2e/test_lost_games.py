@@ -11,6 +11,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.jobs.lost_games import GamesLostError
 from managers.state.commands import Fail
+from managers.state.ports import LaunchError
 from tests.commanded import A, Commanded
 from tests.e2e.exchange_world import World, run
 from tests.exchange_files import GAME
@@ -82,3 +83,16 @@ def test_selfplay_resumes_after_a_failed_first_run_before_finalization():
     assert list(SelfplayScheduler(SETTINGS).pauses(cluster.state, cluster.now))
     cluster.failed(job.id)
     assert not list(SelfplayScheduler(SETTINGS).pauses(cluster.state, cluster.now))
+
+
+def test_unreadable_games_are_not_written_off(tmp_path):
+    async def test(world: World) -> None:
+        await play(world, "n1", range(4))
+        (job,) = queue_training(world.mesh.cluster)
+        shards = world["n1"].folder.shards(GAME)
+        shards.rename(tmp_path / "aside")
+        shards.symlink_to(shards)  # unreadable even for root
+        with pytest.raises(LaunchError, match="cannot be listed"):
+            await world["n1"].exchange.inputs.fetch(job)
+
+    run(tmp_path, test, ("n1",))
