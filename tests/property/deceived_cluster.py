@@ -124,9 +124,9 @@ class Unheard:
 class Request(dict[Any, Any]):
     """What the handlers want of a request."""
 
-    def __init__(self, sender: str, content: bytes) -> None:
+    def __init__(self, path: str, sender: str, content: bytes) -> None:
         super().__init__({SENDER: sender})
-        self.content, self.query = content, dict[str, str]()
+        self.path, self.content, self.query = path, content, dict[str, str]()
 
     async def read(self) -> bytes:
         return self.content
@@ -214,7 +214,7 @@ class Leader:
             return False
         if self.is_released and path == "/cluster/propose":
             return self.log.apply(content).accepted
-        request: Any = Request(sender, content)
+        request: Any = Request(path, sender, content)
         try:
             await self._handlers[f"POST {path}"](request)
         except (RequestError, RulesError):

@@ -85,6 +85,7 @@ def test_a_voter_locks_its_log_for_a_snapshot_or_an_uncommitted_finalization(tmp
 @pytest.mark.parametrize("schema", [1, 2])
 def test_a_restored_cluster_has_the_schema_of_its_backup(tmp_path, schema):
     state, restored = ClusterState(form=state_format(schema), cluster_id="c" * 32), NodeFolder(tmp_path / "new")
+    (tmp_path / "old").mkdir()
     write_backup(NodeFolder(tmp_path / "old"), state, tmp_path / "backup", 1.0)
     restore(tmp_path / "backup", restored)
     assert StateMachine().load(read_back(DiskFiles(restored.log)).snapshot).schema_version == schema
