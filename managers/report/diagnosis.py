@@ -39,10 +39,12 @@ def diagnose(status: Status) -> tuple[Condition, ...]:
 
 
 def escalate(condition: Condition, status: Status) -> Condition:
-    """Make NodeFailing critical once neither an election nor a start explains it."""
+    """Raise the severity of a node's condition once neither an election nor a start explains it."""
     has_lasted = status.at - (condition.since or status.at) >= FAILING_GRACE_S and status.uptime_s >= STARTUP_GRACE_S
-    if condition.type is ConditionType.NODE_FAILING and has_lasted:
+    if has_lasted and condition.type is ConditionType.NODE_FAILING:
         return condition.model_copy(update={"severity": Severity.CRITICAL})
+    if has_lasted and condition.type is ConditionType.NODE_UNSCHEDULABLE and condition.reason != SILENT:
+        return condition.model_copy(update={"severity": Severity.WARNING})
     return condition
 
 
@@ -144,7 +146,7 @@ def _unschedulable(status: Status) -> Iterator[Condition]:
             yield Condition(
                 type=ConditionType.NODE_UNSCHEDULABLE,
                 reason=reason if is_alive else SILENT,
-                severity=Severity.WARNING if is_alive else Severity.INFO,
+                severity=Severity.WARNING if is_alive and reason else Severity.INFO,  # see `escalate`
                 message=f"{node} is not accepting jobs.",
                 detail=text or "silent",
                 remedy=SEE_MACHINES,

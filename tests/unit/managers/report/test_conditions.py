@@ -7,7 +7,7 @@ from managers.cluster.member_conditions import LEADER_TYPES, collect_member_cond
 from managers.cluster.sightings import NodeReport
 from managers.cluster.versions import PRESENT
 from managers.report.advice import advice
-from managers.report.diagnosis import diagnose
+from managers.report.diagnosis import diagnose, escalate
 from managers.report.resume_times import SUSPENDED_S, ResumeTimes
 from managers.report.status import Sight, status_of
 from managers.report.status_records import CONDITIONS_MAX
@@ -115,3 +115,13 @@ def test_a_start_or_an_election_raises_no_alarm_about_a_failing_node(uptime_s, f
     since = {(ConditionType.NODE_FAILING, settings.node.node_id, "", ""): NOW - for_s}
     sight = Sight(alone().state, settings, NOW, (GAME,), uptime_s=uptime_s, health=health, condition_since=since)
     assert [condition.severity for condition in status_of(sight).conditions] == [severity]
+
+
+@pytest.mark.parametrize(
+    ("unfit", "for_s", "severity"),
+    [("409 not_leader", 2, "info"), ("409 not_leader", 30, "warning"), ("disk: full", 2, "warning")],
+)
+def test_a_heartbeat_that_fails_during_an_election_raises_no_alarm(unfit, for_s, severity):
+    snapshot = status(self=status().self.model_copy(update={"unfit": unfit}))
+    (condition,) = (row for row in diagnose(snapshot) if row.type is ConditionType.NODE_UNSCHEDULABLE)
+    assert escalate(condition.model_copy(update={"since": snapshot.at - for_s}), snapshot).severity == severity
