@@ -46,11 +46,15 @@ class MembershipWatch:
         self._wall = wall
         self._connected_at: float | None = None  # when it last was a member in contact with the cluster
 
+    def record_contact(self) -> None:
+        """Record that the cluster knows this node now, so that its later absence from the state is a removal."""
+        self._connected_at = self._wall()
+
     async def check(self, state: ClusterState, trouble: str) -> MembershipStatus:
         """Whether this node is still a member; `trouble` is why the state cannot be written, "" when it can."""
         is_member = state.find_node(self._node) is not None
         if is_member and (not trouble or self._connected_at is None):
-            self._connected_at = self._wall()
+            self.record_contact()
         if self._connected_at is None or (is_member and not (trouble and await self._is_unknown(state))):
             return MembershipStatus.MEMBER
         away_s = self._wall() - self._connected_at

@@ -64,6 +64,8 @@ class MemberLife:
         self._watch = MembershipWatch(
             self.node, link.calls, lambda: forget_after_s(self._local.settings, spot=is_spot), wall
         )
+        if basics.is_guest and self._local.state.find_node(self.node) is not None:
+            self._watch.record_contact()  # it may be removed before the first check
         self._out = asyncio.Event()
         self._why_out = ""
 

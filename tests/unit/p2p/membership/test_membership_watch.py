@@ -63,6 +63,12 @@ def test_the_state_says_that_a_node_was_removed():
     assert looks(watch, state(member=False)) is MembershipStatus.REMOVED
 
 
+def test_a_guest_that_is_removed_before_its_first_check_notices():
+    watch = Others().watch()
+    watch.record_contact()
+    assert looks(watch, state(member=False)) is MembershipStatus.REMOVED
+
+
 def test_a_node_that_has_yet_to_join_was_not_removed():
     assert looks(Others().watch(), state(member=False)) is MembershipStatus.MEMBER
 
