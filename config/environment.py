@@ -31,6 +31,7 @@ SERVICE_LINK = re.compile(r"(\w+?)_(SERVICE_HOST|(SERVICE_)?PORT(_\w+)?)")
 AROUND = " \t\r\n\f\v\u00a0\ufeff"  # white space that files for shells and containers may leave around a value
 NOWHERE = Path("/nonexistent")  # the home folder of users without one
 GPU_LEASES = "RINGRIFT_JOB_GPU_LEASES"  # set by a node for its jobs, not by users
+BACKGROUND_JOB = "RINGRIFT_JOB_BACKGROUND"  # likewise
 DEFAULT_URL = "http://localhost:8770"
 URLS = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL")  # the first one that is set applies
 
@@ -357,6 +358,11 @@ def ensure_temporary_folder(data_dir: Path) -> None:
 def visible_gpus() -> str | None:
     """`CUDA_VISIBLE_DEVICES`: the GPUs that this process may use. None means all, an empty text none."""
     return os.environ.get("CUDA_VISIBLE_DEVICES")
+
+
+def is_background_job() -> bool:
+    """Whether this process trains a net that the loop does not wait for, and so has no priority on its GPU."""
+    return BACKGROUND_JOB in os.environ
 
 
 def gpu_lease_path(suffix: str) -> Path | None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from config.environment import GPU_LEASES, SECRETS
+from config.environment import BACKGROUND_JOB, GPU_LEASES, SECRETS
 from managers.jobs.process_group import MARK
 from managers.state.ports import Order
 
@@ -19,4 +19,6 @@ def job_environment(inherited: Mapping[str, str], order: Order, mark: str) -> di
     own = {DEVICES: order.gpu or "", ORDER: "PCI_BUS_ID", MARK: mark}
     if order.gpu_leases is not None:
         own[GPU_LEASES] = str(order.gpu_leases.absolute())
+    if order.is_background:
+        own[BACKGROUND_JOB] = "1"
     return environment | dict.fromkeys(THREADS, str(threads)) | own

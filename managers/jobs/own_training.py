@@ -4,6 +4,7 @@ import asyncio
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 from managers.jobs.gpu_grants import names_of
 from managers.jobs.job_manager import JobManager
@@ -63,7 +64,8 @@ class OwnTraining:
         try:
             await self._inputs.fetch(job)
             gpus = await self.jobs.gpus.acquire(job.id, job.task)
-            child = await self.jobs.launcher.start(await self.jobs.host.order(job, job.cores, names_of(gpus)))
+            order = await self.jobs.host.order(job, job.cores, names_of(gpus))
+            child = await self.jobs.launcher.start(replace(order, is_background=True))
             try:
                 return await self._attend(child)
             finally:

@@ -130,6 +130,7 @@ class Order:
     gpu: str | None = None  # the devices that it sees, as CUDA_VISIBLE_DEVICES names them; None: none
     memory_bytes_max: int | None = None  # of all its processes together
     gpu_leases: Path | None = None  # folder through which jobs yield their GPU to training; None: they do not
+    is_background: bool = False  # training that yields its GPU instead of taking a lease
 
     def __post_init__(self) -> None:
         if not JOB_NAME.fullmatch(self.name):

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numba
 
-from config.environment import let_waiting_threads_sleep
+from config.environment import is_background_job, let_waiting_threads_sleep
 from ringrift_core.errors import RingriftError
 from ringrift_core.fallback import reporting_fallbacks
 from ringrift_core.jobs.gpu_priority import MatchThrottle
@@ -129,7 +129,7 @@ def run(spec: AnySpec, stop: JobControl) -> None:
     else:
         from ringrift_core.jobs.training import run_training  # noqa: PLC0415 - torch takes seconds to import
 
-        run_training(spec, stop.emit, stop)
+        run_training(spec, stop.emit, MatchThrottle(stop) if is_background_job() else stop)
 
 
 def await_kernels(part: KernelSet, stop: JobControl) -> None:

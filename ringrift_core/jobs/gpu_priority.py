@@ -15,7 +15,7 @@ from pathlib import Path
 from time import monotonic, perf_counter, sleep, time  # noqa: TID251 - file times follow the wall clock
 from typing import IO, TypeVar
 
-from config.environment import gpu_lease_path
+from config.environment import gpu_lease_path, is_background_job
 from ringrift_core.fallback import Fallback
 from ringrift_core.jobs.selfplay_quota import PROCESSES_MAX, SelfplayQuota
 
@@ -33,10 +33,11 @@ logger = logging.getLogger(__name__)
 
 
 class GpuLease:
-    """A lease on this process's GPU. Runs that share the GPU renew the same lease."""
+    """A lease on this process's GPU. Runs that share the GPU renew the same lease; a background job only reads it."""
 
     def __init__(self, purpose: str = TRAINING) -> None:
         self._path = gpu_lease_path(purpose)
+        self._is_read_only = purpose == TRAINING and is_background_job()
         self._stepped_at: float | None = None
         self._renew_at = 0.0
         self._quota = SelfplayQuota()
@@ -74,7 +75,7 @@ class GpuLease:
 
     def hold(self, seconds: float) -> None:
         """Let the lease expire this many seconds from now."""
-        if self._path is None:
+        if self._path is None or self._is_read_only:
             return
         expiry = time() + seconds
         try:
@@ -89,7 +90,7 @@ class GpuLease:
     def release(self) -> None:
         """End the lease at once."""
         self._stepped_at, self._renew_at = None, 0.0
-        if self._path is not None:
+        if self._path is not None and not self._is_read_only:
             with suppress(OSError):  # it expires anyway
                 self._path.unlink()
 
@@ -157,7 +158,7 @@ def _try_lock(path: Path) -> IO[bytes] | None:
 
 
 class MatchThrottle:
-    """Wraps the `stopped` callback of a job that plays matches.
+    """Wraps the `stopped` callback of a job that plays matches, or trains in the background.
 
     Beside a run, all such jobs together compute for a fifth of the time: they take turns under a lock, which each
     holds for one unit of work and the rest after it. The unit during which a run begins is followed by a rest too.

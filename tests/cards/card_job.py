@@ -26,7 +26,8 @@ def plug_in(kind: str, exact_max: int = 0) -> None:
 
 def main() -> None:
     """Run the job."""
-    plug_in(json.loads(Path(sys.argv[1]).read_text())["kind"])
+    spec = Path(sys.argv[1])
+    plug_in("distillation" if spec.parent.name.startswith("own-distillation") else json.loads(spec.read_text())["kind"])
     runpy.run_module("ringrift_core.jobs", run_name="__main__")
 
 

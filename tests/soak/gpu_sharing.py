@@ -76,6 +76,7 @@ class Result:
     busy: float = 0.0
     busy_s_by_kind: dict[str, float] = field(default_factory=dict)
     training_speeds: list[float] = field(default_factory=list)  # of each run, as a share of its speed alone
+    distillation_speeds: list[float] = field(default_factory=list)  # no limit: it yields to the runs
     finished_runs: int = 0
     runs_on_cpu: int = 0
     failed_attempts: int = 0
@@ -169,7 +170,10 @@ async def measure(folder: Path, scenario: Scenario) -> Result:
     result.games = len(ledgers.seeds)
     result.lost_games = len(ledgers.seeds - stored_seeds(node, GAME))
     result.nets, result.growth_mib = ledgers.nets, ledgers.growth_bytes >> 20
-    result.training_speeds = [round(run.training_speed, 3) for run in gpu.processes.values() if len(run.steps) > 1]
+    for run in gpu.processes.values():
+        if len(run.steps) > 1:
+            speeds = result.distillation_speeds if run.kind == "distillation" else result.training_speeds
+            speeds.append(round(run.training_speed, 3))
     result.refused_allocations = gpu.device.refusals
     return result
 

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from config.environment import GPU_LEASES
+from config.environment import BACKGROUND_JOB, GPU_LEASES
 from ringrift_core.jobs import gpu_priority
 from ringrift_core.jobs.gpu_priority import LEASE_MAX_S, GpuLease, MatchThrottle, SelfplayPause, quiet_gpu
 from ringrift_core.jobs.selfplay_quota import SelfplayQuota
@@ -50,6 +50,17 @@ def test_the_lease_covers_slow_steps_and_lapses_when_the_run_hangs_or_the_clock_
     assert not GpuLease().is_held()
     clock.now -= 3600
     assert not GpuLease().is_held()
+
+
+def test_a_background_job_neither_takes_nor_ends_the_lease(monkeypatch):
+    run = GpuLease()
+    monkeypatch.setenv(BACKGROUND_JOB, "1")
+    background = GpuLease()
+    background.renew()
+    assert not run.is_held()
+    run.renew()
+    background.release()
+    assert background.is_held()
 
 
 def test_a_rank_leases_only_its_own_gpu(monkeypatch):

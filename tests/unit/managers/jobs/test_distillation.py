@@ -84,6 +84,7 @@ def test_the_first_one_comes_at_once_and_others_a_day_later_after_another_champi
         order = node.child.order
         assert (order.kind, order.cores, order.folder.exists()) == ("training", 1, False)
         assert b'"size":"nano"' in order.spec
+        assert order.is_background
         cluster.crowned(B)
         cluster.later(DAY_S - 1)
         await node.look(succeed)
