@@ -103,6 +103,7 @@ class ConditionType(StrEnum):
     GAMES_UNVERIFIED = "GamesUnverified"
     IMPLAUSIBLE_DATA = "ImplausibleData"
     PROVIDER_UNAVAILABLE = "ProviderUnavailable"
+    RENTAL_BLOCKED = "RentalBlocked"
     GPU_TIME_WASTED = "GpuTimeWasted"
 
     UNKNOWN = "Unknown"  # reported by a node of a later release

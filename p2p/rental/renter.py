@@ -6,6 +6,7 @@ The ledger is only replaced atomically, between two awaits, so orders may be und
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Protocol
@@ -112,6 +113,8 @@ class Renter:
         self.ledger = ledger
         self._watched_at = ledger.charged_at or clock()
         self._refusals = 0  # in a row, in this check
+        self._error = ""  # that prevents renting, in this check
+        self._recent_errors = deque(("", ""), maxlen=2)  # of the finished checks; a single one raises no alarm
         self.useful: int | None = None  # how many of the plan's machines the cluster could use at the latest check
         self.waits = ""  # why no more machines are rented
         self.would_rent: tuple[Choice, ...] = ()  # if there were a budget
@@ -135,13 +138,15 @@ class Renter:
         await for_each(self._scaling.returning(self.ledger, cluster), self._return, NODE_CALLS)
         count, self.waits = self._scaling.growth(self.ledger, cluster, now)
         self.useful, self._refusals = useful_machines(self.ledger, cluster), 0
+        self._error = cluster.obstacle if self.waits == cluster.obstacle else ""
         try:
             if count:
                 await self._read_lists(age_s=2 * self.ledger.listing_s)
                 await self._rent_some(count, now + ORDERING_S)
         except RingriftError as error:  # the next check tries again
             logger.warning("not renting a machine: %s", error)
-            self.waits = one_line(str(error))
+            self.waits = self._error = one_line(str(error))
+        self._recent_errors.append(self._error if self.ledger.plan.budget_dollars else "")
 
     async def _choices(self) -> list[Choice]:
         """All offers for the machines of the plan."""
@@ -153,7 +158,8 @@ class Renter:
             try:
                 found += await fetch_choices(provider, request)
             except ProviderError as error:
-                logger.warning("cannot list offers from %s: %s", request.provider, error)
+                self._error = f"cannot list offers from {request.provider}: {error}"
+                logger.warning("%s", self._error)
         return found
 
     async def _rent_some(self, count: int, deadline: float) -> None:
@@ -202,6 +208,8 @@ class Renter:
         except (OrderRefusedError, StorageError) as error:
             logger.warning("no machine was rented: %s", error)
             self.waits = one_line(str(error))
+            if not isinstance(error, OrderRefusedError):  # offers are often taken by others
+                self._error = self.waits
             closed = one_line(str(error)) if isinstance(error, ProviderClosedError) else ""
             self.ledger = refused(self.ledger, name, self._clock(), closed)
             await self._forget(node)
@@ -232,8 +240,17 @@ class Renter:
             self.ledger = returned(self.ledger, rental, self._clock())
 
     def conditions(self) -> Iterator[Condition]:
-        """Providers from which nothing can be rented. The rental duty watches machines that are already rented."""
+        """Why machines cannot be rented. The rental duty watches machines that are already rented."""
         ledger = self.ledger
+        if all(self._recent_errors):
+            yield Condition(
+                type=ConditionType.RENTAL_BLOCKED,
+                reason="Failing",
+                message="The planned machines cannot be rented.",
+                detail=self._recent_errors[-1],
+                remedy="Fix the cause; renting is retried automatically.",
+                node=ledger.node,
+            )
         for provider, account in ledger.accounts.items():
             is_refusing = self._clock() - account.closed_at < 2 * CLOSED_S  # the next attempt follows after CLOSED_S
             if error := account.closed if is_refusing else "" if ledger.rentals else account.trouble:

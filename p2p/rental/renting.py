@@ -84,6 +84,7 @@ class Renting:
         self._stack = AsyncExitStack()
         self._providers: dict[str, Provider] = {}
         self._kept = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
+        self._read_error = ""  # why the stored ledger was discarded
         self._wakes = set[asyncio.Event]()  # of the services, for orders of people
         self.renter: Renter | None = None  # while this node has the role
         self.package: Package | None = None  # that rented machines download from this node
@@ -239,6 +240,7 @@ class Renting:
             return await self._file.read() or self._kept
         except StorageError as error:
             logger.error("%s; shutting down all rented machines until a new budget is set", error)  # noqa: TRY400
+            self._read_error = str(error)
             return self._kept.model_copy(
                 update={"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
             )
@@ -258,7 +260,18 @@ class Renting:
 
     def conditions(self) -> Iterable[Condition]:
         """What is wrong with renting, on the node that rents."""
-        return () if self.renter is None else self.renter.conditions()
+        if self.renter is None:
+            return
+        if self._read_error and self.ledger.end_all_at:
+            yield Condition(
+                type=ConditionType.RENTAL_BLOCKED,
+                reason="LedgerUnreadable",
+                message="All rented machines are being shut down, because their spending is unknown.",
+                detail=self._read_error,
+                remedy="Check the spending in the provider's console, then set a new budget.",
+                node=self._node.name,
+            )
+        yield from self.renter.conditions()
 
     async def obey(self, form: BudgetForm) -> None:
         """Carry out a person's order; it is on the disk when this returns. StorageError if that is impossible."""
@@ -270,6 +283,7 @@ class Renting:
             )
         self.renter.ledger = ordered(self.renter.ledger, form, self._node.clock())
         await self.renter.store()
+        self._read_error = ""
         self._wake()
 
     def _wake(self) -> None:

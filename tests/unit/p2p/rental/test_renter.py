@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import asynccontextmanager
 from itertools import count
+from unittest.mock import patch
 
 import pytest
 
@@ -18,6 +19,7 @@ from p2p.rental.renter import LOOK_S, Renter, fetch_choices
 from p2p.rental.renting import STEP_S
 from p2p.rental.traffic_poller import TrafficPoller
 from p2p.rental.without_node import NoCluster
+from ringrift_core.errors import StorageError
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, Host, Market, Start
 from tests.virtual_time import run_virtual
@@ -177,6 +179,28 @@ def test_a_provider_from_which_nothing_can_be_rented_is_a_condition_until_it_rec
         assert [condition.detail for condition in fleet.renter.conditions()] == ["invalid key"]
         monkeypatch.undo()
         await fleet.renter.manage_machines()
+        assert not list(fleet.renter.conditions())
+
+    run_virtual(run())
+
+
+@pytest.mark.parametrize("fault", ["address", "offers", "disk", "invitation"])
+@pytest.mark.parametrize("budget", [0, 50])
+def test_a_fault_that_keeps_a_budget_unspent_is_reported_if_it_lasts(fault, budget):
+    async def run():
+        fleet, reported = Fleet(2, budget), []
+        with {
+            "address": patch.object(fleet, "view", return_value=ClusterView({}, "selfplay", obstacle=fault)),
+            "offers": patch.object(fleet.account, "offers", side_effect=ProviderError(fault)),
+            "disk": patch.object(fleet.renter, "_keep", side_effect=StorageError(fault)),
+            "invitation": patch.object(fleet, "invite", side_effect=StorageError(fault)),
+        }[fault]:
+            for _ in range(2):
+                await fleet.renter.check()
+                reported.append([condition.detail.endswith(fault) for condition in fleet.renter.conditions()])
+                await asyncio.sleep(60)
+        assert reported == [[], [True] if budget else []]
+        await fleet.renter.check()
         assert not list(fleet.renter.conditions())
 
     run_virtual(run())

@@ -118,6 +118,9 @@ def test_a_damaged_ledger_ends_everything(tmp_path):
         await a.keep_role()
         assert a.renter.ledger.end_all_at
         assert a.renter.ledger.plan.budget_dollars == 0
+        assert [condition.reason for condition in a.conditions()] == ["LedgerUnreadable"]
+        await a.obey(BudgetForm(budget_dollars=7.0))
+        assert not list(a.conditions())
         await nodes.stop("a")
 
     asyncio.run(run())
