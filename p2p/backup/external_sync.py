@@ -69,6 +69,7 @@ class ExternalSync:
         self._has_tried = False
         self._attempts = 0  # since the last success
         self._disconnected = ""  # why the folder is not available
+        self._is_drive_known = False  # a folder that was never there may be mistyped, so it gets no day of grace
 
     @property
     def service(self) -> Service:
@@ -102,7 +103,7 @@ class ExternalSync:
         await every(LOOK_S, lambda: self.poll(beat), timeout_s=COPY_MAX_S, beat=beat)
 
     def _compute_deadline_s(self) -> float:
-        grace_s = min(self._interval_s, HOUR_S) * (MISSED_MAX - 1 if self._disconnected else 1)
+        grace_s = min(self._interval_s, HOUR_S) * (MISSED_MAX - 1 if self._disconnected and self._is_drive_known else 1)
         return self._interval_s + grace_s + 2 * LOOK_S
 
     async def _is_due(self, beat: Beat) -> bool:
@@ -123,10 +124,12 @@ class ExternalSync:
 
     def _inspect_drive(self) -> tuple[str, float | None]:
         """Why the folder is not available, or ""; and when its backup was written, if it has one."""
-        if not exists(self._target):
+        is_present, unmounted = exists(self._target), describe_unmounted(self._folder, self._target)
+        self._is_drive_known |= is_present or bool(unmounted)
+        if not is_present:
             return f"{self._target} does not exist", None
         head = stat_if_exists(self._target / HEAD)
-        return describe_unmounted(self._folder, self._target), head.st_mtime if head else None
+        return unmounted, head.st_mtime if head else None
 
     async def _may_write(self) -> bool:
         """Take the role or renew its lease; False if another node has it. Without a majority a backup matters most."""

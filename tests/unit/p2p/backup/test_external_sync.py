@@ -57,7 +57,14 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
     return Node(tmp_path, monkeypatch)
 
 
+def test_a_mistyped_folder_is_reported_when_its_first_backup_is_late(node):
+    node.target.rmdir()
+    assert node.poll() == {"Disconnected"}
+    assert node.wait(2.1 * HOUR_S) == {"Disconnected", "Overdue"}
+
+
 def test_nothing_is_written_without_the_drive_and_a_warning_follows_after_a_day(node):
+    node.poll("true")
     node.target.rmdir()
     assert node.poll() == node.wait((MISSED_MAX - 1) * HOUR_S) == {"Disconnected"}
     assert not node.target.exists()
