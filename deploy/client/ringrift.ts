@@ -137,6 +137,7 @@ export interface ServedPlayersAnswer {
   rules: string;
   games: Record<GameKey, GamePlayers>;
   cluster_id?: string | null;
+  stale?: boolean;
 }
 
 export interface ClientOptions {

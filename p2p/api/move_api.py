@@ -44,6 +44,10 @@ class Champions(Protocol):
     def cluster_id(self) -> str | None:
         """The cluster that the champions come from, if known."""
 
+    @property
+    def is_stale(self) -> bool:
+        """Whether this is a node that is cut off from its cluster."""
+
     def player(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
 
@@ -73,7 +77,11 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
 
     async def players(_request: web.Request) -> web.Response:
         games = {str(key): players_of(key, champions.player(str(key))) for key in CONFIG_KEYS}
-        return json_answer(ServedPlayersAnswer(rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id))
+        return json_answer(
+            ServedPlayersAnswer(
+                rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id, stale=champions.is_stale
+            )
+        )
 
     return {
         "POST /move": partial(move, "move"),

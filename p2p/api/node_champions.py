@@ -33,6 +33,11 @@ class NodeChampions:
         """The id of the cluster; None before it is founded."""
         return self._node.state.cluster_id or None
 
+    @property
+    def is_stale(self) -> bool:
+        """Whether this node may have missed a promotion."""
+        return bool(self._node.write_problem)
+
     def player(self, game: str) -> ServedPlayer | None:
         """The champion of a game; None if it has none."""
         learner = self._node.state.learner(game)

@@ -47,6 +47,11 @@ class NodeFacade:
         return self.local.state
 
     @property
+    def write_problem(self) -> str:
+        """Why this node cannot update the state; "" if it can."""
+        return self._pipeline.consensus.write_problem
+
+    @property
     def net_reports(self) -> NetReports:
         """What all nodes report of the champions' nets."""
         return self._pipeline.net_reports

@@ -41,6 +41,8 @@ class Origin(BaseModel):
 class ChampionFolder:
     """Call `restore` once a worker has started, and `save` after changes."""
 
+    is_stale = False  # a server reports that in /health
+
     def __init__(self, path: Path, workers: MoveWorkers) -> None:
         self.path = path
         self._origin_path = path / "origin.json"

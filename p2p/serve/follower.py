@@ -74,13 +74,17 @@ class Follower:
             self._require_same_cluster(listing)
         except FollowError as error:
             return [error]
-        if missing := sorted(champions.digests.keys() - listing.digests.keys()):
+        if listing.is_stale:
+            remedy = "Run `ringrift-p2p doctor` on that node, or list more nodes in --follow."
+            errors.append(FollowError("it is cut off from its cluster, so its champions may be out of date", remedy))
+        elif missing := sorted(champions.digests.keys() - listing.digests.keys()):
             remedy = f"Restore the missing champion. To play without it, {self._reset_advice}"
             errors.append(FollowError(f"it no longer has a champion of {', '.join(missing)}", remedy))
         elif listing.cluster_id:
             champions.cluster_id = listing.cluster_id
         for game, sha256 in listing.digests.items():
-            if champions.digests.get(game) != sha256:
+            current = champions.digests.get(game)
+            if current is None or (current != sha256 and not listing.is_stale):
                 try:
                     await self._replace(source, game, sha256)
                 except FollowError as error:

@@ -55,6 +55,7 @@ class Listing:
     cluster_id: str | None  # None: a plain folder, or a node of 0.3.0
     digests: Mapping[str, str]  # by game; "": the file cannot be read, and `fetch` says why
     ratings: Mapping[str, float | None] = field(default_factory=dict)  # by digest
+    is_stale: bool = False  # the node is cut off from its cluster
 
 
 class Source(Protocol):
@@ -92,6 +93,7 @@ class NodeSource:
             response.cluster_id,
             {game: player.sha256 for game, player in players.items() if player and player.sha256},
             {player.sha256: player.elo for player in players.values() if player and player.sha256},
+            response.stale,
         )
 
     async def fetch(self, game: str, sha256: str) -> ChampionFile:

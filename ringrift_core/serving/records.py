@@ -166,3 +166,4 @@ class ServedPlayersAnswer(PlayRecord):
     rules: str
     games: dict[str, GamePlayers]
     cluster_id: Annotated[str | None, Field(max_length=128)] = None  # of the cluster that the champions come from
+    stale: bool = False  # this node is cut off from its cluster, which may have newer champions

@@ -78,15 +78,15 @@ class Node:
         app.add_routes([web.get("/players", self._players), web.get("/champions/{sha256}", self._download)])
         self.server = TestServer(app)
 
-    def become(self, cluster: str | None = "a", net: bytes = b"good", status: int = 200, hangs: str = "") -> None:
-        self.cluster, self.net, self.status, self.hangs = cluster, net, status, hangs
+    def become(self, cluster="a", net=b"good", status=200, hangs="", *, stale=False) -> None:
+        self.cluster, self.net, self.status, self.hangs, self.stale = cluster, net, status, hangs, stale
 
     async def _players(self, _: web.Request) -> web.Response:
         await asyncio.sleep(3600 if self.hangs == "players" else 0)
         champion = {"name": "champion", "sha256": hashlib.sha256(self.net).hexdigest()} if self.net else None
         games = {GAME: {"champion": champion, "levels": []}}
         return web.json_response(
-            {"rules": RULES_DIGEST, "games": games, "cluster_id": self.cluster}, status=self.status
+            {"rules": RULES_DIGEST, "games": games, "cluster_id": self.cluster, "stale": self.stale}, status=self.status
         )
 
     async def _download(self, _: web.Request) -> web.Response:
@@ -135,6 +135,10 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             assert champions.player(GAME).elo == 1234
             await node.ask("GET", f"/champions/{first}", status=404)
             assert champions.cluster_id == "c1"
+            monkeypatch.setattr(LocalConsensus, "write_problem", "no majority")
+            fresh = Server(NodeSource(urls[1], None), tmp_path / "fresh")
+            assert await fresh.poll() == nets[second]
+            assert "cut off from its cluster" in fresh.follower.problem
 
     asyncio.run(run())
 
@@ -173,6 +177,7 @@ def test_what_a_node_sends_is_checked(tmp_path: Path, rules: str, sha256: str, p
         ({"cluster": "b", "net": b""}, "another cluster", "Restore the cluster"),
         ({"cluster": "b", "net": b"weak"}, "another cluster", "and restart the server"),
         ({"cluster": None, "net": b""}, f"no longer has a champion of {GAME}", "Restore the missing"),
+        ({"stale": True, "net": b"older"}, "cut off from its cluster", "more nodes"),
         ({"status": 401}, "refused the token", "RINGRIFT_CLUSTER_AUTH_TOKEN"),
         ({"status": 500}, "status 500", "--follow"),
         ({"hangs": "players"}, "has not responded", "--follow"),
