@@ -1,5 +1,6 @@
 """`ringrift`: the commands for playing, training and testing, and for the loop; most need no running node."""
 
+import sys
 from pathlib import Path
 from typing import Annotated, NoReturn
 
@@ -521,6 +522,11 @@ def shards_show(
     show_shard(file, game, typer.echo, as_json=as_json)
 
 
-def main() -> NoReturn:
-    """Run a command; an expected error becomes one line on standard error, and an exit code."""
+def main(*command: str) -> NoReturn:
+    """Run a command; an expected error becomes one line on standard error, and an exit code.
+
+    The aliases in scripts/ pass their `command`, which precedes the user's arguments.
+    """
+    if command:
+        run_and_exit(lambda: app([*command, *sys.argv[1:]], prog_name="ringrift"))
     run_and_exit(app)

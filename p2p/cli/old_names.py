@@ -32,7 +32,7 @@ def old_names(
     if name is not None and not found:  # a method, listed with its class
         found = tuple(row for row in everything if matches_name(name, row.replacement))
     if not found:
-        raise RulesError(f"{str(name)[:100]!r} is not a documented name; see docs/reference/python.md for the list")
+        raise RulesError(f"{str(name)[:100]!r} is not a documented name; see docs/guide/migration.md for the list")
 
     def words(row: Documented) -> str:
         where = f" ({row.target.partition(':')[0]})" if row.target else ""

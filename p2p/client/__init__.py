@@ -110,7 +110,7 @@ def __getattr__(name: str) -> object:
         return found
     if name in MEANWHILE:
         return NotYet(name, MEANWHILE[name])
-    raise AttributeError(f"p2p.client has no {name!r}; docs/reference/python.md lists its names")
+    raise AttributeError(f"p2p.client has no {name!r}; docs/guide/migration.md lists its names")
 
 
 def __dir__() -> list[str]:

@@ -1,7 +1,7 @@
 """Lists the imports, scripts, modules and classes that the RingRift documents name, and their replacements here.
 
 The names of `p2p.client`, those that raise NotYetAvailable, the output of `ringrift old-names` and a section of
-docs/reference/python.md are generated from these tables. They are plain data, quick to import.
+docs/guide/migration.md are generated from these tables. They are plain data, quick to import.
 """
 
 from dataclasses import dataclass
@@ -84,7 +84,7 @@ IMPORTS = (
     ),
     Documented(
         "app.distributed.data_events.DataEventType",
-        "names of [events](events.md)",
+        "names of [events](../reference/events.md)",
         "managers.events.event:DataEventType",
     ),
     Documented(
@@ -107,7 +107,7 @@ IMPORTS = (
     ),
     Documented(
         "app.training.rollback_manager.create_rollback_alert_rules",
-        "rules for Prometheus, as text ([metrics](metrics.md))",
+        "rules for Prometheus, as text ([metrics](../reference/metrics.md))",
         "ringrift_core.registry:create_rollback_alert_rules",
     ),
     Documented(

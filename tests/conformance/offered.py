@@ -35,7 +35,8 @@ from p2p.cli.node import app as node_app
 Tree: TypeAlias = Mapping[str, "Tree"]
 PACKAGES = (config, ringrift_core, managers, p2p)
 PAGE = Path(p2p.__file__).parents[1] / "docs" / "reference" / "python.md"
-GENERATED = "<!-- generated"  # the names of p2p.client stand behind it
+MIGRATION_GUIDE = PAGE.parents[1] / "guide" / "migration.md"  # lists the names of p2p.client
+GENERATED = "<!-- generated"  # before 0.4.0, that list follows this marker in PAGE
 INTERNAL = (  # modules with names that the reference uses for other things
     "managers.promotion.promotion_result", "managers.deciders.shadow_tournament", "managers.state.jobs",
     "p2p.cli", "p2p.consensus.codec", "p2p.consensus.pipe", "p2p.consensus.process",
@@ -148,6 +149,8 @@ def documented() -> dict[str, Tree]:
     """Classes and functions that the reference shows, with the methods and arguments that it shows."""
     page = PAGE.read_text("utf-8")
     by_hand = page.partition(GENERATED)[0]
+    if MIGRATION_GUIDE.exists():
+        page += MIGRATION_GUIDE.read_text("utf-8")
     code = "\n".join(re.findall(r"`[^`\n]+`|(?m:^ {4}.*$)", by_hand))
     found = {f"{client.__name__}:{name}": methods(getattr(client, name), page) for name in client.__all__}
     for package in PACKAGES:

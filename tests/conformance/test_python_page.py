@@ -6,12 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.offered import GENERATED, PAGE
+from tests.conformance.offered import PAGE
 from tests.training_shards import games, shard
 from tests.unit.registry.nets import saved_net
 
-BY_HAND = PAGE.read_text("utf-8").partition(GENERATED)[0]
-EXAMPLES = re.findall(r"(?m)^## ([^\n]+)\n\n((?:(?: {4}[^\n]*)?\n)+)", BY_HAND)
+EXAMPLES = re.findall(r"(?m)^## ([^\n]+)\n\n((?:(?: {4}[^\n]*)?\n)+)", PAGE.read_text("utf-8"))
 
 
 def test_the_page_has_examples():

@@ -1,4 +1,4 @@
-"""The documented names in docs/reference/python.md, generated from p2p/client/documented.py.
+"""The documented names in docs/guide/migration.md, generated from p2p/client/documented.py.
 
 `python -m tests.tidy.python_reference` writes them; the rest of the page is written by hand.
 """
@@ -8,38 +8,9 @@ from collections.abc import Iterable
 from p2p.client.documented import CLASSES, DEPRECATED, IMPORTS, MODULES, SCRIPTS, Documented
 from tests.tidy import ROOT
 
-PAGE = ROOT / "docs" / "reference" / "python.md"
+PAGE = ROOT / "docs" / "guide" / "migration.md"
 BEGIN = "<!-- generated from here: python -m tests.tidy.python_reference -->\n"
 END = "<!-- to here -->\n"
-HEAD = """
-## Names from the RingRift documents
-
-RingRift has documents that describe an earlier system. Most of their names work here, imported from `p2p.client`:
-
-    from p2p.client import status
-
-    print(status()["alive_peers"])
-
-In a process that runs a node (`running_node`) these names use that node. Elsewhere they call the node at
-`RINGRIFT_P2P_URL`, `P2P_ORCHESTRATOR_URL` or `RINGRIFT_COORDINATOR_URL`, whichever is set first (default
-`http://localhost:8770`), with the token in `RINGRIFT_ADMIN_TOKEN`.
-
-* Coroutine functions of the documents are coroutine functions here. The others block, so they raise RulesError on the
-  thread of a node: use `asyncio.to_thread` there. `should_rollback`, `last_evaluation`, `get_daemon_status` and
-  `get_all_daemon_status` work on any thread. `publish` may be awaited or not.
-* Event handlers run on a thread of the client, or in the node if the process runs one.
-* `status()` returns the answer of `GET /status` ([format](../formats/status.md)).
-
-| exception | when |
-|---|---|
-| `NodeUnreachable` | no node answers |
-| `NodeRefusal` | the node refuses; has `status` and `code` |
-| `RulesError`, `StorageError`, `BusyError` | as inside a node |
-| `NotYetAvailable` | a name with *no* in the last column is used; the message says what to use instead |
-
-`ringrift old-names NAME` searches these tables, the settings' variables and the events.
-
-"""
 
 
 def table(head: str, rows: Iterable[Documented]) -> list[str]:
@@ -65,7 +36,7 @@ def section() -> str:
         "",
         *table("name", DEPRECATED),
     ]
-    return HEAD + "\n".join(lines)
+    return "\n" + "\n".join(lines)
 
 
 def python_reference(page: str) -> str:

@@ -121,7 +121,7 @@ def test_every_module_is_used():
         "ringrift_core.serving.__main__",
     }
     imported: set[str] = set()
-    for path in (*sources(*PACKAGES), *(ROOT / "deploy").glob("*.py")):
+    for path in (*sources(*PACKAGES, "app"), *(ROOT / "deploy").glob("*.py")):
         imported |= imports_of(path)
     modules = {module_name(path) for path in sources(*PACKAGES) if path.name != "__init__.py"}
     assert modules - imported - started == set()
