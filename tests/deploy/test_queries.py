@@ -2,7 +2,8 @@
 
 It scrapes `recorded/`: `/metrics` of the three nodes of a `ringrift-p2p up --profile demo` with a champion. After a
 change of a metric that a query uses, record them again with curl. That cluster rents nothing, so the metrics of
-rented GPUs come from a simulated fleet.
+rented GPUs come from a simulated fleet. A healthy cluster has no series of conditions, so some are added with a
+count of 0.
 """
 
 import json
@@ -16,6 +17,8 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
+from managers.runtime.condition import Condition, Severity
+from managers.runtime.condition_type import ConditionType
 from p2p.api.metrics import metrics_text
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
 from tests.rented_fleet import Fleet
@@ -33,9 +36,12 @@ CONDITION = re.compile(r" (?:[<>]=?|==) [\d.]+")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
     folder = tmp_path_factory.mktemp("prometheus")
     scraped, fleet = shutil.copytree(RECORDED, folder / "scraped"), Fleet().start_all()
-    lines = metrics_text(fleet.status_after(6), fleet.cluster.state).decode().splitlines(keepends=True)
+    conditions = [Condition(type=ConditionType.BACKUP_STALLED, severity=level, message="") for level in Severity]
+    status = fleet.status_after(6).model_copy(update={"conditions": conditions})
+    lines = metrics_text(status, fleet.cluster.state).decode().splitlines(keepends=True)
     with (scraped / "node-1.txt").open("a") as file:
         file.writelines(line for line in lines if re.search('ringrift_gpu_|"waste"', line))
+        file.writelines(line.replace(" 1.0", " 0") for line in lines if line.startswith("ringrift_conditions"))
     with (
         recorded_targets(scraped) as targets,
         prometheus(folder, targets, GRAFANA / "ringrift-alerts.yaml") as found,

@@ -173,9 +173,11 @@ class PlainCluster:
         job = self.held(body.job, body.fence)
         self.count_canary(self.learners[game_in(job["task"])], job, failed=True)
         job["attempts"] += 1
+        if has_lost_games := body.available is not None and job["task"]["kind"] == "training":
+            job["cause"] = "games_lost"
         if body.retry_after_s is None or job["attempts"] == job["attempts_max"]:
             self.end(job, "failed")
-            if body.available is not None and job["task"]["kind"] == "training":
+            if has_lost_games:
                 self.write_off(job["task"], body.available.model_dump())
         else:
             self.back(job)
