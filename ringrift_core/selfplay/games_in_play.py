@@ -18,6 +18,8 @@ from ringrift_core.selfplay.selfplay import SelfplaySettings
 GAME_S = 900.0  # that a game may take on average
 LEAST = 64  # games; fewer leave a GPU idle
 GROWS_EVERY_S = 5.0  # at most doubling
+FAST_GROWTH_S = 1.0  # the same while the games would finish in time even at SAFE_RATE_SHARE of the measured rate
+SAFE_RATE_SHARE = 1 / 8
 RANDOM_GAMES = 32  # from which the length of a game is estimated
 CHOICES = 0.5  # share of the plies of a game that are decisions: the others are forced
 
@@ -51,10 +53,11 @@ class GamesInPlay:
             self._judged, self._since = judged, now
             if self._on_gpu:  # CUDA loads its libraries with the first batch
                 self._baseline_bytes, self._baseline_games = self._used_bytes(), self.count
-        elif now - self._since >= GROWS_EVERY_S:
-            rate = (judged - self._judged) / (now - self._since)
+        elif (elapsed_s := now - self._since) >= FAST_GROWTH_S:
+            in_time = GAME_S * (judged - self._judged) / elapsed_s / self._positions_per_game
+            if elapsed_s < GROWS_EVERY_S and not (self._on_gpu and 2 * self.count <= SAFE_RATE_SHARE * in_time):
+                return self.count
             self._judged, self._since = judged, now
-            in_time = GAME_S * rate / self._positions_per_game
             wanted = max(min(LEAST, self._slots), min(2 * self.count, self._slots, int(in_time)))
             floor = min(LEAST, self._slots) if self._on_gpu else 1  # a node with little memory runs fewer processes
             self.count = max(floor, min(wanted, self._in_memory()))

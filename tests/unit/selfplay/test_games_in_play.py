@@ -53,3 +53,9 @@ def test_libraries_that_load_with_the_first_batch_do_not_count_as_games(limit_mb
         used[0] = 1550 * 10**6 + 10**5 * games.count
         games.update(second, 10_000 * second)
     assert games.count == expected
+
+
+def test_games_double_each_second_only_far_below_the_limit():
+    for rate, expected in ((100_000, [64, 128, 256, 512]), (1000, [64] * 4)):
+        games = GamesInPlay(1024, 1000.0, on_card=True)
+        assert [games.update(second, rate * second) for second in range(1, 5)] == expected
