@@ -273,7 +273,7 @@ def _parse_spec(text: str) -> AnySpec:
         return JOBS.validate_json(text)
     except (ValidationError, RulesError):
         fields = TypeAdapter(dict[str, object]).validate_json(text)
-        kind = keyword(str(fields.get("kind") or "selfplay"))
+        kind = keyword(str(fields.get("kind", "selfplay")))
         for model in get_args(AnySpec):
             if kind in get_args(model.model_fields["kind"].annotation):
                 return JOBS.validate_json(json.dumps(normalize_fields(fields, model)))
