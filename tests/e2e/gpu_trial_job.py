@@ -1,7 +1,7 @@
 """`python -m tests.e2e.gpu_trial_job net|job SPEC`: the programs of `doctor --gpu` on simulated GPUs (tests/cards).
 
 RINGRIFT_PLANTED names faults: `fp32`: jobs evaluate small batches in fp32; `no-cuda`: PyTorch finds no GPU; `leak`:
-each net gets a new CUDA stream; `starvation`: selfplay ignores the priority of training.
+each net gets a new CUDA stream.
 """
 
 import os
@@ -31,7 +31,8 @@ if __name__ == "__main__":
     program = sys.argv.pop(1)
     fake_torch.LOADING_S = 0.0  # the tuner has tests of its own
     bare_net.MEASURE_S = 0.2  # these GPUs always have the same speed
-    selfplay.REPORT_EVERY_S = training.REPORT_EVERY_S = games_in_play.GROWS_EVERY_S = 0.5
+    selfplay.REPORT_EVERY_S = training.REPORT_EVERY_S = 0.5
+    games_in_play.LEAST = 1 << 20  # batches that still grow after the short wait of a test would look like a leak
     training.LOG_EVERY = 10
     if "no-cuda" not in PLANTED:
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU
@@ -40,6 +41,6 @@ if __name__ == "__main__":
         setattr(tuning, "tuned", lambda _net, _device: RunSettings("fp32", batch, 0.0))  # noqa: B010
     if "leak" in PLANTED:
         CardNet.load_weights = leak_stream
-    if "starvation" in PLANTED:
-        os.environ.pop(GPU_LEASES, None)
+    if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:
+        assert GPU_LEASES in os.environ, "selfplay must yield to training, as on a node"
     sys.exit(bare_net.main() if program == "net" else main())

@@ -161,6 +161,7 @@ def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder
             assert guest.wait(WAIT_S) == 2
         finally:
             guest.kill()
+            guest.wait()
         assert "then run: ringrift-p2p tokens use TOKEN" in (cluster.folder / f"{name}.log").read_text()
 
 
