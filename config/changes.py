@@ -62,7 +62,8 @@ def validate_patch(current: Values, patch: Patch) -> Patch:
     try:
         normalized = cluster_values(validate_cluster_values({**remaining, **patch.values}))
     except ConfigError as error:
-        raise ConfigError(str(error).removeprefix(f"{CLUSTER_SOURCE}: ")) from None
+        lines = (line.removeprefix(f"{CLUSTER_SOURCE}: ") for line in str(error).split("\n"))
+        raise ConfigError(". ".join(lines)) from None
     return Patch({key: normalized[key] for key in patch.values}, patch.unset)
 
 
@@ -77,12 +78,14 @@ def refuse_per_node(key: str) -> None:
 
 
 def read_cluster_file(file: Path) -> tuple[Values, tuple[str, ...]]:
-    """The cluster-wide values of a settings file and its profile, and its per-node keys; ConfigError."""
-    entries = read_entries(file)
+    """The cluster-wide values of a settings file and its profile, and warnings about the others; ConfigError."""
+    entries, migration = read_entries(file)
     values = {key: _to_value(key, entry) for key, entry in entries.items() if key in cluster_keys()}
     if not values and "profile" not in entries:
         raise ConfigError(f"{file} has no cluster-wide settings; {UNCHANGED}")
-    return values, tuple(key for key in entries if key not in values and key != "profile")
+    skipped = ", ".join(key for key in entries if key not in values and key != "profile")
+    per_node = [f"skipping per-node settings, which apply at a node's start: {skipped}"] if skipped else []
+    return values, (*migration.warnings, *per_node)
 
 
 def cluster_values(settings: Settings) -> Values:

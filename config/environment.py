@@ -10,7 +10,7 @@ import re
 import stat
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
@@ -41,7 +41,22 @@ Value = bool | int | float | str
 
 
 class ConfigError(Exception):
-    """A setting has an invalid value; the message says what to write."""
+    """A setting has an invalid value; the message says what to write. Several errors have one line each."""
+
+
+@contextmanager
+def collect_error(errors: list[str]) -> Iterator[None]:
+    """Add a ConfigError to a list instead of raising it, so that the user can fix all errors at once."""
+    try:
+        yield
+    except ConfigError as error:
+        errors.append(str(error))
+
+
+def raise_errors(errors: list[str]) -> None:
+    """Raise one ConfigError for the collected errors, if there are any."""
+    if errors:
+        raise ConfigError("\n".join(errors))
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +152,9 @@ VARIABLES = {
     "RINGRIFT_P2P_PORT": Variable("port of this node", PORT, "node.port"),
     "RINGRIFT_P2P_HOST": Variable("address that this node listens on", ADDRESS, "node.host"),
     "RINGRIFT_P2P_PEERS": Variable("nodes to contact first", ADDRESSES, "node.peers"),
+    "RINGRIFT_P2P_ADVERTISE": Variable(
+        "HOST or HOST:PORT at which other nodes reach this one", ADDRESS, "node.advertise"
+    ),
     "RINGRIFT_IS_COORDINATOR": Variable(
         "run no jobs on this node, and prefer it as a voter in leader elections", BOOLEAN, "node.coordinator"
     ),
@@ -209,6 +227,7 @@ VARIABLES = {
         default="not set",
         secret=True,
     ),
+    "RINGRIFT_CLUSTER_AUTH_TOKEN_FILE": Variable("file that contains that token", TEXT, "node.cluster_token_file"),
     "RINGRIFT_SERVE_NOTIFY_URL": Variable(
         "URL to which `ringrift serve` posts its problems, or a comma-separated list",
         TEXT,

@@ -1,20 +1,26 @@
-"""Reads the machines that are reached over SSH from a file such as `config/distributed_hosts.yaml`."""
+"""Reads the machines that are reached over SSH from a file such as `config/distributed_hosts.yaml`.
+
+The `distributed_hosts.yaml` and `remote_hosts.yaml` of the original AI service are read too.
+"""
 
 import re
-from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from config.environment import ConfigError, for_message
+from config.environment import ConfigError, collect_error, for_message, raise_errors
 from config.lenient import normalize_fields
+from config.migration import Migration
 from config.node_section import NODE_NAME
 from config.section_base import Section
-from config.yaml_file import Entry, read_yaml
+from config.yaml_file import Entry, Plain, read_yaml
 
 HOSTS = "hosts"
+GROUPS = (HOSTS, "standard_hosts", "vast_hosts")
 READY = "ready"
+RENAMED = {"tailscale_ip": "address", "host": "ssh_host", "port": "ssh_port", "user": "ssh_user"}
 
 
 class SshHost(Section):
@@ -39,55 +45,77 @@ class SshHost(Section):
         return None if self.ssh_key is None else str(Path(self.ssh_key).expanduser())
 
 
-class HostsFile(Section):
+@dataclass(frozen=True, slots=True)
+class HostsFile:
     """The machines in use, in the order of the file, and what else the file says."""
 
     hosts: tuple[SshHost, ...]
     unread: tuple[str, ...]  # FILE:LINE and name of entries that have no effect
+    fields_by_host: dict[str, dict[str, Plain]]  # under our names, also of machines that are not in use
+    migration: Migration
 
 
 def read_hosts(path: Path) -> HostsFile:
-    """Read the machines; ConfigError names the line of a mistake."""
+    """Read the machines; ConfigError lists all mistakes in those that are in use, with their lines."""
     top = read_yaml(path, str(path))
-    listed = top.pop(HOSTS, None)
-    if listed is None or not listed.below:
+    listed = [host for group, entry in top.items() if group in GROUPS for host in (entry.below or {}).items()]
+    if not listed:
         raise ConfigError(
             f"{path}: no machines are listed; add `hosts:` with a line `NAME: {{ssh_host: ADDRESS}}` under it for "
             "each machine"
         )
-    found = [_host(name, entry) for name, entry in listed.below.items()]
-    ready = tuple(host for host in found if host.status.lower() == READY)
-    if not ready:
+    mapped = {group: HOSTS for group in top if group in GROUPS and group != HOSTS}
+    ignored = [name for name in top if name not in GROUPS]
+    unread = [f"{top[name].source}: {for_message(name)}" for name in ignored]
+    hosts, errors, fields_by_host = [], [], dict[str, dict[str, Plain]]()
+    for name, entry in listed:
+        if name in fields_by_host:
+            errors.append(f"{entry.source}: {for_message(name)} is listed twice; keep one of them")
+        entries = entry.below or {}
+        fields, migration = _translate_fields(entries)
+        mapped |= migration.mapped
+        ignored += [f"{HOSTS}.*.{key}" for key in migration.ignored]
+        unread += [f"{entries[key].source}: {for_message(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored]
+        fields_by_host[name] = {key: field.value for key, field in fields.items()}
+        status = fields_by_host[name].get("status", READY)
+        if not isinstance(status, str) or status.lower() == READY:
+            with collect_error(errors):
+                hosts.append(_validate_host(name, entry.source, fields))
+    raise_errors(errors)
+    if not hosts:
         raise ConfigError(
             f"{path}: no machine has the `status` {READY}; set that status on each machine that you want to use"
         )
-    return HostsFile(hosts=ready, unread=(*_unread(top, ""), *_unread_of_hosts(listed.below)))
+    migration = Migration(str(path), mapped, tuple(dict.fromkeys(ignored)))
+    return HostsFile(tuple(hosts), tuple(unread), fields_by_host, migration)
 
 
-def _host(name: str, entry: Entry) -> SshHost:
+def _translate_fields(entries: dict[str, Entry]) -> tuple[dict[str, Entry], Migration]:
+    """The fields of one machine under our names, which take precedence over those of the original service."""
+    entries = {key: entry for key, entry in entries.items() if entry.value is not None}
+    fields = {key: entry for key, entry in entries.items() if key in SshHost.model_fields and key != "name"}
+    mapped = {old: new for old, new in RENAMED.items() if old in entries and entries[old].value and new not in fields}
+    fields |= {new: entries[old] for old, new in mapped.items()}
+    host, status = fields.get("ssh_host"), fields.get("status")
+    if (host is None or not host.value) and "tailscale_ip" in mapped:
+        fields["ssh_host"] = fields["address"]
+    elif host is not None and isinstance(host.value, str) and "@" in host.value:
+        user, _, address = host.value.rpartition("@")
+        fields |= {"ssh_host": Entry(address, host.source), "ssh_user": Entry(user, host.source)}
+        mapped["USER@ in ssh_host"] = "ssh_user"
+    if status is not None and str(status.value).lower() == "active":
+        fields["status"], mapped["status active"] = Entry(READY, status.source), READY
+    ignored = (key for key, entry in entries.items() if key not in fields | mapped and entry.value != "")
+    return fields, Migration(mapped=mapped, ignored=tuple(ignored))
+
+
+def _validate_host(name: str, source: str, fields: dict[str, Entry]) -> SshHost:
     if not re.fullmatch(NODE_NAME, name):
-        raise ConfigError(
-            f"{entry.source}: {for_message(name)} is not a valid node name; use letters, digits, . _ and -"
-        )
-    below = entry.below or {}
-    known = {field: below[field].value for field in SshHost.model_fields if field in below and field != "name"}
-    if known.get("ssh_host") is None:
-        known["ssh_host"] = name
+        raise ConfigError(f"{source}: {for_message(name)} is not a valid node name; use letters, digits, . _ and -")
+    values = {"name": name, "ssh_host": name} | {key: field.value for key, field in fields.items()}
     try:
-        return SshHost.model_validate(normalize_fields({**known, "name": name}, SshHost))
+        return SshHost.model_validate(normalize_fields(values, SshHost))
     except ValidationError as error:
-        fault = error.errors(include_url=False)[0]
-        field = str(fault["loc"][0])
-        source = below[field].source if field in below else entry.source
-        raise ConfigError(f"{source}: {HOSTS}.{name}.{field}: {fault['msg']}") from None
-
-
-def _unread(entries: dict[str, Entry], above: str) -> Iterator[str]:
-    for name, entry in entries.items():
-        yield f"{entry.source}: {for_message(above + name)}"
-
-
-def _unread_of_hosts(hosts: dict[str, Entry]) -> Iterator[str]:
-    for name, entry in hosts.items():
-        others = {field: it for field, it in (entry.below or {}).items() if field not in SshHost.model_fields}
-        yield from _unread(others, f"{HOSTS}.{name}.")
+        faults = {str(fault["loc"][0]): fault["msg"] for fault in error.errors()}
+        lines = (f"{fields[key].source}: {HOSTS}.{name}.{key}: {message}" for key, message in faults.items())
+        raise ConfigError("\n".join(lines)) from None

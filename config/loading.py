@@ -3,20 +3,32 @@
     defaults  <  profile  <  file  <  node.conf  <  environment  <  command line
 
 Each source overrides those to its left. A profile is a file in this package, named on the command line or in the file.
-Every problem is a ConfigError that says where it is and which values are accepted.
+One ConfigError lists all problems, each with where it is and which values are accepted.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from types import MappingProxyType
 
 from pydantic import ValidationError
+from pydantic_core import ErrorDetails
 
+from config.addresses import NODE_PORT
 from config.catalog import Setting, catalog, sections, unknown, value_at, yaml_text
-from config.environment import ConfigError, environment_remarks, for_message, overridden, process_environment
+from config.environment import (
+    ConfigError,
+    collect_error,
+    environment_remarks,
+    for_message,
+    overridden,
+    process_environment,
+    raise_errors,
+)
 from config.lenient import normalize_fields
-from config.node_conf import NOTHING, read_node_conf
+from config.migration import Migration
+from config.node_conf import NOTHING, parse_node_conf
+from config.older_settings import translate_settings
 from config.schema import ALIASES, CONFIGURATIONS, Configuration, Settings
 from config.spelling import corrected
 from config.yaml_file import Entry, Plain, parse_yaml, read_yaml
@@ -62,24 +74,45 @@ def load(
     this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (config/node_conf.py).
     """
     variables = process_environment() if environment is None else environment
-    asked = _named((path, Entry(value, COMMAND_LINE)) for path, value in (overrides or {}).items())
+    errors: list[str] = []
+    asked = _named(((path, Entry(value, COMMAND_LINE)) for path, value in (overrides or {}).items()), errors)
     if profile is not None:
         asked["profile"] = corrected(Entry(profile, COMMAND_LINE), catalog()["profile"])
-    in_file = {} if file is None else _named(_leaves(_file(file), ""))
-    by_variable = {path: Entry(value, name) for name, path, value in overridden(variables)}
-    machine = NOTHING if node_conf is None else read_node_conf(node_conf)
-    chosen = in_file | dict(machine.settings) | by_variable | asked
-    entries = _profile(chosen.get("profile")) | chosen
-    settings = build_settings(entries)
+    in_file, migration = ({}, Migration()) if file is None else read_file(file, variables, errors)
+    machine = NOTHING if node_conf is None else parse_node_conf(node_conf, errors)
+    by_variable = dict(machine.settings)
+    with collect_error(errors):
+        by_variable |= {path: Entry(value, name) for name, path, value in overridden(variables)}
+    port = (in_file | by_variable | asked).get("node.port")
+    entries = _add_profile(in_file | _add_advertised_port(by_variable, port) | asked, errors)
+    with collect_error(errors):
+        settings = build_settings(entries)
+    raise_errors(errors)
     sources = {path: entries[path].source if path in entries else DEFAULT for path in catalog()}
-    remarks = (*machine.remarks_beside(variables), *environment_remarks(variables))
+    reported = {*machine.migration.mapped, *machine.migration.ignored}  # systemd also puts these into the environment
+    remarks = (
+        *migration.warnings,
+        *machine.migration.warnings,
+        *machine.remarks_beside(variables),
+        *environment_remarks({name: text for name, text in variables.items() if name not in reported}),
+    )
     return Loaded(settings, MappingProxyType(sources), remarks)
 
 
-def read_entries(file: Path) -> dict[str, Entry]:
+def read_entries(file: Path) -> tuple[dict[str, Entry], Migration]:
     """The entries of a settings file over those of its profile, by path; ConfigError. Values are not validated."""
-    entries = _named(_leaves(_file(file), ""))
-    return _profile(entries.get("profile")) | entries
+    errors: list[str] = []
+    entries, migration = read_file(file, process_environment(), errors)
+    entries = _add_profile(entries, errors)
+    raise_errors(errors)
+    return entries, migration
+
+
+def read_file(file: Path, environment: Mapping[str, str], errors: list[str]) -> tuple[dict[str, Entry], Migration]:
+    """The entries of a file by path; invalid names are added to `errors`. ConfigError if the file cannot be parsed."""
+    name = str(file) if str(file).isprintable() else repr(str(file))
+    leaves, migration = translate_settings(list(_leaves(read_yaml(file, name), "")), name, environment)
+    return _named(leaves, errors), migration
 
 
 def parse_override(text: str) -> tuple[str, Plain]:
@@ -98,9 +131,12 @@ def parse_override(text: str) -> tuple[str, Plain]:
     return path, corrected(entry, setting).value
 
 
-def _file(path: Path) -> dict[str, Entry]:
-    name = str(path)
-    return read_yaml(path, name if name.isprintable() else repr(name))
+def _add_advertised_port(by_variable: dict[str, Entry], port: Entry | None) -> dict[str, Entry]:
+    """Complete an advertised host with the node's port, which may come from any source."""
+    host = by_variable.get("node.advertise")
+    if host is None or ":" in str(host.value).rpartition("]")[2]:
+        return by_variable
+    return by_variable | {"node.advertise": replace(host, value=f"{host.value}:{port.value if port else NODE_PORT}")}
 
 
 def _leaves(tree: Mapping[str, Entry], prefix: str) -> Iterator[tuple[str, Entry]]:
@@ -113,21 +149,23 @@ def _leaves(tree: Mapping[str, Entry], prefix: str) -> Iterator[tuple[str, Entry
             yield from _leaves(entry.below or {}, f"{path}.")
 
 
-def _named(pairs: Iterable[tuple[str, Entry]]) -> dict[str, Entry]:
-    """Entries by the path of their setting; resolves ALIASES and raises a ConfigError for unknown paths."""
-    found: dict[str, Entry] = {}
+def _named(pairs: Iterable[tuple[str, Entry]], errors: list[str]) -> dict[str, Entry]:
+    """Entries by the path of their setting; resolves ALIASES, and adds unknown and repeated paths to `errors`."""
+    entries: dict[str, Entry] = {}
     for path, entry in pairs:
         ours = "games" if path == CONFIGURATIONS else ALIASES.get(path, path)
         if ours in sections():
-            raise ConfigError(f"{entry.source}: {path} is a section; put its settings under it, each as NAME: VALUE")
-        if ours not in catalog():
-            raise ConfigError(f"{entry.source}: {unknown(path)}")
-        if ours in found:
-            raise ConfigError(f"{entry.source}: {path} is already set in {found[ours].source}; keep one of them")
-        found[ours] = _games_of(entry) if path == CONFIGURATIONS else corrected(entry, catalog()[ours])
-        if path != CONFIGURATIONS and _is_omitted(entry, catalog()[ours]):
-            del found[ours]
-    return found
+            errors.append(f"{entry.source}: {path} is a section; put its settings under it, each as NAME: VALUE")
+        elif ours not in catalog():
+            errors.append(f"{entry.source}: {unknown(path)}")
+        elif ours in entries:
+            errors.append(f"{entry.source}: {path} is already set in {entries[ours].source}; keep one of them")
+        else:
+            with collect_error(errors):
+                entries[ours] = _games_of(entry) if path == CONFIGURATIONS else corrected(entry, catalog()[ours])
+                if path != CONFIGURATIONS and _is_omitted(entry, catalog()[ours]):
+                    del entries[ours]
+    return entries
 
 
 def _is_omitted(entry: Entry, setting: Setting) -> bool:
@@ -150,23 +188,38 @@ def _games_of(entry: Entry) -> Entry:
     return Entry(tuple(games), entry.source)
 
 
-def _profile(chosen: Entry | None) -> dict[str, Entry]:
-    """The entries of a profile; ConfigError when the profile is unknown."""
+def _add_profile(entries: dict[str, Entry], errors: list[str]) -> dict[str, Entry]:
+    """The entries over those of their profile; an unknown profile is added to `errors`."""
+    chosen = entries.get("profile")
     name = "local" if chosen is None else chosen.value
     known = sorted(path.stem for path in PROFILES.glob("*.yaml"))
     if not isinstance(name, str) or name not in known:
         source = DEFAULT if chosen is None else chosen.source
         text = "null" if name is None else for_message(name)
-        raise ConfigError(f"{source}: unknown profile {text}; use {catalog()['profile'].allowed}")
-    entries = _named(_leaves(read_yaml(PROFILES / f"{name}.yaml", f"profile {name}"), ""))
-    return {path: Entry(entry.value, f"profile {name}") for path, entry in entries.items()}
+        errors.append(f"{source}: unknown profile {text}; use {catalog()['profile'].allowed}")
+        return {path: entry for path, entry in entries.items() if path != "profile"}
+    defaults = _named(_leaves(read_yaml(PROFILES / f"{name}.yaml", f"profile {name}"), ""), errors)
+    return {path: Entry(entry.value, f"profile {name}") for path, entry in defaults.items()} | entries
 
 
 def build_settings(entries: Mapping[str, Entry]) -> Settings:
-    """Build the settings from these entries and the defaults; ConfigError for the first invalid value."""
-    tree: dict[str, object] = {
-        "node": {}
-    }  # pydantic reports the path of an invalid default only if its section exists here
+    """Build the settings from these entries and the defaults; ConfigError lists the invalid values."""
+    try:
+        # pydantic reports the path of an invalid default only if its section exists here
+        return Settings.model_validate({"node": {}, **nest_entries(entries)})
+    except ValidationError as error:
+        messages: dict[tuple[int | str, ...], str] = {}
+        for fault in error.errors():  # a value has one fault for each type that it may have
+            path, field = _locate(fault)
+            is_consequence = not field and any(key[0] == path for key in messages)
+            if not is_consequence:
+                messages.setdefault((path, *field), _describe_fault(fault, entries))
+        raise ConfigError("\n".join(messages.values())) from None
+
+
+def nest_entries(entries: Mapping[str, Entry]) -> dict[str, object]:
+    """The values of the entries in nested sections."""
+    tree: dict[str, object] = {}
     for path, entry in entries.items():
         *above, name = path.split(".")
         section = tree
@@ -175,30 +228,29 @@ def build_settings(entries: Mapping[str, Entry]) -> Settings:
             assert isinstance(below, dict)
             section = below
         section[name] = entry.value
-    try:
-        return Settings.model_validate(tree)
-    except ValidationError as error:
-        raise _refusal(error, entries) from None
+    return tree
 
 
-def _refusal(error: ValidationError, entries: Mapping[str, Entry]) -> ConfigError:
-    """A ConfigError for the first fault that pydantic has found."""
-    first = error.errors()[0]
-    own = str(first["ctx"]["error"]) if first["type"] == "value_error" else None
-    names = [str(name) for name in first["loc"]]
+def _locate(fault: ErrorDetails) -> tuple[str, tuple[int | str, ...]]:
+    """The setting or section of a fault, and for a list of records the index and the field."""
+    names = [str(name) for name in fault["loc"]]
     path = next(
         path for end in range(len(names), -1, -1) if (path := ".".join(names[:end])) in {*catalog(), *sections()}
     )
+    within = fault["loc"][path.count(".") + 1 :]
+    return path, within[:2] if len(within) > 1 and isinstance(within[0], int) else ()
+
+
+def _describe_fault(fault: ErrorDetails, entries: Mapping[str, Entry]) -> str:
+    own = str(fault["ctx"]["error"]) if fault["type"] == "value_error" else None
+    reason, (path, field) = own or fault["msg"], _locate(fault)
     if path in sections():
         sources = dict.fromkeys(entry.source for name, entry in entries.items() if name.startswith(f"{path}."))
-        return ConfigError(f"{', '.join(sources)}: {path}: {own or first['msg']}")
+        return f"{', '.join(sources)}: {path}: {reason}"
     if path not in entries:  # an invalid default: the name of the current folder is not UTF-8
-        return ConfigError(f"{path}: {own or first['msg']}")
-    within = first["loc"][path.count(".") + 1 :]
-    if len(within) > 1 and isinstance(within[0], int):  # a field of an entry in a list
-        return ConfigError(
-            f"{entries[path].source}: {path}, entry {within[0] + 1}: {for_message(within[1])}: {own or first['msg']}"
-        )
+        return f"{path}: {reason}"
+    if field:
+        return f"{entries[path].source}: {path}, entry {int(field[0]) + 1}: {for_message(field[1])}: {reason}"
     value = entries[path].value
     if path.startswith("notify."):  # the URLs are secrets
         text = "not valid"
@@ -206,4 +258,4 @@ def _refusal(error: ValidationError, entries: Mapping[str, Entry]) -> ConfigErro
         text = yaml_text(value)
     else:
         text = for_message(list(value) if isinstance(value, tuple) else value)
-    return ConfigError(f"{entries[path].source}: {path} is {text}; {own or f'use {catalog()[path].allowed}'}")
+    return f"{entries[path].source}: {path} is {text}; {own or f'use {catalog()[path].allowed}'}"

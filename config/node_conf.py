@@ -7,16 +7,28 @@
 Lines are NAME=VALUE with names from the table in environment.py; a line that starts with `#` or `;` is a comment. A
 blank and `#` after a value also start a comment, except after a folder without quotes, whose name may contain them.
 Quotes and backslashes work as in systemd; a value over several lines is refused. Messages never quote a whole line,
-because it may hold a secret.
+because it may hold a secret. older_variables.py translates the names of the original AI service.
 """
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
 
-from config.environment import SIMILAR, TEXT, VARIABLES, ConfigError, for_message, value_of, without_decoration
+from config.environment import (
+    SIMILAR,
+    TEXT,
+    VARIABLES,
+    ConfigError,
+    collect_error,
+    for_message,
+    raise_errors,
+    value_of,
+    without_decoration,
+)
+from config.migration import Migration
+from config.older_variables import RENAMED, TRANSLATED, find_older_names, translate_variables
 from config.yaml_file import Entry, settings_text
 
 NODE_CONF = Path("/etc/ringrift/node.conf")
@@ -25,6 +37,10 @@ BLANKS = " \t"
 EXPORT = re.compile("^export[ \t]+")  # allowed before a name, as in files for a shell
 COMMENT = re.compile("[ \t]+#")
 KEPT_BY_DOUBLE_QUOTES = '"\\`$'  # characters that a backslash escapes in double quotes; before others it is kept
+
+
+class _MultilineError(ConfigError):
+    """A value continues on the next line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +57,7 @@ class NodeConf:
 
     variables: Mapping[str, Assignment]  # by name, without empty values
     settings: Mapping[str, Entry]  # settings that they override, by dotted path
+    migration: Migration = field(default_factory=Migration)
 
     def remarks_beside(self, environment: Mapping[str, str]) -> list[str]:
         """Warnings about variables that have no effect in this file, because they are read from the environment only.
@@ -59,47 +76,79 @@ NOTHING = NodeConf({}, {})
 
 
 def read_node_conf(path: Path) -> NodeConf:
-    """Read a file; ConfigError, with the line, when something in it is invalid.
+    """Read a file; ConfigError lists all invalid lines.
 
     Only the file at the standard path, NODE_CONF, may be missing.
     """
+    errors: list[str] = []
+    conf = parse_node_conf(path, errors)
+    raise_errors(errors)
+    return conf
+
+
+def parse_node_conf(path: Path, errors: list[str]) -> NodeConf:
+    """The valid lines of a file; the others are added to `errors`. ConfigError if the file cannot be read."""
     name = str(path) if str(path).isprintable() else repr(str(path))
     content = settings_text(path, name, "a file with lines such as RINGRIFT_NODE_ID=gpu-1", FILE_BYTES_MAX)
     if content is None and path != NODE_CONF:
         raise ConfigError(f"{name}: this file does not exist; use the path of an existing one, or create it")
     if content is None:
         return NOTHING
+    numbered = ((f"{name}:{number}", _stripped(line)) for number, line in enumerate(content.split("\n"), 1))
+    lines = {source: line for source, line in numbered if line and line[0] not in "#;"}
+    older = find_older_names(_parse_name(line) for line in lines.values() if "=" in line)
+    assignments = _parse_lines(lines, set(older), errors)
+    translated, migration = translate_variables({key: value.text for key, value in assignments.items()}, older, name)
+    variables = {RENAMED[key]: Assignment(text, assignments[key].source) for key, text in translated.items()}
+    variables |= {key: assignment for key, assignment in assignments.items() if key in VARIABLES}
+    entries = []
+    for variable, assignment in variables.items():
+        with collect_error(errors):
+            entries.append(_entry(variable, assignment))
+    return NodeConf(variables, dict(filter(None, entries)), migration)
+
+
+def _parse_lines(lines: Mapping[str, str], older: set[str], errors: list[str]) -> dict[str, Assignment]:
+    """The values that are not empty, by name. Those of ignored variables are not validated."""
     assignments: dict[str, Assignment] = {}
-    for number, line in enumerate(content.split("\n"), 1):
-        source = f"{name}:{number}"
-        if (pair := _pair(line, source)) is None:
+    ignored = older - TRANSLATED
+    for source, line in lines.items():
+        if (error := _find_multiline_error(line, source)) is not None:
+            errors.append(error)
+            break  # the next lines may be the rest of a secret, and must not be quoted as names
+        if _parse_name(line) in ignored:
             continue
-        variable, text = pair
-        if variable in assignments:
-            raise ConfigError(
-                f"{source}: {variable} is already set in {assignments[variable].source}; keep one of them"
-            )
-        assignments[variable] = Assignment(text, source)
-    set_ones = {variable: it for variable, it in assignments.items() if it.text}
-    entries = [_entry(variable, it) for variable, it in set_ones.items()]
-    return NodeConf(set_ones, dict(it for it in entries if it is not None))
+        with collect_error(errors):
+            name, text = _pair(line, source)
+            if name in assignments and not older:  # the original's scripts append lines, and the last one applies
+                raise ConfigError(f"{source}: {name} is already set in {assignments[name].source}; keep one of them")
+            assignments[name] = Assignment(text, source)
+    return {name: assignment for name, assignment in assignments.items() if assignment.text}
 
 
-def _pair(line: str, source: str) -> tuple[str, str] | None:
-    """The variable and the value in a line; None for a comment or an empty line."""
-    stripped = _stripped(line)
-    if not stripped or stripped[0] in "#;":
-        return None
-    before, equals, after = stripped.partition("=")
-    name = EXPORT.sub("", before).strip(BLANKS)
+def _find_multiline_error(line: str, source: str) -> str | None:
+    try:
+        _value(line.partition("=")[2].lstrip(BLANKS), source)
+    except ConfigError as error:
+        return str(error) if isinstance(error, _MultilineError) else None
+    return None
+
+
+def _parse_name(line: str) -> str:
+    return EXPORT.sub("", line.partition("=")[0]).strip(BLANKS)
+
+
+def _pair(line: str, source: str) -> tuple[str, str]:
+    """The variable and the value in a line."""
+    name, (_, equals, after) = _parse_name(line), line.partition("=")
     if not equals:
         raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")
-    if name not in VARIABLES:
-        near = get_close_matches(name.upper(), VARIABLES, 1, SIMILAR)
+    if name not in VARIABLES and name not in TRANSLATED:
+        near = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], 1, SIMILAR)
         advice = f"; did you mean {near[0]}?" if near else "; docs/reference/configuration.md lists all variables"
         raise ConfigError(f"{source}: unknown variable {for_message(name)}{advice}")
     text = _value(after.lstrip(BLANKS), source)
-    if VARIABLES[name].kind is not TEXT:
+    if name in TRANSLATED or VARIABLES[name].kind is not TEXT:
         text = without_decoration(text)
     if not text.isprintable():
         raise ConfigError(f"{source}: {name} contains a control character; use printable text only")
@@ -125,7 +174,7 @@ def _value(text: str, source: str) -> str:
         value += text[at : at + 1]
         at += 1
     if at >= len(text):
-        raise ConfigError(f"{source}: a quote is not closed; close it on the same line")
+        raise _MultilineError(f"{source}: a quote is not closed; close it on the same line")
     if at != len(text) - 1 and not COMMENT.match(text, at + 1):
         raise ConfigError(
             f"{source}: there is text after the closing quote; remove it, or start it with ` #` to make it a comment"
@@ -139,7 +188,7 @@ def _unescaped(text: str, source: str) -> str:
         if text[at] == "\\":
             at += 1
             if at == len(text):
-                raise ConfigError(f"{source}: the line ends with a backslash; put the value on one line")
+                raise _MultilineError(f"{source}: the line ends with a backslash; put the value on one line")
         value += text[at]
         at += 1
     return value

@@ -14,6 +14,16 @@ MARKS = {  # UTF-32 first: its little-endian mark begins with that of UTF-16
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
+BINARY_SIGNATURES = {  # saving one of these as text would destroy it
+    b"SQLite format 3\0": "a SQLite database",
+    b"\x37\x7f\x06": "the write-ahead log of a SQLite database",
+    b"\x18\xe2\x2d\0": "the shared-memory file of a SQLite database",
+    b"PK\x03\x04": "a ZIP archive, such as a checkpoint or a spreadsheet",
+    b"\x80\x02": "a Python pickle",
+    b"\x1f\x8b": "a gzip archive",
+    b"\x89HDF": "an HDF5 file",
+    b"\x93NUMPY": "a NumPy array",
+}
 NO_BREAK_SPACES = "\u00a0\u2007\u202f"
 QUOTED = r'"(?:[^"\\\n]|\\.)*+"?' + r"|(?<!\w)'[^'\n]*'?"  # an unclosed quote ends with its line
 # No-break spaces at either end of a line, next to other white space, or next to a character that separates values
@@ -28,6 +38,9 @@ def read_text(content: bytes, name: str) -> str:
     the file is neither UTF-8 nor in the encoding of its byte-order mark. It gives the cause and what to do, and calls
     the file `name`.
     """
+    for signature, kind in BINARY_SIGNATURES.items():
+        if content.startswith(signature):
+            raise ValueError(f"{name}: not a text file, but {kind}; keep it unchanged, and choose another file")
     encoding = next((known for mark, known in MARKS.items() if content.startswith(mark)), "utf-8")
     try:
         text = content.decode(encoding)

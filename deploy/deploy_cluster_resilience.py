@@ -16,11 +16,10 @@ import sys
 from pathlib import Path
 
 from config.addresses import NODE_PORT
-from config.environment import process_environment, secret_of
+from config.environment import ConfigError, process_environment, secret_of
 from config.hosts_file import read_hosts
 from p2p.rollout.release import Release, SshMachine
 from p2p.rollout.rollout import go_back, roll_out
-from ringrift_core.errors import RingriftError
 
 CHECKOUT = Path(__file__).resolve().parent.parent
 TOKENS = ("RINGRIFT_CLUSTER_AUTH_TOKEN", "RINGRIFT_ADMIN_TOKEN")
@@ -39,10 +38,10 @@ def main() -> int:
         parser.error("a group has at least one machine")
     try:
         found = read_hosts(options.hosts)
-    except RingriftError as error:
+    except ConfigError as error:
         parser.exit(2, f"{error}\n")
-    for text in found.unread:
-        print(f"not read: {text}", file=sys.stderr)
+    for warning in found.migration.warnings:
+        print(f"note: {warning}", file=sys.stderr)
     hosts = {host.name: host for host in found.hosts if not options.only or host.name in options.only}
     if missing := set(options.only) - hosts.keys():
         parser.exit(2, f"{options.hosts} has no machine {', '.join(sorted(missing))} with the status ready\n")

@@ -98,9 +98,9 @@ def apply(
     """Set all cluster-wide settings of a file in one step; its per-node settings are skipped."""
     from config.changes import read_cluster_file
 
-    values, skipped = read_cluster_file(file)
-    if skipped:
-        typer.echo(f"note: skipping per-node settings, which apply at a node's start: {', '.join(skipped)}", err=True)
+    values, warnings = read_cluster_file(file)
+    for warning in warnings:
+        typer.echo(f"note: {warning}", err=True)
     reason = reason or f"from {file.name}"
     body = {"set": values, "prune": prune, "dry_run": dry_run, "reason": reason, "revision": revision}
     _post(choose_node(url, data_dir), "/admin/config", body, as_json=as_json)
@@ -150,6 +150,22 @@ def undo(
     """Revert the changes of one revision, as a new revision."""
     body = {"undo": number, "dry_run": dry_run, "reason": reason, "revision": revision}
     _post(choose_node(url, data_dir), "/admin/config/undo", body, as_json=as_json)
+
+
+@config.command()
+def convert(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="Settings file, hosts file or node.conf.")],
+    output: Annotated[
+        Path | None, typer.Option("--output", "-o", help="New file to write (default: NAME.converted.EXT beside FILE).")
+    ] = None,
+) -> None:
+    """Write a copy of a file of the original AI service in the current format; needs no node."""
+    from config.conversion import convert_file
+    from config.environment import process_environment
+
+    output = output or file.parent / f"{file.stem}.converted{file.suffix}"
+    migration = convert_file(file, output, process_environment())
+    typer.echo("\n".join([*migration.summarize(), f"wrote {output}; review it, then use it in place of {file}"]))
 
 
 def change_game(

@@ -125,6 +125,7 @@ def arguments_of(plan: NodePlan, options_of_all: SharedOptions) -> list[str]:
     }
     own = {
         "node.cluster_token_file": json.dumps(str(plan.token_file)),  # JSON strings are valid YAML
+        "node.advertise": "null",  # an address in node.conf belongs to the machine's own node
         "node.metrics_port": str(plan.metrics_port),
         "node.health_port": str(plan.health_port),
         **({"node.cores": str(plan.cores)} if plan.cores else {"node.disable_local_tasks": "true"}),

@@ -17,6 +17,7 @@ from typing import Any
 from config.text_file import read_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.older_data import GAMES, describe_older_data, is_older_game, refuse_older_data
 from ringrift_core.typed_text import keyword
 
 GameRecord = dict[str, Any]
@@ -34,6 +35,14 @@ def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     A file with one game per line is read line by line, so it may have any length. From the first line that is not a
     game, the rest is read at once: it may have games on several lines, lists of games or another encoding than UTF-8.
     """
+    refuse_older_data([path])
+    for number, record in _read_lines(path):
+        if is_older_game(record):  # in a layout or an encoding that only parsing reveals
+            raise StorageError(describe_older_data(path, GAMES))
+        yield number, record
+
+
+def _read_lines(path: Path) -> Iterator[tuple[int, GameRecord]]:
     number = 0
     try:
         with path.open("rb") as file:

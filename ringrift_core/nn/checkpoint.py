@@ -44,6 +44,7 @@ from ringrift_core.nn.file_kind import (
     parse_safetensors_header,
 )
 from ringrift_core.nn.net import Net
+from ringrift_core.older_data import CHECKPOINT, describe_older_data, is_older_checkpoint, refuse_older_data
 from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
 
 SIZE_MAX = 1 << 30
@@ -106,11 +107,17 @@ def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
 
     MemoryError says nothing about the file.
     """
-    return parse_checkpoint(path, read_bounded(path, SIZE_MAX), key)
+    try:
+        return parse_checkpoint(path, read_bounded(path, SIZE_MAX), key)
+    except StorageError:
+        refuse_older_data([path])
+        raise
 
 
 def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -> Checkpoint:
     """The checkpoint in the content of a file; errors as `load_checkpoint`, and they name `path`."""
+    if is_older_checkpoint(content):
+        raise StorageError(describe_older_data(path, CHECKPOINT))
     with _allocating(path):
         header = parse_safetensors_header(content)
         form = parse_container(path, content, FORMAT) if header is None else _parse_export(path, content, *header)

@@ -111,10 +111,12 @@ def read_game(path: Path) -> GameFile:
 
 
 def prune(folder: Path, bytes_max: int) -> None:
-    """Delete the oldest files of a folder until the others have at most `bytes_max` bytes; disk errors are ignored."""
+    """Delete the oldest games of a folder until the others have at most `bytes_max` bytes; disk errors are ignored."""
     found = []
     with suppress(OSError):
         for path in folder.iterdir():
+            if not (path.name.endswith(SUFFIX) or path.name.startswith(TEMPORARY)):
+                continue  # the original AI service stores its databases below `data/games` too
             with suppress(OSError):  # another process has deleted it
                 state = path.stat()
                 found.append((state.st_mtime, state.st_size, path))

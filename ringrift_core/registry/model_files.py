@@ -14,6 +14,7 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.older_data import identify_older_data
 from ringrift_core.storage import (
     ADVICE,
     TEMPORARY,
@@ -75,7 +76,15 @@ class ModelFiles:
 
     def put_canonical(self, key: ConfigKey, content: bytes) -> None:
         """Create or replace the canonical file atomically; the file that it replaces becomes the backup."""
+        self._preserve_older_net(self.canonical(key))
         write_verified(self.canonical(key), content, lambda: self._keep_backup(key))
+
+    def _preserve_older_net(self, path: Path) -> None:
+        """Copy a net of the original AI service, which uses the same file names, to where nothing replaces it."""
+        if identify_older_data(path) is not None:
+            content = read_bounded(path, SIZE_MAX)
+            name = f"{path.name.partition('.')[0]}-original-{hashlib.sha256(content).hexdigest()[:8]}{SUFFIX}"
+            write_verified(self.backups / name, content)
 
     def _keep_backup(self, key: ConfigKey) -> None:
         """Give the canonical file, which is about to be replaced, its second name as the backup."""
@@ -83,6 +92,7 @@ class ModelFiles:
         if not exists(canonical):
             return
         make_folder(self.backups)
+        self._preserve_older_net(backup)
         aside = self.backups / f"{TEMPORARY}{backup.name}-{secrets.token_hex(4)}"
         if canonical.is_symlink() or not _has_linked(canonical, aside):
             write_verified(backup, read_bounded(canonical, SIZE_MAX))
@@ -97,6 +107,7 @@ class ModelFiles:
         target = self.canonical(key).name
         if self.leads_to_canonical(key):
             return
+        self._preserve_older_net(self.link(key))
         aside = self.root / f"{TEMPORARY}{self.link(key).name}-{secrets.token_hex(4)}"
         with _writing(self.link(key)):
             os.symlink(target, aside)

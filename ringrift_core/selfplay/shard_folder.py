@@ -1,8 +1,9 @@
-"""Lists the shards in a folder, and the files that killed writers have left there, without reading any file."""
+"""Lists the shards in a folder, and the files that killed writers have left there."""
 
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
+from ringrift_core.older_data import identify_older_data
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM
 from ringrift_core.storage import TEMPORARY, exists
 
@@ -12,12 +13,13 @@ LEFTOVER_AGE_S = 3600.0  # an unfinished file that has not changed for this long
 def shards_in(folder: Path) -> list[Path]:
     """The `.npz` path of every manifest in a folder, sorted; StorageError when it cannot be listed.
 
-    Other JSON files are left out: a manifest is named like a shard or has arrays next to it.
+    Other JSON files are left out: a manifest is named like a shard or has arrays next to it. So are the training files
+    of the original AI service, which must never be quarantined or deleted.
     """
     return sorted(
         path.with_suffix(ARRAYS)
         for path in _files(folder)
-        if path.suffix == MANIFEST and (STEM.fullmatch(path.stem) or path.with_suffix(ARRAYS).exists())
+        if path.suffix == MANIFEST and (STEM.fullmatch(path.stem) or _may_be_shard(path.with_suffix(ARRAYS)))
     )
 
 
@@ -28,7 +30,13 @@ def leftovers(folder: Path, now_s: float) -> list[Path]:
 
 
 def _is_unfinished(path: Path) -> bool:
-    return path.name.startswith(TEMPORARY) or (path.suffix == ARRAYS and not exists(path.with_suffix(MANIFEST)))
+    if path.name.startswith(TEMPORARY):
+        return True
+    return path.suffix == ARRAYS and not exists(path.with_suffix(MANIFEST)) and _may_be_shard(path)
+
+
+def _may_be_shard(arrays: Path) -> bool:
+    return arrays.exists() and identify_older_data(arrays) is None
 
 
 def _age_s(path: Path, now_s: float) -> float:

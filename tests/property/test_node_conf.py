@@ -1,4 +1,4 @@
-"""node.conf from arbitrary bytes: understood or refused in one line; whatever is quoted comes back."""
+"""node.conf from arbitrary bytes: understood or refused in a line per error; whatever is quoted comes back."""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -27,14 +27,14 @@ def read(content: bytes) -> NodeConf | None:
             return read_node_conf(path)
         except ConfigError as error:
             message = str(error)
-    assert message.isprintable()
+    assert all(line.isprintable() and line.startswith(str(path)) for line in message.split("\n"))
     return None
 
 
 @given(st.one_of(st.binary(max_size=80), st.lists(PIECES, max_size=12).map(lambda it: "".join(it).encode())))
 @example(b"RINGRIFT_ADMIN_TOKEN=t")
 @settings(max_examples=300 * SCALE, deadline=None)
-def test_any_bytes_are_variables_or_refused_in_one_line(content: bytes):
+def test_any_bytes_are_variables_or_refused_in_a_line_per_error(content: bytes):
     found = read(content)
     assert found is None or set(found.variables) <= set(VARIABLES)
 

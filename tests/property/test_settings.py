@@ -1,4 +1,4 @@
-"""Settings from arbitrary files: understood or refused in one line; the last source that speaks is believed."""
+"""Settings from arbitrary files: understood or refused in a line per error; the last source that speaks is believed."""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -35,19 +35,19 @@ def load_file(content: bytes) -> Loaded | None:
             return load(path, environment={})
         except ConfigError as error:
             message = str(error)
-    assert message.isprintable()
+    assert all(line.isprintable() and line.startswith(str(path)) for line in message.split("\n"))
     return None
 
 
 @given(st.one_of(st.binary(max_size=80), st.lists(PIECES, max_size=12).map(lambda it: "".join(it).encode())))
 @settings(max_examples=300 * SCALE, deadline=None)
-def test_any_bytes_are_settings_or_refused_in_one_line(content: bytes):
+def test_any_bytes_are_settings_or_refused_in_a_line_per_error(content: bytes):
     load_file(content)
 
 
 @given(st.dictionaries(PATHS, VALUES, max_size=3))
 @settings(max_examples=150 * SCALE, deadline=None)
-def test_any_values_are_settings_that_load_again_or_refused_in_one_line(tree):
+def test_any_values_are_settings_that_load_again_or_refused_in_a_line_per_error(tree):
     loaded = load_file(yaml.safe_dump(tree).encode())
     if loaded is not None:
         meant: dict[str, Any] = {path: value_at(loaded.settings, path) for path in tree if path in catalog()}

@@ -127,7 +127,8 @@ def configuration_reference() -> str:
     lines += [
         "### Sections of older files",
         "",
-        "These sections of older `unified_loop.yaml` files are errors:",
+        "These sections of older `unified_loop.yaml` files are ignored with a warning, except for the "
+        "[mapped names](../guide/migration.md#settings-and-data-files):",
         "",
         "| section | instead |",
         "|---|---|",

@@ -211,6 +211,7 @@ def cluster_settings(user):
     user.get("/config/cluster", values="revision")
     user.get("/config/history")
     Path("loop.yaml").write_text("training: {passes: 3}\n")
+    user.run("ringrift-p2p config convert loop.yaml")
     for action in ("set training.steps=900", "set training.steps=-1", "unset training.steps", "undo", "diff loop.yaml",
                    "apply loop.yaml", "history", "add-game square8_2p", "pause-game square8_2p",
                    "resume-game square8_2p", "remove-game hex8_3p"):  # fmt: skip

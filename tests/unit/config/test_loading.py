@@ -145,16 +145,8 @@ def test_numbers_and_folders_as_people_write_them(said):
         ("batch_size: 3", "loop.yaml:1: unknown setting 'batch_size'; did you mean training.batch_size?"),
         ("safety: {zzz: 3}", "loop.yaml:1: unknown setting 'safety.zzz'; safety has min_memory_gb, "
          "max_consecutive_failures"),
-        ("seed: 1\nssh: {enabled: true}", "loop.yaml:2: remove ssh: list SSH machines in "
-         "config/distributed_hosts.yaml, which deploy/deploy_cluster_resilience.py reads"),
         ("slurm: {options: [a b]}", "loop.yaml:1: slurm.options is ['a b']; use a list such as "
          "['--partition=gpu', '--gres=gpu:1', '--time=60']"),
-        ("data_ingestion:", "loop.yaml:1: remove data_ingestion: nodes exchange games, nets and ratings "
-            "automatically; set the limits in the exchange section"),
-        ("replay_buffer: {capacity: 5}", "loop.yaml:1: remove replay_buffer: the training section controls which "
-            "games a net learns from"),
-        ("execution_backend: p2p", "loop.yaml:1: execution_backend is 'p2p'; jobs always run in the node's own "
-         "cluster; use auto"),
         ("execution_backend: moon", "loop.yaml:1: execution_backend is 'moon'; use auto, local or slurm"),
         ("profile: prod", "loop.yaml:1: unknown profile 'prod'; use local, demo or production"),
         ("profile: [demo]", "loop.yaml:1: unknown profile ('demo',); use local, demo or production"),

@@ -164,5 +164,5 @@ def test_a_folder_and_an_impossible_path_are_refused(tmp_path: Path):
 
 
 def test_no_file_is_read_where_none_is_named(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("config.loading.read_node_conf", lambda _: pytest.fail("read"))
+    monkeypatch.setattr("config.loading.parse_node_conf", lambda *_: pytest.fail("read"))
     assert load(environment={}).remarks == ()

@@ -1,0 +1,113 @@
+"""Games and nets of the original AI service are named as such, and never moved, replaced or deleted."""
+
+import gzip
+import json
+import os
+from contextlib import closing
+from datetime import UTC, datetime
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+from config.environment import ConfigError
+from config.loading import load
+from ringrift_core.commands.shards import check_shards
+from ringrift_core.commands.show import show
+from ringrift_core.database import connect
+from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.play.game_file import prune
+from ringrift_core.registry import ModelRegistry
+from ringrift_core.registry.model_files import ModelFiles
+from ringrift_core.selfplay.shard_folder import leftovers
+from ringrift_core.training.window import ShardStore, commit_window
+
+KEY = ConfigKey.parse("hex8_2p")
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+GAME = {"game_id": 1, "board_type": "hex8", "num_players": 2, "moves": []}
+KINDS = {
+    "games.db": "SQLite game database",
+    "open.db": "SQLite game database",
+    "games.db.gz": "SQLite game database",
+    "games.jsonl": "JSONL game file",
+    "samples.npz": "NPZ training file",
+    "net.pth": "checkpoint",
+    "nnue.pt": "checkpoint",
+}
+
+
+@pytest.fixture
+def folder(tmp_path: Path):
+    with closing(connect(tmp_path / "games.db")) as database:
+        database.execute("CREATE TABLE game_moves (game_id)")
+    (tmp_path / "games.db.gz").write_bytes(gzip.compress((tmp_path / "games.db").read_bytes()))
+    (tmp_path / "games.jsonl").write_text(json.dumps(GAME))
+    np.savez_compressed(tmp_path / "samples.npz", features=[0], globals=[0], values=[0])
+    torch.save({"model_state_dict": {"w": torch.ones(1)}, "_versioning_metadata": {}}, tmp_path / "net.pth")
+    torch.save({"model_state_dict": {}, "board_type": Path("an object")}, tmp_path / "nnue.pt")
+    with closing(connect(tmp_path / "open.db")) as database:
+        database.executescript("PRAGMA journal_mode = WAL; CREATE TABLE game_moves (game_id)")
+        yield tmp_path
+
+
+def snapshot(folder: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in folder.iterdir()}
+
+
+def check_and_quarantine(path: Path) -> None:
+    check_shards([path], 0, print, move=True, as_json=False)
+
+
+@pytest.mark.parametrize("read", [lambda path: show(str(path), None), load_checkpoint, check_and_quarantine])
+def test_each_reader_names_each_kind_and_changes_nothing(folder, read):
+    before = snapshot(folder)
+    for name, kind in KINDS.items():
+        with pytest.raises(StorageError, match=f"{kind} of the original AI service.*keep it unchanged"):
+            read(folder / name)
+    assert snapshot(folder) == before
+
+
+def test_games_are_recognized_in_any_layout(tmp_path):
+    (tmp_path / "games.json").write_text(json.dumps([GAME], indent=1), "utf-16")
+    with pytest.raises(StorageError, match="original AI service"):
+        show(str(tmp_path / "games.json"), None)
+
+
+def test_training_and_the_registry_name_the_format(folder):
+    with pytest.raises(StorageError, match="original AI service"):
+        commit_window(ShardStore((folder,)), KEY, NOW, None)
+    with pytest.raises(StorageError, match="original AI service"):
+        ModelRegistry(folder / "models").register(folder / "net.pth", NOW)
+
+
+def test_no_message_advises_saving_a_binary_file_as_text(folder):
+    for path in set(folder.iterdir()) - {folder / "games.jsonl"}:
+        with pytest.raises(ConfigError, match="keep it unchanged"):
+            load(path, environment={})
+
+
+def test_cleanup_leaves_them_alone(folder):
+    os.utime(folder / "samples.npz", (0, 0))
+    assert leftovers(folder, NOW.timestamp()) == []
+    (folder / "samples.json").write_text("{}")
+    before = snapshot(folder)
+    with pytest.raises(StorageError, match="original AI service"):
+        check_and_quarantine(folder)
+    prune(folder, 0)
+    assert snapshot(folder) == before
+
+
+def test_nets_under_our_file_names_outlast_promotions(folder):
+    files = ModelFiles(folder / "models")
+    files.backups.mkdir(parents=True)
+    paths = (files.canonical(KEY), files.link(KEY), files.backup(KEY))
+    for number, path in enumerate(paths):
+        torch.save({"model_state_dict": {}, "_versioning_metadata": number}, path)
+    originals = {path.read_bytes() for path in paths}
+    for champion in (b"first", b"second", b"third"):
+        files.put_canonical(KEY, champion)
+        files.set_link(KEY)
+    assert set(snapshot(files.backups).values()) == {*originals, b"second"}
