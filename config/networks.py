@@ -31,7 +31,7 @@ def parse_private_network(value: object) -> object:
         return None
     if len(parts) > 1:
         raise ValueError(f"name one network in which all training machines reach each other, {EXAMPLE}")
-    network = _parse_network(parts[0])
+    network = parse_network(parts[0])
     if not any(network[0] in private and network[-1] in private for private in PRIVATE_RANGES):
         raise ValueError(f"torch.distributed has no authentication, so use a private network, {EXAMPLE}")
     if network.num_addresses == 1 and not network.is_loopback:
@@ -49,7 +49,8 @@ def is_in_network(address: str, network: str | None) -> bool:
         return False
 
 
-def _parse_network(text: str) -> IPv4Network | IPv6Network:
+def parse_network(text: str) -> IPv4Network | IPv6Network:
+    """One network or address, public or private; ValueError says what to write."""
     if match := WILDCARD.fullmatch(text):
         text = f"{match[1]}/{8 * (match[1].count('.') + 1)}"
     if match := ABBREVIATED.fullmatch(text):

@@ -65,13 +65,13 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
             order = order_of(form, task, champion and champion.player, now)
         except UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
-        async with _cancel_on_disconnect(request):
+        async with cancel_on_disconnect(request):
             answer = await workers.ask(task, json_of(order), champion and champion.file, game_number(form))
         return serialized_answer(content_of(answer))
 
     async def position(request: web.Request) -> web.Response:
         form = await body_of(request, PositionForm)
-        async with _cancel_on_disconnect(request):
+        async with cancel_on_disconnect(request):
             answer = await workers.ask("position", json_of(form), game=game_number(form))
         return serialized_answer(content_of(answer))
 
@@ -92,7 +92,7 @@ def move_handlers(workers: MoveWorkers, champions: Champions) -> Handlers:
 
 
 @asynccontextmanager
-async def _cancel_on_disconnect(request: web.Request) -> AsyncIterator[None]:
+async def cancel_on_disconnect(request: web.Request) -> AsyncIterator[None]:
     """Cancel the block when the client closes its connection, and raise ConnectionResetError.
 
     aiohttp can only cancel all handlers or none, and those that change something must run to their end.

@@ -23,6 +23,16 @@ OriginOption = Annotated[
     list[str] | None,
     typer.Option(help="Origin allowed to call the API, such as https://example.org, or * for all (repeatable)."),
 ]
+NetworkOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="CIDR", help="Network or address whose callers need no token, such as 10.0.0.0/8 (repeatable)."
+    ),
+]
+ClusterTokenFileOption = Annotated[
+    Path | None,
+    typer.Option(help="File with the token of the followed cluster, unless RINGRIFT_CLUSTER_AUTH_TOKEN is set."),
+]
 
 
 def serve(
@@ -49,17 +59,15 @@ def serve(
     tls_cert: Annotated[Path | None, typer.Option(help="Certificate for HTTPS (PEM).")] = None,
     tls_key: Annotated[Path | None, typer.Option(help="Key of that certificate.")] = None,
     probe_port: ProbePortOption = None,
-    cluster_token_file: Annotated[
-        Path | None,
-        typer.Option(help="File with the token of the followed cluster, unless RINGRIFT_CLUSTER_AUTH_TOKEN is set."),
-    ] = None,
+    cluster_token_file: ClusterTokenFileOption = None,
+    allow_network: NetworkOption = None,
 ) -> None:
     """Answer other programs' requests for moves and analyses over HTTP, with the newest champions."""
     import asyncio
     import logging
 
     from config.environment import process_environment
-    from p2p.serve.options import WORKERS_USUAL_MAX, ServeOptions
+    from p2p.serve.options import WORKERS_USUAL_MAX, ServeOptions, parse_networks
     from p2p.serve.server import serve as run
     from ringrift_core.capacity import usable_cores
 
@@ -79,6 +87,7 @@ def serve(
         tls=None if tls_cert is None or tls_key is None else (tls_cert, tls_key),
         probe_port=None if probe_port == port else probe_port,
         cluster_token_file=cluster_token_file,
+        networks=parse_networks(allow_network or ()),
     )
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
     for name in ("p2p.serve", "p2p.net.reloader"):

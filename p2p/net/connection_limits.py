@@ -41,6 +41,7 @@ from p2p.net.sending_socket import RelayedSocket, SendingSocket
 from p2p.net.tcp_options import TcpOption, set_tcp_option
 
 RECEIVED_BYTES_MAX = 4096  # read from a connection at once; in chunks of one byte they take some 5 ms to parse
+LARGE_BODY_BUFFER_BYTES = 1 << 18  # the same for a large body that is not chunked
 FIELD_BYTES_MAX = 4096  # of a header line; a signed envelope has at most 1,024
 HEADERS_MAX = 64
 LINGERING_S = 2.0  # for a client that still sends when its response is ready
@@ -305,9 +306,15 @@ class WatchedConnection(asyncio.BufferedProtocol):
         self.place.busy = True
         self._stop("slow_headers")
 
+    def resize_buffer(self, size_bytes: int) -> None:
+        """Read this much at once, until the current request ends."""
+        if len(self._buffer) != size_bytes:
+            self._buffer = memoryview(bytearray(size_bytes))
+
     def request_ended(self) -> None:
         """Start the timeout for the headers of the next request; the client may still be reading this response."""
         self._asking = self.place.busy = False
+        self.resize_buffer(RECEIVED_BYTES_MAX)
         self.on_idle()
         if self._transport is not None and "slow_headers" not in self._timers:
             self._watch("slow_headers", self._limits.headers_s)
@@ -356,6 +363,13 @@ def admitted(
         connection.place.known, connection.place.stands = known, stands
         if member is not None:
             connection.on_member(member, lane)
+
+
+def expect_large_body(transport: asyncio.BaseTransport | None) -> None:
+    """Receive the rest of an admitted request in larger pieces."""
+    connection = None if transport is None else transport.get_protocol()
+    if isinstance(connection, WatchedConnection):
+        connection.resize_buffer(LARGE_BODY_BUFFER_BYTES)
 
 
 def allow_many_connections() -> None:

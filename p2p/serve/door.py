@@ -1,7 +1,7 @@
 """Door: checks each request before its handler runs, and counts it afterwards.
 
-The order is: the page that sent it, the route, the token, the limits of the caller, the body. So a caller that is
-refused costs no parsing.
+The order is: the page that sent it, the route, the network or token, the limits of the caller, the body. So a
+caller that is refused costs no parsing.
 """
 
 import time
@@ -9,16 +9,21 @@ from collections.abc import Collection, Sequence
 
 from aiohttp import web
 
+from config.networks import is_in_network
 from p2p.api.guard import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
 from p2p.api.routes import Route
 from p2p.net.connection_limits import admitted
 from p2p.net.credentials import bearer_of
-from p2p.net.errors import Handler, RequestError, errors_as_answers
+from p2p.net.errors import CLIENT_GONE, CODES, Handler, RequestError, errors_as_answers
 from p2p.net.json_body import read_body
-from p2p.net.peer import site_of
+from p2p.net.peer import is_loopback, peer_of, site_of
 from p2p.net.principals import EVERYBODY, always
+from p2p.net.refusal import Refusal
+from p2p.net.refusal_log import RefusalLog
 from p2p.serve.callers import CallerLimits, Tokens
 from p2p.serve.metrics import ServeMetrics
+from p2p.serve.options import ServeOptions
+from p2p.serve.web_game_api import reject_unsupported
 
 ANY_ORIGIN = "*"
 CALLER = web.RequestKey("caller", str)  # the name of the request's token
@@ -34,14 +39,18 @@ class Door:
     """Its `middleware` is the only one of the server."""
 
     def __init__(
-        self, routes: Sequence[Route], limits: CallerLimits, origins: Collection[str], metrics: ServeMetrics
+        self, routes: Sequence[Route], web_game_paths: Collection[str], options: ServeOptions, metrics: ServeMetrics
     ) -> None:
-        """`origins`: the websites whose pages may call the server."""
+        """The handlers of `web_game_paths` read their own bodies."""
         self._routes = {route.pattern: route for route in routes}
-        self._limits = limits
-        self._origins = origins
+        self._web_game_paths = web_game_paths
+        self._paths = (*self._routes, *web_game_paths)
+        self._limits = CallerLimits(options.open_max, options.per_s)
+        self._origins = options.origins
+        self._networks = options.networks
+        self._refusals = RefusalLog(time.monotonic)
         self._metrics = metrics
-        self.tokens: Tokens | None = None  # None: anyone may call
+        self.tokens: Tokens | None = None  # None: nobody needs a token
         self.is_closing = False  # each connection ends with its next answer
 
     @web.middleware
@@ -54,7 +63,11 @@ class Door:
             answer.headers.update({"Access-Control-Allow-Origin": origin, "Vary": "Origin"})
         if self.is_closing:
             answer.force_close()
-        route = request.path if request.path in self._routes else "other"
+        route = request.path if request.path in self._paths else "other"
+        if route in self._web_game_paths and answer.status >= 400 and answer.status != CLIENT_GONE:
+            # The game hides failures behind random moves, so its operator may notice them only here.
+            refusal = Refusal(CODES.get(answer.status, answer.reason), answer.status, answer.reason)
+            self._refusals.record(refusal, request.method, route, request.remote or "")
         self._metrics.count(route, answer.status, request.get(CALLER, ""), time.monotonic() - begun)
         return answer
 
@@ -65,26 +78,43 @@ class Door:
                 403,
                 code="foreign_page",
             )
-        route = self._routes.get(request.path)
-        if route is None:
-            raise RequestError(f"unknown path; this server has {', '.join(self._routes)}", 404)
+        if request.path not in self._paths:
+            reject_unsupported(request.path)
+            raise RequestError(f"unknown path; this server has {', '.join(self._paths)}", 404)
         if request.method == "OPTIONS":
             return web.Response(status=204, headers=PREFLIGHT)
-        if route.principals == EVERYBODY:
+        route = self._routes.get(request.path)
+        if route is not None and route.principals == EVERYBODY:
             return await handler(request)
         with self._limits.admitted(self._caller(request), time.monotonic()):
-            await read_body(request, BODY_S, route.body_bytes_max)
+            if route is not None:
+                await read_body(request, BODY_S, route.body_bytes_max)
             admitted(request.transport, known=True, stands=always)
             return await handler(request)
 
     def _is_allowed(self, origin: str) -> bool:
         return ANY_ORIGIN in self._origins or origin in self._origins
 
+    def _is_from_allowed_network(self, request: web.Request) -> bool:
+        """A proxy inside the network must not admit everyone outside it. Without tokens, this machine is allowed."""
+        peer = peer_of(request.transport, request.headers)
+        is_listed = any(is_in_network(peer.address, network) for network in self._networks)
+        return not peer.proxied and (is_listed or (self.tokens is None and is_loopback(peer.address)))
+
     def _caller(self, request: web.Request) -> str:
-        """The name of the token or, on a server without tokens, the address."""
-        if self.tokens is None:
-            return site_of(request.remote or "")
+        """The name of the token or, for a caller that needs none, the address."""
         header = request.headers.get("Authorization")
+        if self.tokens is None:
+            if self._networks and not self._is_from_allowed_network(request):
+                raise RequestError(
+                    f"{request.remote} is not in an allowed network, or a proxy has forwarded the request; connect "
+                    "directly from a network that is listed in --allow-network",
+                    403,
+                    code="foreign_network",
+                )
+            return site_of(request.remote or "")
+        if header is None and self._is_from_allowed_network(request):
+            return site_of(request.remote or "")
         if header is None:
             raise RequestError(NEEDS_TOKEN, 401, code=NO_CREDENTIAL)
         name = self.tokens.name_of(bearer_of(header) or "")

@@ -44,6 +44,9 @@ class ServeMetrics(Collector):
             buckets=BUCKETS_S,
             registry=self._registry,
         )
+        self._null_moves = Counter(
+            "ringrift_serve_null_moves", "Requests of the web game that got no move.", registry=self._registry
+        )
         self._registry.register(self)
 
     def count(self, route: str, status: int, caller: str, seconds: float) -> None:
@@ -51,6 +54,10 @@ class ServeMetrics(Collector):
         self._requests.labels(route, status, caller).inc()
         if status == 200:
             self._seconds.labels(route).observe(seconds)
+
+    def count_null_move(self) -> None:
+        """Count a position that the web game has to play itself."""
+        self._null_moves.inc()
 
     def text(self) -> bytes:
         """All metrics in the text format."""

@@ -3,12 +3,15 @@
 import hashlib
 import os
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from yarl import URL
 
+from config.addresses import parts_of
 from config.environment import ConfigError, cache_dir, for_message
+from config.networks import parse_network
 from p2p.net.tls import is_loopback
 
 ORIGIN = re.compile(r"\*|https?://[^/\s]+")
@@ -32,12 +35,15 @@ class ServeOptions:
     tls: tuple[Path, Path] | None  # certificate and key
     probe_port: int | None = None
     cluster_token_file: Path | None = None
+    networks: tuple[str, ...] = ()  # in CIDR notation; their callers need no token
 
     def __post_init__(self) -> None:
-        if self.tokens is None and not self.public and not is_loopback(self.host):
+        if self.public and self.networks:
+            raise ConfigError("--public allows anyone, and --allow-network only some callers; use one of them")
+        if self.tokens is None and not self.public and not self.networks and not is_loopback(self.host):
             raise ConfigError(
                 f"other machines can reach {self.host}, and no tokens are set; use --tokens FILE, or --public to "
-                "allow anyone"
+                "allow anyone, or --allow-network for callers that cannot send a token"
             )
         if re.fullmatch(r"auto|cpu|cuda(:[0-9]+)?", self.device) is None:
             raise ConfigError(f"unknown device {for_message(self.device)}; use auto, cpu, cuda or cuda:0")
@@ -66,6 +72,17 @@ class ServeOptions:
 
     def _has_folder_or_copies(self) -> bool:
         return any(map(os.path.isdir, (Path(self.follow[0]), self.cache_folder)))
+
+
+def parse_networks(values: Iterable[str]) -> tuple[str, ...]:
+    """The values of `--allow-network` in CIDR notation; each may list several networks or addresses."""
+    networks = []
+    for text in (part for value in values for part in parts_of(value)):
+        try:
+            networks.append(str(parse_network(text)))
+        except ValueError as error:
+            raise ConfigError(f"--allow-network {for_message(text)}: {error}") from None
+    return tuple(networks)
 
 
 def _node_url(text: str) -> URL:

@@ -13,6 +13,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from typing import Literal
 
 import numpy as np
 from aiohttp import web
@@ -43,7 +44,6 @@ from p2p.node.stop import handle_sighup
 from p2p.node.systemd import Systemd
 from p2p.notify.notifier import Sender, standalone_service
 from p2p.serve.access import ServeAccess
-from p2p.serve.callers import CallerLimits
 from p2p.serve.champion_folder import ChampionFolder
 from p2p.serve.door import Door
 from p2p.serve.follower import FOLLOWING, Follower
@@ -51,6 +51,7 @@ from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
 from p2p.serve.probe_port import serve_probes
 from p2p.serve.sources import DOWNLOAD_S, FolderSource, NodeSource, Source
+from p2p.serve.web_game_api import WebGameApi
 from ringrift_core.errors import StorageError
 from ringrift_core.serving.records import MS_MAX
 
@@ -72,6 +73,7 @@ class ServeHealth(BaseModel):
     """Whether the server answers requests, and what needs attention."""
 
     healthy: bool
+    status: Literal["healthy", "unhealthy"]  # the same, for the web game
     workers: int  # that take requests now
     problems: list[str]
     conditions: tuple[Condition, ...] = ()
@@ -105,7 +107,8 @@ class MoveServer:
         self._follower = Follower(sources, self._champions, self._duties) if sources else None
         self._metrics = ServeMetrics(self._workers, self._champions, self._problems, self._conditions, self._duties)
         self._notifiers = _build_notifiers(options, environment, self._conditions, self._clock)
-        self._door = Door(ROUTES, CallerLimits(options.open_max, options.per_s), options.origins, self._metrics)
+        self._web_game = WebGameApi(self._workers, self._champions, self._metrics, self._clock)
+        self._door = Door(ROUTES, [route.split()[1] for route in self._web_game.handlers], options, self._metrics)
         if options.tokens is not None:
             self.access.watch_callers(options.tokens, self._door)
         self._tls = self.access.tls
@@ -166,6 +169,9 @@ class MoveServer:
         }
         app = web.Application(middlewares=[self._door.middleware], client_max_size=GAME_BYTES_MAX)
         app.add_routes(web.route(it.method, it.pattern, handlers[f"{it.method} {it.pattern}"]) for it in ROUTES)
+        for route, handler in self._web_game.handlers.items():
+            method, path = route.split()
+            app.router.add_route(method, path, handler)
         return app
 
     # ---- routes that nodes answer differently ----
@@ -174,6 +180,7 @@ class MoveServer:
         workers = len(self._workers.pids)
         health = ServeHealth(
             healthy=workers > 0,
+            status="healthy" if workers else "unhealthy",
             workers=workers,
             problems=self._problems(),
             conditions=self._conditions.active,

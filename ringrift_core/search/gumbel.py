@@ -12,6 +12,7 @@ agent maximises its own win probability (docs/design/search.md).
 """
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -32,6 +33,7 @@ KEPT_PER_CELL = 4  # most choices of a node below the root, for each cell of the
 NUMBER_MAX = 1 << 31  # nodes and choices are numbered in 32 bits
 CACHE_LOGITS_PER_ENTRY = 128
 NOTHING = -1
+EXCLUDED_LOGIT = -1e9
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +104,8 @@ class GumbelSearch:
         self._asked = np.zeros(0, np.int64)  # slots whose leaves the last `collect` returned, until they are evaluated
         self._asked_nodes = np.zeros(0, np.int64)  # those leaves within their slots: rows change when the trees grow
         self._asked_legal = Ragged(self._ids[:0], self._offsets[:1])
+        self._restrictions: dict[int, tuple[Mapping[int, float], int]] = {}  # by slot: root logits and evaluator number
+        self._restriction_count = 0
         self._seeds = np.ones(slots, np.int64)
         self._slot = np.zeros((slots, tree.SLOT_COLUMNS), np.int32)
         self._slot[:, tree.BUDGET] = NOTHING  # until a search has begun in the slot
@@ -150,6 +154,15 @@ class GumbelSearch:
         self._slot[slots, tree.JUDGE] = judges
         self._slot[slots, tree.CONSIDERED] = self.settings.considered
         self._seeds[slots] = seeds
+        self._restrictions = {slot: entry for slot, entry in self._restrictions.items() if slot not in slots}
+
+    def restrict_root(self, slot: int, logits: Mapping[int, float]) -> None:
+        """Search only these legal decisions at the root, with these logits; call it once, directly after `begin`."""
+        self._restrictions[slot] = logits, int(self._slot[slot, tree.JUDGE])
+        self._restriction_count += 1
+        # An evaluator number of its own keeps the root from sharing a cache entry with other searches.
+        self._slot[slot, tree.JUDGE] = -1 - self._restriction_count % NUMBER_MAX
+        self._slot[slot, tree.CONSIDERED] = min(len(logits), self.settings.considered)
 
     def collect(self, slots: IntArray) -> Positions:
         """Run each search until it needs an evaluation or is finished; return the positions to evaluate."""
@@ -180,8 +193,13 @@ class GumbelSearch:
         values = np.zeros((len(asked), tree.AGENTS_MAX), np.float32)
         values[:, : self.players] = evaluation.values
         logits = np.ascontiguousarray(evaluation.logits, np.float32)
+        restricted = [slot for slot in self._restrictions if self._slot[slot, tree.WAITING] and slot in asked]
+        if restricted:
+            logits = self._replace_root_logits(logits, restricted)
         arrays = (asked, self._asked_nodes, legal.offsets, legal.ids, logits, values)
         simulate.feed(self._tree, *(jit.for_kernel(array) for array in arrays))
+        for slot in restricted:
+            _, self._slot[slot, tree.JUDGE] = self._restrictions.pop(slot)
         self._asked, self._asked_legal = asked[:0], Ragged(legal.ids[:0], legal.offsets[:1])
 
     def stop(self, slots: IntArray) -> None:
@@ -234,6 +252,14 @@ class GumbelSearch:
         """How many positions were evaluated or found in the cache, and other counts, since this object was created."""
         judged, cached, ended, forced = (int(number) for number in self._counters)
         return Counters(judged, cached, ended, forced, self._batches, self._batch_slots)
+
+    def _replace_root_logits(self, logits: Float32Array, slots: list[int]) -> Float32Array:
+        logits, legal, asked = logits.copy(), self._asked_legal, self._asked.tolist()
+        for slot in slots:
+            i, (allowed, _) = asked.index(slot), self._restrictions[slot]
+            root_logits = [allowed.get(decision, EXCLUDED_LOGIT) for decision in legal[i].tolist()]
+            logits[legal.offsets[i] : legal.offsets[i + 1]] = root_logits
+        return logits
 
     def _distinct(self, slots: IntArray) -> IntArray:
         """Number of distinct positions in the tree of each slot."""

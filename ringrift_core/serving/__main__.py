@@ -13,7 +13,7 @@ import os
 import select
 import sys
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from functools import partial
 from pathlib import Path
 from time import monotonic
@@ -25,17 +25,21 @@ from config.environment import let_waiting_threads_sleep
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
-from ringrift_core.serving.answers import Answering, move_answer, position_answer
+from ringrift_core.serving.answers import move_answer, position_answer
 from ringrift_core.serving.judges import Judges
 from ringrift_core.serving.orders import CANCEL, MoveOrder, order_of
 from ringrift_core.serving.records import MoveForm, PositionForm, UnplayableError
 from ringrift_core.serving.replays import Replays
-from ringrift_core.serving.searches import IDLE_S, Searches, SearchResult
+from ringrift_core.serving.searches import IDLE_S, Question, Searches, SearchResult
+from ringrift_core.serving.web_game.tasks import run_order
 
 INTAKE_S = 0.02  # for new requests between two steps of the searches
 READ_BYTES = 1 << 20
 MESSAGE_CHARS_MAX = 1000  # errors quote what the caller has sent
 REHEARSAL = MoveForm(game="hex8_2p", plies=["P 0,0 2"], sims=2)
+
+Response = BaseModel | bytes  # bytes: JSON
+Answering = Generator[Question, SearchResult | None, Response]
 
 logger = logging.getLogger(__name__)
 
@@ -93,28 +97,30 @@ class Worker:
         self._searches.cancel(number)
         self._refuse(number, 499, "the request was cancelled")
 
-    def _begin(self, number: int, task: str, content: bytes) -> BaseModel | None:
+    def _begin(self, number: int, task: str, content: bytes) -> Response | None:
         if task == "net":
             game, _, net = content.partition(b"\n")
             key = ConfigKey.parse(game.decode())
             return self._judges.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses)
         if task == "position":
             return position_answer(self._replays.game(PositionForm.model_validate(json.loads(content))))
+        if task == "web_game":
+            return self._continue(number, run_order(content, self._judges), None)
         order = MoveOrder.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
         answering = move_answer(self._replays.game(order.form), order, self._judges.of(order), task, self._clock)
         return self._continue(number, answering, None)
 
-    def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> BaseModel | None:
+    def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> Response | None:
         try:
             question = answering.send(result)
         except StopIteration as done:
-            answer: BaseModel = done.value
+            answer: Response = done.value
             return answer
         self._searches.add(number, question)
         self._searching[number] = answering
         return None
 
-    def _attempt(self, number: int, work: Callable[[], BaseModel | None]) -> None:
+    def _attempt(self, number: int, work: Callable[[], Response | None]) -> None:
         """Do some work for a request, and send its answer or its error if there is one."""
         try:
             answer = work()
@@ -130,8 +136,10 @@ class Worker:
             logger.exception("a request failed")
             self._refuse(number, 500, "internal error; see the server log for details")
         else:
+            if isinstance(answer, BaseModel):
+                answer = answer.model_dump_json(by_alias=True).encode()
             if answer is not None:
-                self.send(number, 200, answer.model_dump_json(by_alias=True).encode())
+                self.send(number, 200, answer)
 
     def _refuse(self, number: int, status: int, message: str, code: str = "") -> None:
         self.send(number, status, json.dumps({"message": message[:MESSAGE_CHARS_MAX], "code": code}).encode())

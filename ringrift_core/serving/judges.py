@@ -37,9 +37,12 @@ class Judges:
 
     def of(self, order: MoveOrder) -> NamedEvaluator:
         """The evaluator for an order; StorageError if its champion is not the one that was loaded last."""
-        key, name = order.form.key, order.evaluator
+        return self.get(order.form.key, order.evaluator, order.player.sha256)
+
+    def get(self, key: ConfigKey, name: str, champion_sha256: str | None = None) -> NamedEvaluator:
+        """The evaluator with a name; errors as `of`."""
         judge = self._loaded.get((key, name))
-        if name == CHAMPION and (judge is None or judge.sha256 != order.player.sha256):
+        if name == CHAMPION and (judge is None or judge.sha256 != champion_sha256):
             raise StorageError(f"cannot load the champion of {key}; see the server log for details")
         if judge is None:
             judge = self._loaded[key, name] = judge_of(name, key, device=str(self._device), deterministic=True)

@@ -13,7 +13,7 @@ ANALYSIS_SIMS = 256  # of an analysis that names no effort
 HEURISTIC = "heuristic"
 CANCEL = "cancel"  # in place of a task: stops the request with the same number
 
-Task = Literal["move", "analysis", "position", "net"]  # "net": the content is the file of a champion
+Task = Literal["move", "analysis", "position", "web_game", "net"]  # "net": the content is the file of a champion
 
 
 class MoveOrder(BaseModel):

@@ -5,7 +5,7 @@ as they are free. Lanes share the time equally, so long searches and large board
 """
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 import numpy as np
@@ -34,6 +34,7 @@ class Question:
     judge: NamedEvaluator
     sims: int
     until: float  # when the search is cut short
+    root_logits: Mapping[int, float] | None = None  # of the only decisions that may be chosen; None: all legal ones
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +102,9 @@ class Lane:
         states = np.stack([it.game.row for _, it in begun.values()])
         budgets = np.array([it.sims for _, it in begun.values()])
         self._search.begin(np.array(free), states, budgets, np.ones(len(free), np.int64), noise=False)
+        for slot, (_, question) in begun.items():
+            if question.root_logits is not None:
+                self._search.restrict_root(slot, question.root_logits)
         self._running |= begun
 
     def _finished(self, slots: IntArray) -> Ended:

@@ -17,7 +17,7 @@ def run(user):
     Path("tokens").touch(0o600)
     Path("tokens").write_text(f"game-server {ADMIN_TOKEN}\n")
     with user.server("ringrift serve --workers 1 --tokens tokens --follow node") as server:
-        user.follow(moves, operation)
+        user.follow(moves, web_game, operation)
         user.observe("ringrift serve", None, {"exit": server.stop()}, note="SIGTERM")
 
 
@@ -32,6 +32,27 @@ def moves(user):
     user.post("/move", GAME | {"level": "novice", "sims": 4})
     user.post("/move", GAME | {"rules": "0" * 64})
     user.post("/move", {"game": "square8_2p", "player": "champion"})
+
+
+def web_game(user):
+    if not user.has("0.4.0"):
+        return
+    counters = {"ringsInHand": 18, "eliminatedRings": 0, "territorySpaces": 0}
+    state = {
+        "boardType": "square8",
+        "board": {"stacks": {}, "markers": {}, "collapsedSpaces": {}},
+        "players": [{"playerNumber": seat, **counters} for seat in (1, 2)],
+        "currentPlayer": 1,
+        "currentPhase": "ring_placement",
+    }
+    body = {"game_state": state, "player_number": 1}
+    user.post("/ai/move", body, values="move.type difficulty")
+    user.post("/ai/evaluate", body)
+    user.post("/ai/evaluate_position", body, values="evaluation_scale")
+    user.post("/rules/evaluate_move", body | {"move": {"type": "skip_capture", "player": 1}}, values="valid")
+    user.post("/ai/choice/region_order", {"options": [{"size": 1}]}, values="selectedOption.size")
+    user.get("/internal/ladder/health", token=ADMIN_TOKEN, values="summary.tiers")
+    user.get("/api/replay/stats")
 
 
 def operation(user):

@@ -7,7 +7,7 @@ import pytest
 from config.environment import ConfigError
 from p2p.net.errors import RequestError
 from p2p.serve.callers import CallerLimits, Tokens
-from p2p.serve.options import ServeOptions
+from p2p.serve.options import ServeOptions, parse_networks
 
 A, B = "a-token-of-a-test-0001", "b-token-of-a-test-0002"
 OPTIONS = {
@@ -79,9 +79,18 @@ def test_the_rate_is_limited_for_each_caller():
         ({"follow": (".", "http://gpu-1:8770")}, "not the URL of a node"),
         ({"follow": ("http://gpu-1:99999",)}, "not the URL of a node"),
         ({"origins": ("example.org",)}, "not a website"),
+        ({"public": True, "networks": ("10.0.0.0/8",)}, "use one of them"),
         ({"device": "gpu"}, "unknown device"),
     ],
 )
 def test_wrong_options_are_explained(changes: dict, message: str):
     with pytest.raises(ConfigError, match=message):
         ServeOptions(**OPTIONS | changes)
+
+
+def test_allowed_networks_are_normalized_and_open_a_public_address():
+    networks = parse_networks(["10/8, 192.168.1.*", "172.18.0.5/16", "203.0.113.7", "[fd00::]/8"])
+    assert networks == ("10.0.0.0/8", "192.168.1.0/24", "172.18.0.0/16", "203.0.113.7/32", "fd00::/8")
+    ServeOptions(**OPTIONS | {"host": "0.0.0.0", "networks": networks})
+    with pytest.raises(ConfigError, match=r"--allow-network .*game-server.*CIDR"):
+        parse_networks(["game-server"])

@@ -1,0 +1,135 @@
+"""Measures how often each difficulty of the web game beats the one two below it.
+
+    python -m benchmarks.web_game_ladder [--games 200] [--caller server] [--results FILE] [GAME ...]
+
+The served players play from the empty board with alternating seats, under the caller's restrictions: online, the game
+takes the first line, region and payment itself. The expert's net is the champion. One process plays the games in
+batches, and `--results` keeps each finished batch for the next run. Prints JSON, and exits with 1 below 65 %.
+"""
+
+import argparse
+import json
+import sys
+from collections.abc import Generator, Sequence
+from math import inf
+from pathlib import Path
+from time import monotonic, process_time
+from typing import Any, NamedTuple, TypeVar
+
+import numpy as np
+
+from ringrift_core.game import Game
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.notation import Position
+from ringrift_core.game.rules import layout as at
+from ringrift_core.players.names import EXPERT
+from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.searches import Question, Searches, SearchResult
+from ringrift_core.serving.web_game.candidates import is_long_line, list_accepted
+from ringrift_core.serving.web_game.ladder import LADDER
+from ringrift_core.serving.web_game.messages import Caller
+from ringrift_core.serving.web_game.player import TierPlayer
+from ringrift_core.serving.web_game.positions import reset_rounds
+from ringrift_core.storage import write_whole
+
+BATCH_GAMES = 100
+STEP = 2
+SHARE_MIN = 0.65
+
+Result = TypeVar("Result")
+
+
+class Outcome(NamedTuple):
+    """The end of one game."""
+
+    has_upper_won: bool
+    has_long_line: bool  # the web game would hang on it
+    digest: int  # of the decisions
+
+
+def run_concurrently(tasks: Sequence[Generator[Question, SearchResult | None, Result]]) -> list[Result]:
+    """The results of generators whose searches share batches, as in a worker."""
+    searches = Searches(monotonic)
+    results: dict[int, Result] = {}
+    ready: list[tuple[int, SearchResult | None]] = [(number, None) for number in range(len(tasks))]
+    while len(results) < len(tasks):
+        for number, search_result in ready:
+            try:
+                searches.add(number, tasks[number].send(search_result))
+            except StopIteration as stop:
+                results[number] = stop.value
+        ready = searches.step()
+    return [results[number] for number in range(len(tasks))]
+
+
+def play_game(
+    key: ConfigKey, upper: TierPlayer, lower: TierPlayer, caller: Caller, number: int
+) -> Generator[Question, SearchResult | None, Outcome]:
+    """Play one game; its number selects the seats and the seed."""
+    start, rng, upper_seat = Game.start(key, swap=False), np.random.default_rng(number), 1 + number % 2
+    position, decisions, has_long_line, claim_turn = Position(start.board, start.row), [], False, 0
+    while legal := position.legal():
+        reset_rounds(position.row)
+        has_claimed_region = claim_turn == position.read[at.TURN]
+        accepted = list_accepted(position, caller, has_claimed_region=has_claimed_region) or legal[-1:]
+        decision = accepted[0]
+        if len(accepted) > 1 and (caller is Caller.SANDBOX or position.read[at.PHASE] < at.LINES):
+            player = upper if position.read[at.PLAYER] == upper_seat else lower
+            decision = (yield from player.choose(position, accepted, caller, rng)).decision
+        has_long_line |= position.read[at.PHASE] == at.LINES and is_long_line(position, decision)
+        decisions.append(decision)
+        position.apply(decision)
+        if position.read[at.REGION_DUE]:
+            claim_turn = position.read[at.TURN]
+    return Outcome(position.read[at.WINNER] == upper_seat, has_long_line, hash(tuple(decisions)))
+
+
+def measure_pair(
+    judges: Judges, key: ConfigKey, difficulty: int, caller: Caller, games: int, results: Path | None = None
+) -> dict[str, Any]:
+    """The score of a difficulty; batches in `results` are reused if they had the same players."""
+    start_s, net, outcomes = process_time(), judges.get(key, EXPERT), []
+    upper, lower = (TierPlayer(LADDER[level], net, inf) for level in (difficulty, difficulty - STEP))
+    stored = json.loads(results.read_text("utf-8")) if results and results.exists() else {}
+    for first in range(0, games, BATCH_GAMES):
+        numbers = range(first, min(games, first + BATCH_GAMES))
+        name = f"{key} {caller} {net.sha256} {upper.tier} {lower.tier} {numbers}"
+        if name not in stored:
+            stored[name] = run_concurrently([play_game(key, upper, lower, caller, number) for number in numbers])
+            if results:
+                write_whole(results, json.dumps(stored).encode())
+        outcomes += [Outcome(*outcome) for outcome in stored[name]]
+    return {
+        "game": str(key),
+        "caller": caller,
+        "difficulties": [difficulty, difficulty - STEP],
+        "won": sum(outcome.has_upper_won for outcome in outcomes),
+        "games": games,
+        "distinct_games": len({outcome.digest for outcome in outcomes}),
+        "long_lines": sum(outcome.has_long_line for outcome in outcomes),
+        "cpu_s": round(process_time() - start_s),
+    }
+
+
+def main() -> int:
+    """Measure every pair of each game."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("keys", nargs="*", metavar="GAME", default=["hex8_2p", "square8_2p"])
+    parser.add_argument("--games", type=int, default=200, help="for each pair")
+    parser.add_argument("--caller", type=Caller, choices=list(Caller), default=Caller.SERVER)
+    parser.add_argument("--results", type=Path, help="JSON file from which an interrupted run resumes")
+    options = parser.parse_args()
+    keys = list(map(ConfigKey.parse, options.keys))
+    if any(key.players != 2 for key in keys):
+        parser.error("choose games with two players")
+    judges, has_passed = Judges("cpu"), True
+    for difficulty in list(LADDER)[STEP:]:
+        for key in keys:
+            score = measure_pair(judges, key, difficulty, options.caller, options.games, options.results)
+            print(json.dumps(score), flush=True)
+            has_passed &= score["won"] >= SHARE_MIN * options.games
+    return 0 if has_passed else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

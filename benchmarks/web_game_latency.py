@@ -1,0 +1,75 @@
+"""Measures the slowest of 16 simultaneous move requests of the web game, for each board and difficulty.
+
+    python -m benchmarks.web_game_latency [--workers 2] [GAME ...]
+
+Starts `ringrift serve`, without warming it up. The positions are spread over a whole random game, and the bodies have
+the full history. Prints JSON, and exits with 1 if a move is missing, or later than its difficulty's time plus 1 s.
+"""
+
+import argparse
+import json
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from time import monotonic
+
+import msgspec
+import numpy as np
+
+from benchmarks.serve_process import ServeProcess
+from benchmarks.web_game_requests import WebGame
+from ringrift_core.game import Game
+from ringrift_core.game.config_key import CONFIG_KEYS
+from ringrift_core.serving.web_game.ladder import LADDER
+
+CONCURRENCY = 16
+GRACE_S = 1.0
+
+
+def generate_requests(key: str) -> list[dict[str, object]]:
+    """Requests for placements and moves, from the first to the last one of a random game."""
+    game, rng, choices = Game.start(key, swap=False), np.random.default_rng(1), []
+    while legal := game.legal_decisions():
+        played = len(game.plies)
+        game.decide_legal(int(rng.choice(legal)))
+        if len(legal) > 1 and any(ply[0] in "PMCK" for ply in game.plies[played:]):
+            choices.append(played)
+    selected = [choices[int(index)] for index in np.linspace(0, len(choices) - 1, CONCURRENCY)]
+    web_game, requests = WebGame(Game.start(key, swap=False), with_snapshots=True), []
+    for number, ply in enumerate(game.plies):
+        requests += [web_game.build_request() for _ in range(selected.count(number))]
+        web_game.play(ply)
+    return requests
+
+
+def measure(server: ServeProcess, key: str) -> bool:
+    """Print the latencies of one game; whether all are within their limits."""
+    requests, slowest_s, has_passed = generate_requests(key), {}, True
+    for difficulty, tier in LADDER.items():
+        bodies = [msgspec.json.encode(request | {"difficulty": difficulty}) for request in requests]
+        start = monotonic()
+        with ThreadPoolExecutor(CONCURRENCY) as pool:
+            responses = list(pool.map(partial(server.ask, "/ai/move"), bodies))
+        slowest_s[difficulty] = round(monotonic() - start, 2)
+        has_passed &= all(status == 200 and response["move"] for status, response in responses)
+        has_passed &= slowest_s[difficulty] <= tier.think_time_ms / 1000 + GRACE_S
+    largest_mib = round(len(msgspec.json.encode(requests[-1])) / (1 << 20), 1)
+    print(
+        json.dumps({"game": key, "largest_mib": largest_mib, "slowest_s": slowest_s, "passed": has_passed}), flush=True
+    )
+    return has_passed
+
+
+def main() -> int:
+    """Measure each game on one server."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("keys", nargs="*", metavar="GAME", default=list(map(str, CONFIG_KEYS)))
+    parser.add_argument("--workers", default="2")
+    options = parser.parse_args()
+    with ServeProcess("--workers", options.workers) as server:
+        failures = sum(not measure(server, key) for key in options.keys)
+    return 1 if failures else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

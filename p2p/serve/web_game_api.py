@@ -1,0 +1,162 @@
+"""The HTTP routes of the web game; ringrift_core/serving/web_game has its protocol (docs/guide/web-game.md)."""
+
+import logging
+import time
+from collections.abc import Callable
+from datetime import UTC, datetime
+from functools import partial
+from typing import TypeVar
+
+import msgspec
+from aiohttp import web
+
+from managers.jobs.move_workers import MoveWorkers
+from managers.state.ports import BusyError
+from p2p.api.move_api import Champion, Champions, cancel_on_disconnect, content_of
+from p2p.api.routes import GAME_BYTES_MAX
+from p2p.net.connection_limits import expect_large_body
+from p2p.net.errors import RequestError
+from p2p.net.json_answer import Handlers, serialized_answer
+from p2p.net.json_body import read_body
+from p2p.net.refusal_log import Bucket
+from p2p.serve.metrics import ServeMetrics
+from ringrift_core.errors import RulesError
+from ringrift_core.serving.web_game import messages, responses
+from ringrift_core.serving.web_game.ladder import EVALUATION, LADDER, Tier
+from ringrift_core.serving.web_game.messages import BODY_BYTES_MAX, GameState
+from ringrift_core.serving.web_game.orders import ChooseMove, EvaluatePosition, Order, OrderResult, ValidateMove
+
+UPLOAD_S = 30.0  # the game's limit for a whole request
+UPLOADS_BYTES_MAX = 16 * BODY_BYTES_MAX  # being received at once; a game server sends up to 16 requests
+WARNINGS_BURST, WARNINGS_PER_S = 5, 1 / 60
+UNSUPPORTED = {  # by the start of the path
+    "/api/replay": "this server does not store or replay games",
+    "/api/online-learning": "this server does not learn from games; nets are trained by a cluster",
+    "/ai/models": "this route is not implemented; GET /players lists the nets",
+    "/ai/cache": "this server has no per-game cache to clear",
+}
+
+Body = TypeVar("Body", bound=msgspec.Struct)
+
+logger = logging.getLogger(__name__)
+
+
+class WebGameApi:
+    """Its handlers read their own bodies, which are much larger than those of other routes."""
+
+    def __init__(
+        self, workers: MoveWorkers, champions: Champions, metrics: ServeMetrics, clock: Callable[[], float]
+    ) -> None:
+        """`clock` returns unix seconds."""
+        self._workers = workers
+        self._champions = champions
+        self._metrics = metrics
+        self._clock = clock
+        self._uploads_bytes = 0
+        self._warnings = Bucket(WARNINGS_BURST, WARNINGS_PER_S, WARNINGS_BURST, time.monotonic())
+        self.handlers: Handlers = {
+            "POST /ai/move": self._move,
+            "POST /ai/evaluate_position": self._evaluate_position,
+            "POST /ai/evaluate": self._evaluate_seat,
+            "POST /rules/evaluate_move": self._validate_move,
+            "GET /internal/ladder/health": self._ladder,
+            **{f"POST /ai/choice/{name}": partial(self._choice, name) for name in responses.CHOICE_SCORES},
+        }
+
+    async def _move(self, request: web.Request) -> web.Response:
+        """An unplayable position gets a null move: five errors in a row would stop the requests of all games."""
+        start, body = time.monotonic(), await self._read(request, messages.MoveRequest)
+        tier, champion, detail = LADDER[body.difficulty], None, None
+        try:
+            champion = await self._find_champion(tier, body.game_state)
+            order = ChooseMove(champion.file.sha256 if champion else None, start + tier.think_time_ms / 1000, body)
+            result = await self._run(request, order, body.game_state, champion)
+        except RulesError as error:
+            result, detail = OrderResult(), str(error)
+            self._metrics.count_null_move()
+            if self._warnings.take(time.monotonic()):
+                logger.warning("no move for game %r, so the game plays a random one: %r", body.game_state.id, detail)
+        response = responses.build_move_response(body, result, champion and champion.player, time.monotonic() - start)
+        return _respond(response | {"detail": detail})
+
+    async def _evaluate_position(self, request: web.Request) -> web.Response:
+        state = (await self._read(request, messages.PositionRequest)).game_state
+        result, champion = await self._evaluate(request, state)
+        return _respond(responses.build_position_response(state, result, champion and champion.player, self._now()))
+
+    async def _evaluate_seat(self, request: web.Request) -> web.Response:
+        body = await self._read(request, messages.SeatRequest)
+        result, _ = await self._evaluate(request, body.game_state)
+        return _respond(responses.build_score_response(body, result))
+
+    async def _validate_move(self, request: web.Request) -> web.Response:
+        body = await self._read(request, messages.ValidationRequest)
+        result = await self._run(request, ValidateMove(body), body.game_state, None)
+        return _respond(responses.build_validation_response(result))
+
+    async def _choice(self, name: str, request: web.Request) -> web.Response:
+        body = await self._read(request, messages.ChoiceRequest, GAME_BYTES_MAX)
+        return _respond(responses.build_choice_response(name, body))
+
+    async def _ladder(self, request: web.Request) -> web.Response:
+        filters = {name: value for name, value in request.query.items() if value}
+        try:
+            query = msgspec.convert(filters, messages.LadderQuery, strict=False)
+        except msgspec.ValidationError as error:
+            raise RequestError("the query is invalid", details=(str(error),)) from None
+        return _respond(responses.build_ladder_response(query, self._champions.player, self._now()))
+
+    async def _evaluate(self, request: web.Request, state: GameState) -> tuple[OrderResult, Champion | None]:
+        champion = await self._find_champion(EVALUATION, state)
+        deadline = time.monotonic() + EVALUATION.think_time_ms / 1000
+        order = EvaluatePosition(champion.file.sha256 if champion else None, deadline, state)
+        return await self._run(request, order, state, champion), champion
+
+    async def _find_champion(self, tier: Tier, state: GameState) -> Champion | None:
+        return await self._champions.champion(str(state.key)) if tier.uses_champion else None
+
+    async def _run(
+        self, request: web.Request, order: Order, state: GameState, champion: Champion | None
+    ) -> OrderResult:
+        """The result from a worker; RulesError if it cannot handle the position."""
+        content = msgspec.json.encode(order)
+        async with cancel_on_disconnect(request):
+            response = await self._workers.ask("web_game", content, champion and champion.file, hash(state.id))
+        if response.status == 400:
+            raise RulesError(msgspec.json.decode(response.content)["message"])
+        return msgspec.json.decode(content_of(response), type=OrderResult)
+
+    async def _read(self, request: web.Request, schema: type[Body], bytes_max: int = BODY_BYTES_MAX) -> Body:
+        size = bytes_max if request.content_length is None else request.content_length
+        if size > bytes_max:
+            raise RequestError(f"the request body exceeds the limit of {bytes_max / (1 << 20):g} MiB", 413)
+        reserved = size if size > GAME_BYTES_MAX else 0
+        if self._uploads_bytes + reserved > UPLOADS_BYTES_MAX:
+            raise BusyError("the server is receiving too many large requests; try again")
+        if reserved and request.content_length:
+            expect_large_body(request.transport)
+        self._uploads_bytes += reserved
+        try:
+            # The clone holds the body, so it is freed before the search begins.
+            content = await read_body(request.clone(client_max_size=bytes_max + 1), UPLOAD_S, bytes_max)
+            return msgspec.json.decode(content, type=schema)
+        except msgspec.ValidationError as error:
+            raise RequestError("the request body has invalid fields", details=(str(error),)) from None
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
+            raise RequestError("the request body is not valid JSON") from None
+        finally:
+            self._uploads_bytes -= reserved
+
+    def _now(self) -> str:
+        return datetime.fromtimestamp(self._clock(), UTC).isoformat(timespec="milliseconds")
+
+
+def reject_unsupported(path: str) -> None:
+    """RequestError with status 501 for a route of the game's original service that this server does not offer."""
+    for prefix, message in UNSUPPORTED.items():
+        if f"{path}/".startswith(f"{prefix}/"):
+            raise RequestError(message, 501, code="not_implemented")
+
+
+def _respond(response: responses.Response) -> web.Response:
+    return serialized_answer(msgspec.json.encode(response))

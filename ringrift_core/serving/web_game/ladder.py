@@ -1,0 +1,35 @@
+"""The players of difficulties 1 to 10. Run benchmarks/web_game_ladder.py whenever a net or a number here changes."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Tier:
+    """How one difficulty plays."""
+
+    temperature: float | None  # of the noise on the policy, which also varies the games of searches; None: random moves
+    sims: int
+    think_time_ms: int  # the game's figure for this difficulty; a busy server stops the search then
+    uses_champion: bool = False  # otherwise the expert's net, so that the strength does not change with a promotion
+
+    @property
+    def ai_type(self) -> str:
+        """The game's name for this kind of player."""
+        if self.temperature is None:
+            return "random"
+        return "gumbel_mcts" if self.sims else "policy_only"
+
+
+LADDER = {
+    1: Tier(None, 0, 150),
+    2: Tier(4.0, 0, 200),
+    3: Tier(1.8, 0, 1800),
+    4: Tier(1.2, 0, 2800),
+    5: Tier(0.7, 0, 4000),
+    6: Tier(0.3, 0, 5500),
+    7: Tier(0.3, 16, 7500),
+    8: Tier(0.3, 28, 9600),
+    9: Tier(0.3, 64, 12_600),
+    10: Tier(0.3, 160, 16_000, uses_champion=True),
+}
+EVALUATION = Tier(0.0, 16, 1000, uses_champion=True)  # the game may request one after every move

@@ -1,0 +1,145 @@
+"""Writes our plies as the game's moves. The sandbox compares lists in order, so cells are in the game's order."""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from ringrift_core.game.actions import ActionKind
+from ringrift_core.game.board import Board
+from ringrift_core.game.geometry import HEX_DIRS
+from ringrift_core.game.notation import Ids, Position, ply_text
+from ringrift_core.game.rules import entries
+from ringrift_core.game.rules import layout as at
+from ringrift_core.game.state import rings_at
+from ringrift_core.serving.web_game.messages import Caller, Elimination, Line, Move, Point, Region
+
+NO_CELL = Point(0, 0)  # without z on hex boards too
+SQUARE_FLOOD_ORDER = ((0, 1), (1, 0), (0, -1), (-1, 0))
+CELL_FREE_TYPES = {
+    "SP": "skip_placement",
+    "NP": "no_placement_action",
+    "SW": "swap_sides",
+    "SC": "skip_capture",
+    "NM": "no_movement_action",
+    "SR": "skip_recovery",
+    "NL": "no_line_action",
+    "ST": "skip_territory_processing",
+    "NT": "no_territory_action",
+}
+ELIMINATION_CONTEXTS = {"EL": "line", "ET": "territory", "ER": "recovery", "F": None}
+
+
+def encode_move(position: Position, ids: Ids, caller: Caller = Caller.SERVER) -> Move:
+    """The move of a legal ply. A recovery slide may have only its first decision; the game then chooses the payment."""
+    board, seat, action = position.board, position.read[at.PLAYER], position.board.decode(ids[0])
+    match action.kind:
+        case ActionKind.PLACE:
+            move = Move("place_ring", seat, encode_cell(board, action.cell))
+            if caller is Caller.SANDBOX:
+                return move
+            on_stack = position.read[at.CODE + action.cell] != at.EMPTY
+            return replace(move, placement_count=action.number, placed_on_stack=on_stack)
+        case ActionKind.RAY:
+            return _encode_slide(position, ids) if position.leaves_ply_open(ids[0]) else _encode_ray(position, ids[0])
+        case ActionKind.LINE_ALL | ActionKind.LINE_SEG:
+            return _encode_line(position, ids[0])
+        case ActionKind.ELIM:
+            return _encode_elimination(position, ids[0])
+        case ActionKind.REGION:
+            return _encode_region(position, ids[0])
+        case ActionKind.SPECIAL:
+            return Move(CELL_FREE_TYPES[ply_text(position, ids)], seat, NO_CELL)
+
+
+def encode_cell(board: Board, cell: int) -> Point:
+    """A cell as the game writes it."""
+    return _build_point(board, *board.cells[cell])
+
+
+def encode_key(board: Board, cell: int) -> str:
+    """The key of a cell in the game's maps."""
+    x, y = board.cells[cell]
+    return f"{x},{y},{-x - y}" if board.shape.hexagonal else f"{x},{y}"
+
+
+def _build_point(board: Board, x: int, y: int) -> Point:
+    return Point(x, y, -x - y if board.shape.hexagonal else None)
+
+
+def _encode_cells(board: Board, cells: Iterable[int]) -> tuple[Point, ...]:
+    return tuple(encode_cell(board, cell) for cell in cells)
+
+
+def _encode_ray(position: Position, decision: int) -> Move:
+    board, seat, target = position.board, position.read[at.PLAYER], position.target(decision)
+    source, landing = _encode_cells(board, board.actions.ray(decision))
+    if target is None:
+        return Move("move_stack", seat, landing, source)
+    name = "continue_capture_segment" if position.read[at.PHASE] == at.CHAIN else "overtaking_capture"
+    return Move(name, seat, landing, source, encode_cell(board, target))
+
+
+def _encode_slide(position: Position, ids: Ids) -> Move:
+    board, last = position.board, position.board.decode(ids[-1])
+    source, landing = board.actions.ray(ids[0])
+    move = Move(
+        "recovery_slide",
+        position.read[at.PLAYER],
+        encode_cell(board, landing),
+        encode_cell(board, source),
+        extraction_stacks=(encode_key(board, last.cell),) if last.kind is ActionKind.ELIM else (),
+    )
+    if position.read[at.CODE + landing] != at.EMPTY:
+        return replace(move, recovery_mode="stack_strike")
+    if not entries.slide_forms_line(position.g, position.s, source, landing):
+        return replace(move, recovery_mode="fallback")
+    if last.kind is ActionKind.LINE_SEG:
+        window = _encode_cells(board, position.line(last.cell, last.number, whole=False))
+        return replace(move, recovery_mode="line", recovery_option=2, option=2, collapse_positions=window)
+    return replace(move, recovery_mode="line", recovery_option=1, option=1)
+
+
+def _encode_line(position: Position, decision: int) -> Move:
+    board, seat, action = position.board, position.read[at.PLAYER], position.board.decode(decision)
+    (x, y), (dx, dy) = board.cells[action.cell], board.axes[action.number]
+    while position.read[at.CODE + board.index.get((x - dx, y - dy), board.cell_count)] == seat:
+        x, y = x - dx, y - dy
+    sign = -1 if board.shape.hexagonal and dx == 0 else 1
+    points = _encode_cells(board, position.line(board.index[x, y], action.number, whole=True)[::sign])
+    lines = (Line(points, seat, len(points), _build_point(board, sign * dx, sign * dy)),)
+    if action.kind is ActionKind.LINE_ALL:
+        return Move("process_line", seat, points[0], formed_lines=lines)
+    window = _encode_cells(board, position.line(action.cell, action.number, whole=False)[::sign])
+    return Move("choose_line_option", seat, points[0], formed_lines=lines, collapsed_markers=window)
+
+
+def _encode_elimination(position: Position, decision: int) -> Move:
+    cell = position.board.decode(decision).cell
+    point, rings = encode_cell(position.board, cell), rings_at(position.board, position.row, cell)
+    context = ELIMINATION_CONTEXTS[ply_text(position, (decision,)).split()[0]]
+    return Move(
+        "eliminate_rings_from_stack" if context else "forced_elimination",
+        position.read[at.PLAYER],
+        point,
+        elimination_context=context,
+        elimination_from_stack=Elimination(point, len(rings) - len(rings.rstrip(rings[-1])), len(rings)),
+    )
+
+
+def _encode_region(position: Position, decision: int) -> Move:
+    board, seat = position.board, position.read[at.PLAYER]
+    first, *rest = position.region(decision)
+    cells, unvisited = [first], set(rest)
+    for cell in cells:  # breadth first: the list is also the queue
+        x, y = board.cells[cell]
+        for dx, dy in HEX_DIRS if board.shape.hexagonal else SQUARE_FLOOD_ORDER:
+            if (neighbour := board.index.get((x + dx, y + dy), at.NONE)) in unvisited:
+                unvisited.remove(neighbour)
+                cells.append(neighbour)
+    border = board.decode(decision).number
+    if border == at.REGION_COLOURS - 1:  # no markers: the one seat that has stacks inside
+        owner = max(position.read[at.CODE + cell] for cell in cells) - at.STACK
+    else:
+        owner = (seat - 1 + border) % position.read[at.SEATS] + 1
+    region = Region(_encode_cells(board, cells), owner, is_disconnected=True)
+    return Move("choose_territory_option", seat, region.spaces[0], disconnected_regions=(region,))

@@ -1,0 +1,42 @@
+"""What the server process and a worker exchange for a request of the web game, as JSON."""
+
+from msgspec import Struct
+
+from ringrift_core.serving.web_game.messages import GameState, Move, MoveRequest, ValidationRequest
+
+
+class SearchOrder(Struct, frozen=True, tag=True):
+    """An order that needs a net."""
+
+    champion_sha256: str | None  # None: the expert's net
+    deadline: float  # by time.monotonic(), which all processes of a machine share
+
+
+class ChooseMove(SearchOrder, frozen=True):
+    """Choose a move."""
+
+    request: MoveRequest
+
+
+class EvaluatePosition(SearchOrder, frozen=True):
+    """Estimate each seat's chance of winning."""
+
+    state: GameState
+
+
+class ValidateMove(Struct, frozen=True, tag=True):
+    """Check whether a move is legal."""
+
+    request: ValidationRequest
+
+
+Order = ChooseMove | EvaluatePosition | ValidateMove
+
+
+class OrderResult(Struct, frozen=True):
+    """The result of any order."""
+
+    chances: tuple[float, ...] = ()  # of winning, by seat
+    move: Move | None = None
+    sims: int = 0
+    violation: str | None = None  # why the move is illegal

@@ -1,0 +1,87 @@
+"""TierPlayer: chooses a decision at one difficulty. Its generators yield searches, like those of ../answers.py."""
+
+from collections.abc import Generator
+from dataclasses import dataclass
+from itertools import islice
+from math import inf
+from typing import NamedTuple
+
+import numpy as np
+
+from ringrift_core.game import Game
+from ringrift_core.game.notation import Position
+from ringrift_core.game.rules import layout as at
+from ringrift_core.game.state import Variant
+from ringrift_core.players.level_player import PLAUSIBLE
+from ringrift_core.players.roster import NamedEvaluator
+from ringrift_core.search.gumbel import SearchSettings
+from ringrift_core.serving.searches import Question, SearchResult
+from ringrift_core.serving.web_game.candidates import HangDetector
+from ringrift_core.serving.web_game.ladder import Tier
+from ringrift_core.serving.web_game.messages import Caller
+
+CONSIDERED = SearchSettings().considered
+IMPLAUSIBLE_PENALTY = 1000.0  # in logits: such decisions are played only if all others hang the game
+
+
+class Choice(NamedTuple):
+    """A decision, each agent's chance of winning, and the simulations that were run."""
+
+    decision: int
+    chances: list[float]
+    sims: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class TierPlayer:
+    """A tier with its net, for one request."""
+
+    tier: Tier
+    net: NamedEvaluator
+    deadline: float
+
+    def choose(
+        self, position: Position, accepted: list[int], caller: Caller, rng: np.random.Generator
+    ) -> Generator[Question, SearchResult | None, Choice]:
+        """Choose one of the accepted decisions; one that hangs the game only if all do."""
+        if len(accepted) == 1:
+            return Choice(accepted[0], (yield from self.evaluate(position, sims=0)))
+        game = _build_game(position)
+        policy = yield from self._run_net(game)
+        scores = self._score(policy, accepted, rng)
+        ranking, count = sorted(scores, key=scores.__getitem__, reverse=True), CONSIDERED if self.tier.sims else 1
+        candidates = list(islice(filter(HangDetector(position, caller).is_safe, ranking), count)) or ranking[:count]
+        if len(candidates) > 1:
+            root_logits = {decision: scores[decision] for decision in candidates}
+            if result := (yield Question(game, self.net, self.tier.sims, self.deadline, root_logits)):
+                return Choice(result.best, result.values, result.sims)
+        return Choice(candidates[0], policy.values)
+
+    def evaluate(self, position: Position, sims: int) -> Generator[Question, SearchResult | None, list[float]]:
+        """Each agent's chance of winning, at the next decision with a choice."""
+        game = _build_game(position)
+        game.advance()
+        if (outcome := game.outcome) is not None:
+            return [float(agent == outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
+        result = (yield Question(game, self.net, sims, self.deadline)) or (yield from self._run_net(game))
+        return result.values
+
+    def _run_net(self, game: Game) -> Generator[Question, SearchResult | None, SearchResult]:
+        result = yield Question(game, self.net, 0, inf)
+        assert result is not None, "a search without a deadline waits for its slot"
+        return result
+
+    def _score(self, policy: SearchResult, accepted: list[int], rng: np.random.Generator) -> dict[int, float]:
+        """Logits with Gumbel noise: the highest one of any subset is a sample of the policy on that subset."""
+        scores = rng.gumbel(size=len(accepted))
+        if self.tier.temperature is not None:
+            priors = policy.priors[np.searchsorted(policy.ids, accepted)]
+            scores = np.log(priors) + self.tier.temperature * scores
+            if not self.tier.sims:
+                scores[priors < PLAUSIBLE * priors.max()] -= IMPLAUSIBLE_PENALTY
+        return dict(zip(accepted, scores.tolist(), strict=True))
+
+
+def _build_game(position: Position) -> Game:
+    variant = Variant(position.read[at.SEATS], position.read[at.LINE_LENGTH], bool(position.read[at.SWAP_OPEN]))
+    return Game(position.board, variant, position.row, None)

@@ -1,0 +1,141 @@
+"""Builds our position from the game's board and the moves of the current turn.
+
+Histories are not replayed: the game's rules differ from ours, and its scenarios do not begin on the empty board.
+Kernels do not check their input, so everything that they rely on is checked here.
+"""
+
+from collections import Counter
+from typing import Any
+
+from ringrift_core.errors import RulesError
+from ringrift_core.game.board import Board
+from ringrift_core.game.notation import Position
+from ringrift_core.game.rules import layout as at
+from ringrift_core.game.state import PHASE_CODES, PHASE_NAMES, Row, Variant, new_row, per_seat, write_state
+from ringrift_core.serving.web_game.messages import GameState, PastMove, Point, RulesOptions
+
+HEX_LINE_LENGTH = 4  # the game detects no shorter line on hex boards, whatever the number of players
+TURN_OPENERS = frozenset({"place_ring", "skip_placement", "no_placement_action"})
+PASSIVE_PREFIXES = ("no_", "skip_", "swap_")
+
+
+def build_position(state: GameState) -> Position:
+    """The position of an active game, with at least one legal decision; RulesError if our engine cannot hold it."""
+    board, players = Board.of(state.board_type), len(state.players)
+    options = state.rules_options or RulesOptions()
+    if state.is_over:
+        raise RulesError("the game is over")
+    if state.current_phase not in PHASE_NAMES:
+        raise RulesError(f"unknown phase {state.current_phase!r}")
+    if options.rings_per_player not in {None, board.shape.rings_per_player}:
+        raise RulesError(f"ringsPerPlayer must be {board.shape.rings_per_player} on {board.board_type}")
+    movers = {move.player for move in state.move_history} or {state.current_player}
+    swap = bool(options.swap_rule_enabled) and players == 2 and movers == {1}
+    line_length = HEX_LINE_LENGTH if board.shape.hexagonal else board.line_length(players)
+    position = Position(board, new_row(board, Variant(players, line_length, swap)))
+    _write_board(position, state)
+    _write_turn(position, state)
+    reset_rounds(position.row)
+    _defer_territory_win(position)
+    if not position.legal():
+        raise RulesError(f"seat {state.current_player} has no legal move in {state.current_phase}")
+    return position
+
+
+def current_turn(state: GameState) -> list[PastMove]:
+    """The moves that the seat to move has made in this turn."""
+    turn: list[PastMove] = []
+    if state.current_phase != "ring_placement":
+        for move in reversed(state.move_history):
+            if move.player != state.current_player or (turn and turn[-1].type in TURN_OPENERS):
+                break
+            turn.append(move)
+    return turn[::-1]
+
+
+def reset_rounds(row: Row) -> None:
+    """Count no rounds toward last player standing, and fill in the current round, which is an input of the nets."""
+    seats = [seat for seat in range(1, row[at.SEATS] + 1) if row[at.HAND + seat] or row[at.RINGS + seat]]
+    row[at.LPS_FIRST] = min(seats, default=0)
+    row[at.LPS_EXCLUSIVE] = row[at.LPS_COUNT] = 0
+    for seat in seats:
+        can_act = bool(row[at.HAND + seat] or row[at.STACKS + seat])
+        row[at.LPS_ACTION + seat] = 1 + can_act if seat <= row[at.PLAYER] else 0
+
+
+def _write_board(position: Position, state: GameState) -> None:
+    """The counters of scenarios need not add up, so `write_state` gets consistent ones that are then replaced."""
+    players = sorted(state.players, key=lambda player: player.player_number)
+    seats = list(range(1, len(players) + 1))
+    if [player.player_number for player in players] != seats:
+        raise RulesError(f"the players must have the numbers 1 to {len(players)}")
+    stacks = {_drop_z(key): stack.rings[::-1] for key, stack in state.board.stacks.items() if stack.rings}
+    on_board = Counter(owner for rings in stacks.values() for owner in rings)
+    off_board = [max(0, position.board.shape.rings_per_player - on_board[seat]) for seat in seats]
+    hands = [min(player.rings_in_hand, max(1, limit)) for player, limit in zip(players, off_board, strict=True)]
+    territory = Counter(state.board.collapsed_spaces.values())
+    fields: dict[str, Any] = {
+        "s": {cell: "".join(map(str, rings)) for cell, rings in stacks.items()},
+        "m": {_drop_z(key): marker.player for key, marker in state.board.markers.items()},
+        "c": {_drop_z(key): seat for key, seat in state.board.collapsed_spaces.items()},
+        "h": hands,
+        "e": [max(0, limit - hand) for limit, hand in zip(off_board, hands, strict=True)],
+        "t": [territory[seat] for seat in seats],
+        "p": state.current_player,
+        "f": PHASE_CODES[PHASE_NAMES.index(state.current_phase)],
+    }
+    write_state(position.board, position.row, fields)
+    for player in players:
+        position.row[at.ELIMINATED + player.player_number] = player.eliminated_rings
+        position.row[at.TERRITORY + player.player_number] = player.territory_spaces
+
+
+def _write_turn(position: Position, state: GameState) -> None:
+    row, phase, turn = position.row, position.read[at.PHASE], current_turn(state)
+    types = {move.type for move in turn}
+    last = turn[-1] if turn else PastMove("", state.current_player)
+    if turn:
+        row[at.ACTED] = any(not name.startswith(PASSIVE_PREFIXES) for name in types)
+    row[at.RECOVERY_TURN] = "recovery_slide" in types
+    bound_key = state.must_move_from_stack_key
+    if phase == at.MOVEMENT:
+        row[at.MUST_MOVE] = _find_own_stack(position, last.to if last.type == "place_ring" else None, bound_key)
+    elif phase in {at.CAPTURE, at.CHAIN}:
+        row[at.ACTIVE] = _find_own_stack(position, last.to, state.chain_capture_position, bound_key)
+        if row[at.ACTIVE] == at.NONE:
+            raise RulesError(f"the state does not say which stack captures in {state.current_phase}")
+        if "place_ring" in types:
+            row[at.MUST_MOVE] = row[at.ACTIVE]
+    elif phase == at.LINES and last.type in {"process_line", "choose_line_option"}:
+        has_line = position.legal()[0] < position.board.flat[at.SPECIAL_ID]  # the game offers it before the payment
+        row[at.LINE_DUE] = not has_line and row[at.STACKS + state.current_player] > 0
+    elif phase == at.TERRITORY_PHASE:
+        row[at.REGION_DUE] = last.type == "choose_territory_option"
+
+
+def _defer_territory_win(position: Position) -> None:
+    """Keep a game going that our rules would end: the web game needs half of the board with any number of players.
+
+    Lowering the counters by the difference makes the search and the net see the leader's true distance to a win.
+    """
+    board, territory = position.board, per_seat(position.row, at.TERRITORY)
+    minimum = board.territory_to_win(len(territory))
+    if max(territory) >= minimum:
+        difference = board.territory_to_win(2) - minimum
+        for seat, cells in enumerate(territory, 1):
+            position.row[at.TERRITORY + seat] = max(0, cells - difference)
+
+
+def _find_own_stack(position: Position, *places: Point | str | None) -> int:
+    """The first of these points or keys that has a stack of the mover; NONE if there is none."""
+    for place in places:
+        if not place:
+            continue
+        cell = position.board.parse_cell(_drop_z(place) if isinstance(place, str) else f"{place.x},{place.y}")
+        if position.read[at.CODE + cell] == at.STACK + position.read[at.PLAYER]:
+            return cell
+    return at.NONE
+
+
+def _drop_z(key: str) -> str:
+    return ",".join(key.split(",")[:2])

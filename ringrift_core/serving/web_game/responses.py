@@ -1,0 +1,137 @@
+"""Builds the JSON objects that the web game expects."""
+
+from collections.abc import Callable, Mapping
+from statistics import fmean
+from typing import Any
+
+from msgspec.structs import asdict
+
+from ringrift_core.errors import RulesError
+from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
+from ringrift_core.players.names import EXPERT
+from ringrift_core.serving.records import ServedPlayer
+from ringrift_core.serving.web_game.ladder import LADDER
+from ringrift_core.serving.web_game.messages import ChoiceRequest, GameState, LadderQuery, MoveRequest, SeatRequest
+from ringrift_core.serving.web_game.orders import OrderResult
+
+DIGITS = 4
+# These requests have no position, so each choice has a rule of thumb: the option with the highest score is selected.
+CHOICE_SCORES: Mapping[str, Callable[[Any], float]] = {
+    "line_reward_option": lambda option: option == "option_2_min_collapse_no_elimination",
+    "line_order": lambda option: len(option["markerPositions"]),
+    "ring_elimination": lambda option: -(option.get("ringsToEliminate") or option["capHeight"]),
+    "region_order": lambda option: option["size"],
+    "capture_direction": lambda option: option["capturedCapHeight"],
+}
+LADDER_FAULTS = (
+    "overridden_tiers",
+    "missing_heuristic_profiles",
+    "missing_nnue_checkpoints",
+    "missing_neural_checkpoints",
+)
+
+Response = dict[str, object]
+
+
+def build_move_response(
+    request: MoveRequest, result: OrderResult, champion: ServedPlayer | None, elapsed_s: float
+) -> Response:
+    """The response of `/ai/move`; the move is null if the result is empty."""
+    tier = LADDER[request.difficulty]
+    uses_net = result.move is not None and tier.temperature is not None
+    return {
+        "move": result.move,
+        "evaluation": _compute_margin(result, request.player_number) if result.chances else 0.0,
+        "thinking_time_ms": round(1000 * elapsed_s),
+        "ai_type": tier.ai_type,
+        "difficulty": request.difficulty,
+        "use_neural_net": uses_net,
+        "nn_model_id": _format_model_id(champion) if uses_net else None,
+        "simulations": result.sims,
+    }
+
+
+def build_position_response(state: GameState, result: OrderResult, champion: ServedPlayer | None, now: str) -> Response:
+    """The response of `/ai/evaluate_position`; `now` is in ISO 8601."""
+    return {
+        "engine_profile": _format_model_id(champion),
+        "board_type": state.board_type,
+        "game_id": state.id,
+        "move_number": len(state.move_history),
+        "generated_at": now,
+        "evaluation_scale": "zero_sum_margin",
+        "per_player": {str(seat): _describe_seat(state, result, seat) for seat in range(1, len(state.players) + 1)},
+    }
+
+
+def build_score_response(request: SeatRequest, result: OrderResult) -> Response:
+    """The response of `/ai/evaluate`; RulesError if the game does not have the seat."""
+    breakdown = _describe_seat(request.game_state, result, request.player_number)
+    return {"score": breakdown["totalEval"], "breakdown": breakdown}
+
+
+def build_validation_response(result: OrderResult) -> Response:
+    """The response of `/rules/evaluate_move`. With `next_state`, the game would apply the move twice."""
+    return {"valid": result.violation is None, "validation_error": result.violation}
+
+
+def build_choice_response(name: str, request: ChoiceRequest) -> Response:
+    """The response of `/ai/choice/NAME`; RulesError if the options are not those of this choice."""
+    try:
+        option = max(request.options, key=CHOICE_SCORES[name])
+    except (KeyError, TypeError, AttributeError):
+        raise RulesError(f"the options do not have the fields of a {name} choice") from None
+    return {"selectedOption": option, "aiType": "heuristic", "difficulty": request.difficulty}
+
+
+def build_ladder_response(query: LadderQuery, get_champion: Callable[[str], ServedPlayer | None], now: str) -> Response:
+    """The response of `/internal/ladder/health`. No file can be missing: every tier can use the expert's net."""
+    tiers = [
+        _describe_tier(key, difficulty, get_champion(str(key)))
+        for key in CONFIG_KEYS
+        if (query.board_type or key.board_type).lower() == key.board_type and query.num_players in {None, key.players}
+        for difficulty in LADDER
+        if query.difficulty in {None, difficulty}
+    ]
+    summary = {"tiers": len(tiers), **dict.fromkeys(LADDER_FAULTS, 0)}
+    return {"generated_at": now, "filters": asdict(query), "summary": summary, "tiers": tiers}
+
+
+def _describe_tier(key: ConfigKey, difficulty: int, champion: ServedPlayer | None) -> Response:
+    tier = LADDER[difficulty]
+    uses_net = tier.temperature is not None
+    return {
+        "difficulty": difficulty,
+        "board_type": key.board_type,
+        "num_players": key.players,
+        "ai_type": tier.ai_type,
+        "use_neural_net": uses_net,
+        "randomness": float(not uses_net),
+        "think_time_ms": tier.think_time_ms,
+        "model_id": _format_model_id(champion if tier.uses_champion else None) if uses_net else None,
+        "heuristic_profile_id": None,
+        "overridden": False,
+        "artifacts": {},
+    }
+
+
+def _describe_seat(state: GameState, result: OrderResult, seat: int) -> dict[str, float]:
+    players = state.players
+    own = next((player for player in players if player.player_number == seat), None)
+    if own is None or seat > len(players):
+        raise RulesError(f"this game has no seat {seat}")
+    return {
+        "totalEval": _compute_margin(result, seat),
+        "territoryEval": round(own.territory_spaces - fmean(player.territory_spaces for player in players), DIGITS),
+        "ringEval": round(own.eliminated_rings - fmean(player.eliminated_rings for player in players), DIGITS),
+        "winProbability": round(result.chances[seat - 1], DIGITS),
+    }
+
+
+def _compute_margin(result: OrderResult, seat: int) -> float:
+    """The seat's chance of winning above an equal share, in percentage points."""
+    return round(100 * (result.chances[seat - 1] - 1 / len(result.chances)), 2)
+
+
+def _format_model_id(champion: ServedPlayer | None) -> str:
+    return EXPERT if champion is None else f"{champion.name}-{(champion.sha256 or '')[:12]}"

@@ -1,0 +1,65 @@
+"""Carries out an order in a worker. RulesError means that the position cannot be handled."""
+
+from collections.abc import Generator
+
+import msgspec
+import numpy as np
+
+from ringrift_core.errors import RulesError
+from ringrift_core.players.levels import CHAMPION
+from ringrift_core.players.names import EXPERT
+from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.searches import Question, SearchResult
+from ringrift_core.serving.web_game.candidates import list_accepted
+from ringrift_core.serving.web_game.ladder import EVALUATION, LADDER, Tier
+from ringrift_core.serving.web_game.messages import GameState
+from ringrift_core.serving.web_game.moves import encode_move
+from ringrift_core.serving.web_game.orders import ChooseMove, EvaluatePosition, Order, OrderResult, SearchOrder
+from ringrift_core.serving.web_game.player import TierPlayer
+from ringrift_core.serving.web_game.positions import build_position, current_turn
+from ringrift_core.serving.web_game.validation import find_violation
+
+DECODER = msgspec.json.Decoder(Order)
+
+
+def run_order(content: bytes, judges: Judges) -> Generator[Question, SearchResult | None, bytes]:
+    """Yield the searches that an order needs, and return its `OrderResult` as JSON."""
+    order = DECODER.decode(content)
+    if isinstance(order, ChooseMove):
+        result = yield from _choose_move(order, judges)
+    elif isinstance(order, EvaluatePosition):
+        result = yield from _evaluate_position(order, judges)
+    else:
+        result = OrderResult(violation=find_violation(order.request.game_state, order.request.move))
+    return msgspec.json.encode(result)
+
+
+def _choose_move(order: ChooseMove, judges: Judges) -> Generator[Question, SearchResult | None, OrderResult]:
+    request, state, caller = order.request, order.request.game_state, order.request.caller
+    position = build_position(state)
+    if request.player_number != state.current_player:
+        raise RulesError(f"seat {state.current_player} is to move, not seat {request.player_number}")
+    has_claimed_region = any(move.type == "choose_territory_option" for move in current_turn(state))
+    accepted = list_accepted(position, caller, has_claimed_region=has_claimed_region)
+    if not accepted:
+        raise RulesError(f"the game's {caller} cannot play any of the legal recovery moves")
+    rng = np.random.default_rng(None if request.seed is None else (abs(request.seed), len(state.move_history)))
+    player = _build_player(LADDER[request.difficulty], order, state, judges)
+    choice = yield from player.choose(position, accepted, caller, rng)
+    return OrderResult(tuple(choice.chances), encode_move(position, (choice.decision,), caller), choice.sims)
+
+
+def _evaluate_position(
+    order: EvaluatePosition, judges: Judges
+) -> Generator[Question, SearchResult | None, OrderResult]:
+    state, seats = order.state, range(1, len(order.state.players) + 1)
+    if state.is_over:
+        winners = [state.winner] if state.winner in seats else seats
+        return OrderResult(tuple((seat in winners) / len(winners) for seat in seats))
+    player = _build_player(EVALUATION, order, state, judges)
+    return OrderResult(tuple((yield from player.evaluate(build_position(state), EVALUATION.sims))))
+
+
+def _build_player(tier: Tier, order: SearchOrder, state: GameState, judges: Judges) -> TierPlayer:
+    name = EXPERT if order.champion_sha256 is None else CHAMPION
+    return TierPlayer(tier, judges.get(state.key, name, order.champion_sha256), order.deadline)

@@ -1,0 +1,52 @@
+"""Checks a move against the rules. People's moves are checked too, so the callers' shorter lists do not apply."""
+
+from collections.abc import Iterable
+
+from ringrift_core.game.notation import legal_sequences
+from ringrift_core.serving.web_game.messages import GameState, Move, Point
+from ringrift_core.serving.web_game.moves import CELL_FREE_TYPES, encode_move
+from ringrift_core.serving.web_game.positions import build_position
+
+TYPE_ALIASES = {"choose_line_option": "process_line", "forced_elimination": "eliminate_rings_from_stack"}
+
+
+def find_violation(state: GameState, move: Move) -> str | None:
+    """Why a move is illegal, or None if it is legal; RulesError if our engine cannot hold the position."""
+    if state.is_over:
+        return "the game is over"
+    if move.player != state.current_player:
+        return f"seat {state.current_player} is to move, not seat {move.player}"
+    position, required, details = build_position(state), _required_fields(move), _optional_fields(move)
+    for ids in legal_sequences(position):
+        legal = encode_move(position, ids)
+        if _required_fields(legal) == required and details.items() <= _optional_fields(legal).items():
+            return None
+    return f"this {move.type} is not legal in {state.current_phase}"
+
+
+def _required_fields(move: Move) -> tuple[object, ...]:
+    name = TYPE_ALIASES.get(move.type, move.type)
+    if name in {*CELL_FREE_TYPES.values(), "process_line", "choose_territory_option"}:
+        return (name,)
+    if name == "place_ring":
+        return name, _cell_set([move.to]), 1 if move.placement_count is None else move.placement_count
+    return name, _cell_set([move.to]), _cell_set([move.source]), _cell_set([move.capture_target])
+
+
+def _optional_fields(move: Move) -> dict[str, object]:
+    """The details that a move states; the game fills in the others."""
+    line = _cell_set(move.formed_lines[0].positions if move.formed_lines else ())
+    option = move.recovery_option or move.option
+    fields = {
+        "line": line,
+        "collapsed": _cell_set(move.collapsed_markers or ()) or line,
+        "region": _cell_set(move.disconnected_regions[0].spaces if move.disconnected_regions else ()),
+        "mode": move.recovery_mode,
+        "window": option == 2 and (_cell_set(move.collapse_positions or ()),),
+        "extraction": option != 2 and move.extraction_stacks,
+    }
+    return {name: value for name, value in fields.items() if value}
+
+
+def _cell_set(points: Iterable[Point | None]) -> frozenset[tuple[int, int]]:
+    return frozenset((point.x, point.y) for point in points if point is not None)

@@ -1,0 +1,107 @@
+"""Positions and moves, against the web game's recorded lists and the games of its reference engine."""
+
+import msgspec
+import pytest
+
+from benchmarks.web_game_requests import WebGame
+from ringrift_core.errors import RulesError
+from ringrift_core.game import Game
+from ringrift_core.game.record import plies_of, read_records
+from ringrift_core.game.rules import layout as at
+from ringrift_core.game.state import state_json
+from ringrift_core.serving.web_game.candidates import list_accepted
+from ringrift_core.serving.web_game.messages import GameState, Move, MoveRequest
+from ringrift_core.serving.web_game.moves import encode_move
+from ringrift_core.serving.web_game.positions import build_position, current_turn
+from ringrift_core.serving.web_game.validation import find_violation
+from tests.conformance.web_game import MOVE_RECORDS, accepted_keys, expects_null, move_key
+from tests.property import SCALE
+from tests.tidy import ROOT
+
+RARE_PLIES = {"F", "RL1", "RL2", "RF", "RS", "SR", "ER", "ET", "EL", "L", "O1", "O2", "T", "ST", "K", "SC", "NM"}
+
+
+def parse_state(web_game: WebGame, **changes) -> GameState:
+    return msgspec.convert(web_game.build_request()["game_state"] | changes, GameState)
+
+
+@pytest.mark.parametrize("record", MOVE_RECORDS, ids=lambda record: record["id"])
+def test_the_candidates_are_the_moves_that_the_caller_accepts(record: dict):
+    request = msgspec.convert(record["body"], MoveRequest)
+    position, caller = build_position(request.game_state), request.caller
+    has_claimed = any(move.type == "choose_territory_option" for move in current_turn(request.game_state))
+    decisions = list_accepted(position, caller, has_claimed_region=has_claimed)
+    keys = {move_key(msgspec.to_builtins(encode_move(position, (decision,), caller)), caller) for decision in decisions}
+    if record["kind"] in {"long_line", "territory_processing"}:  # the game lists a region once for each border colour
+        assert set() < keys <= accepted_keys(record)
+    else:
+        assert keys == (set() if expects_null(record) else accepted_keys(record))
+
+
+def check_ply(web_game: WebGame, ply: str) -> bool:
+    """Whether the ply was checked: the web game pays for lines only after the last one."""
+    game, state = web_game.game, parse_state(web_game)
+    position = build_position(state)
+    if game.row[at.LINE_DUE] and not position.row[at.LINE_DUE]:
+        assert encode_move(position, (position.legal()[0],)).type == "process_line"
+        return False
+    assert position.legal() == game.legal_decisions()
+    rebuilt, original = state_json(game.board, position.row), game.state()
+    assert [rebuilt[key] for key in "smche"] == [original[key] for key in "smche"]
+    assert find_violation(state, msgspec.convert(web_game.encode(ply), Move)) is None
+    return True
+
+
+def test_positions_built_from_the_board_have_the_legal_moves_of_the_replayed_game():
+    checked = set()
+    for name, count in {"hex8-2p": 6, "square8-2p-scn": 12, "square8-3p-scn": 25, "hexagonal-2p": 1}.items():
+        records = read_records(ROOT / f"tests/conformance/parity/{name}.jsonl.gz")
+        for _, (_, record) in zip(range(count * SCALE), records, strict=False):
+            web_game = WebGame(Game.from_json(record, plies=0))
+            for number, ply in enumerate(plies_of(record, None)):
+                letter = ply.split()[0]
+                if (letter in RARE_PLIES or number % 7 == 0 or SCALE > 1) and check_ply(web_game, ply):
+                    checked.add(letter)
+                web_game.play(ply)
+    assert checked >= RARE_PLIES
+
+
+def test_positions_before_and_after_a_swap():
+    web_game = WebGame(Game.start("hex8_2p"))
+    for ply in ("P 0,0 2", "M 0,0>2,0", "NL", "NT", "SW", "P -1,2 1", "M -1,2>-1,3", "NL", "NT", "SP"):
+        assert check_ply(web_game, ply)
+        web_game.play(ply)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"player": 2},
+        {"placementCount": 4},
+        {"placementCount": 0},
+        {"to": {"x": 9, "y": 0}},
+        {"to": None},
+        {"type": "fly"},
+    ],
+)
+def test_an_illegal_move_has_a_violation(changes: dict):
+    web_game = WebGame(Game.start("hex8_2p"))
+    assert find_violation(parse_state(web_game), msgspec.convert(web_game.encode("P 0,0 2") | changes, Move))
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"rulesOptions": {"ringsPerPlayer": 20}}, "ringsPerPlayer must be 18"),
+        ({"currentPhase": "game_over"}, "is over"),
+        ({"currentPhase": "lunch"}, "unknown phase"),
+        ({"currentPhase": "chain_capture"}, "which stack captures"),
+        ({"currentPhase": "forced_elimination"}, "no legal move"),
+        ({"currentPlayer": 3}, "must be a seat"),
+        ({"board": {"stacks": {"0,0,0": {"rings": [1] * 18}}, "markers": {}, "collapsedSpaces": {}}}, "19 rings"),
+        ({"board": {"stacks": {}, "markers": {}, "collapsedSpaces": {"9,9,-18": 1}}}, "not on hex8"),
+    ],
+)
+def test_a_state_that_the_kernels_cannot_hold_is_refused(changes: dict, message: str):
+    with pytest.raises(RulesError, match=message):
+        build_position(parse_state(WebGame(Game.start("hex8_2p")), **changes))

@@ -1,0 +1,120 @@
+"""The choice of moves, with real nets."""
+
+import msgspec
+import numpy as np
+import pytest
+
+from benchmarks.web_game_ladder import measure_pair, run_concurrently
+from benchmarks.web_game_requests import WebGame
+from ringrift_core.game import Game
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.notation import Position
+from ringrift_core.search.evaluator import UniformEvaluator
+from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.serving.judges import Judges
+from ringrift_core.serving.web_game.candidates import HangDetector, list_accepted
+from ringrift_core.serving.web_game.ladder import LADDER
+from ringrift_core.serving.web_game.messages import Caller, MoveRequest, Point
+from ringrift_core.serving.web_game.orders import ChooseMove, OrderResult
+from ringrift_core.serving.web_game.positions import build_position
+from ringrift_core.serving.web_game.tasks import run_order
+
+# Leaving 2,0 joins the markers to a line of five.
+GAP = {"s": {"2,0": "11", "7,7": "1", "0,6": "2"}, "m": dict.fromkeys(["0,0", "1,0", "3,0", "4,0"], 1), "t": [0, 0]}
+
+
+@pytest.fixture(scope="module")
+def judges() -> Judges:
+    return Judges("cpu")
+
+
+def choose(judges: Judges, bodies: list[dict], deadline: float = 1e18) -> list[OrderResult]:
+    orders = [msgspec.json.encode(ChooseMove(None, deadline, msgspec.convert(body, MoveRequest))) for body in bodies]
+    results = run_concurrently([run_order(order, judges) for order in orders])
+    return [msgspec.json.decode(result, type=OrderResult) for result in results]
+
+
+def test_no_difficulty_completes_a_long_line(judges: Judges):
+    web_game = WebGame(Game.from_state("square8_2p", GAP | {"h": [0, 9], "e": [12, 11]}))
+    web_game.play("NP")
+    bodies = [web_game.build_request(level) | {"seed": seed} for level in LADDER for seed in range(4)]
+    for result in choose(judges, bodies):
+        assert result.move.source != Point(2, 0) or result.move.to.y == 0  # along the line, it removes markers
+
+
+def test_a_placement_that_forces_a_long_line_is_unsafe():
+    markers, walls = dict.fromkeys(["0,0", "1,0", "3,0", "4,0"], 1), {"5,0": 2}
+    game = Game.from_state("square8_2p", {"m": markers, "c": walls, "h": [18, 18], "e": [0, 0], "t": [0, 1]})
+    detector = HangDetector(Position(game.board, game.row), Caller.SERVER)
+    assert [ply for ply, ids in game.legal().items() if not detector.is_safe(ids[0])] == ["P 2,0 3"]
+
+
+@pytest.mark.parametrize(("markers", "is_safe"), [(["1,0", "2,0"], True), (["1,0", "2,0", "3,0"], False)])
+def test_on_hex8_with_three_players_a_run_of_three_is_ignored_and_four_hang(markers: list[str], is_safe: bool):
+    state = {"s": {"0,0": "1"}, "m": dict.fromkeys(markers, 1), "h": [17, 18, 18], "e": [0] * 3, "t": [0] * 3}
+    web_game = WebGame(Game.from_state("hex8_3p", state))
+    web_game.play("SP")
+    position = build_position(msgspec.convert(web_game.build_request(), MoveRequest).game_state)
+    assert HangDetector(position, Caller.SERVER).is_safe(*web_game.game.ids_of("M 0,0>0,1")) == is_safe
+
+
+@pytest.mark.parametrize(("cells", "is_won"), [(32, False), (33, True)])
+def test_territory_wins_only_with_more_than_half_of_the_board(judges: Judges, cells: int, is_won: bool):
+    territory = {f"{cell // 8},{cell % 8}": 3 for cell in range(cells)}
+    state = {"s": {"7,7": "1"}, "c": territory, "h": [17, 18, 18], "e": [0] * 3, "t": [0, 0, cells]}
+    web_game = WebGame(Game.from_state("square8_3p", state))
+    web_game.play("SP")
+    (result,) = choose(judges, [web_game.build_request(7)])
+    assert result.move.type == "move_stack"
+    assert (result.chances[2] == 1) == is_won
+
+
+def test_only_the_server_may_swap_and_only_once():
+    web_game = WebGame(Game.start("hex8_2p"))
+    for ply in ("P 0,0 2", "M 0,0>2,0", "NL", "NT"):
+        web_game.play(ply)
+    (swap,) = web_game.game.ids_of("SW")
+
+    def may_swap(caller: Caller) -> bool:
+        state = msgspec.convert(web_game.build_request(), MoveRequest).game_state
+        return swap in list_accepted(build_position(state), caller)
+
+    assert [may_swap(Caller.SERVER), may_swap(Caller.SANDBOX)] == [True, False]
+    web_game.play("SW")
+    assert not may_swap(Caller.SERVER)
+
+
+@pytest.mark.parametrize("difficulty", [1, 5, 8])
+def test_a_seed_repeats_a_move_and_other_seeds_vary_it(judges: Judges, difficulty: int):
+    bodies = [WebGame(Game.start("hex8_2p")).build_request(difficulty) | {"seed": seed} for seed in range(8)]
+    moves = [result.move for result in choose(judges, bodies * 2)]
+    assert moves[:8] == moves[8:]
+    assert len(set(moves)) > 1
+
+
+def test_a_request_past_its_deadline_gets_a_move_without_a_search(judges: Judges):
+    (result,) = choose(judges, [WebGame(Game.start("hex8_2p")).build_request(10)], deadline=0)
+    assert (result.move.type, result.sims) == ("place_ring", 0)
+
+
+def test_a_restricted_root_neither_reads_nor_changes_the_cache_of_other_searches():
+    game, slots = Game.start("hex8_2p"), np.array([0])
+    search = GumbelSearch(game.board, 2, 1, SearchSettings())
+
+    def visited(*allowed: int) -> list[int]:
+        search.begin(slots, game.row[None], np.array([32]), np.array([1]), noise=False)
+        if allowed:
+            search.restrict_root(0, dict.fromkeys(allowed, 0.0))
+        roots = search.run(UniformEvaluator(), slots)
+        return roots.legal.ids[roots.visits > 0].tolist()
+
+    unrestricted = visited()
+    assert [visited(3, 9), visited(6, 12), visited()] == [[3, 9], [6, 12], unrestricted]
+
+
+def test_the_ladder_benchmark_resumes_from_its_results(judges: Judges, tmp_path, monkeypatch):
+    arguments = judges, ConfigKey("square8", 2), 3, Caller.SERVER, 10, tmp_path / "results.json"
+    score = measure_pair(*arguments)
+    assert score["won"] > 5
+    monkeypatch.delattr("benchmarks.web_game_ladder.play_game")
+    assert measure_pair(*arguments)["won"] == score["won"]
