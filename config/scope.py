@@ -49,6 +49,7 @@ DECLARATIONS: Mapping[Scope, Mapping[str, str]] = {
         "scheduler.weights": "staleness elo_velocity curriculum quality data_deficit",
         "jobs": "attempts_max backoff_seconds lease_seconds hang_seconds gpu_slots_per_device trained_by judged_by",
         "safety": "max_consecutive_failures",
+        "exchange": "strategy",
     },
     Scope.NODE: {
         "": "profile execution_backend",  # the values in a profile have their own scopes
@@ -62,7 +63,7 @@ DECLARATIONS: Mapping[Scope, Mapping[str, str]] = {
         "jobs.memory_gb_max": "*",
         "slurm": "*",
         "safety": "min_memory_gb",
-        "exchange": "*",
+        "exchange": "interval_seconds shards_gb nets_gb bandwidth_mbit backup_folder backup_hours",
         "log": "*",
         "notify": "*",
         "monitoring": "*",

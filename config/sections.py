@@ -24,6 +24,7 @@ MACHINES_MAX = 8  # that share a training run; all weights pass through the link
 GPU_SLOTS_MAX = 64  # jobs that share a GPU
 GpuSlots = Annotated[int, Field(ge=1, le=GPU_SLOTS_MAX)]
 Trusted = Literal["own", "rented", "invited"]  # machines, each with those before it
+SyncStrategyName = Literal["hybrid", "broadcast", "ephemeral", "auto"]
 Sims = Annotated[int, Field(ge=0, le=100_000)]
 Steps = Annotated[int, Field(ge=0, le=10_000_000)]
 BatchSize = Annotated[int, Field(ge=2, le=1 << 16)]
@@ -414,6 +415,11 @@ class SafetySettings(Section):
 class ExchangeSettings(Section):
     """How files travel between nodes."""
 
+    strategy: SyncStrategyName = Field(
+        default="hybrid",
+        description="hybrid: nodes pass nets on to each other; broadcast: the leader sends them to every node; "
+        "ephemeral: games are copied and stalled transfers rerouted within 5 s; auto: ephemeral on spot machines",
+    )
     interval_seconds: float = Field(
         default=5, ge=0.2, le=3600, description="how often to check which files other nodes have"
     )

@@ -18,7 +18,7 @@ from typing import Protocol, Self
 
 from config.schema import Settings
 from managers.cluster.learning_duties import LearningDuties, LearningSnapshot
-from managers.cluster.net_reports import AwaitedNet, NetReports
+from managers.cluster.net_reports import AwaitedNet, NetReports, Receipts
 from managers.cluster.own_record import join_of
 from managers.cluster.size import SMALL_MAX
 from managers.deciders.child_jobs import decide_rivals
@@ -110,6 +110,10 @@ class SharedFiles(Protocol):
     @property
     def all_awaited(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
         """Champions that are not installed yet, by node and digest."""
+
+    @property
+    def all_receipts(self) -> Mapping[str, Receipts]:
+        """How this node and its neighbours have downloaded their champions, by node."""
 
     @property
     def lost(self) -> Set[str]:
@@ -215,7 +219,7 @@ class Pipeline:
         """What all nodes report of the champions' nets."""
         installed = self.node.membership.champions(self.node.state, self.files.champions)
         own = {self.node.name: self.node.installer.installed}
-        return NetReports(installed | own, self.files.all_awaited, self.node.silent)
+        return NetReports(installed | own, self.files.all_awaited, self.node.silent, self.files.all_receipts)
 
     @property
     def lost(self) -> Mapping[str, str]:

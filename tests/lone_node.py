@@ -26,7 +26,7 @@ class NoSharedFiles:
     def __init__(self, node: LocalNode) -> None:
         self.inputs, self.counter = NO_INPUTS, DataCounter(node.name, node.folder, ShardTable(node.folder))
         self.accused, self.champions, self.all_awaited, self.lost = {}, {}, {}, frozenset[str]()
-        self.conditions = ()
+        self.conditions, self.all_receipts = (), {}
 
     def withdrawn_since(self) -> dict[str, float]:
         return {}

@@ -7,7 +7,9 @@ from typing import Annotated
 from pydantic import ConfigDict, Field
 
 from managers.state.line import Line
-from managers.state.record import StateRecord
+from managers.state.record import Count, Name, StateRecord, Time
+
+SENDERS_MAX = 4  # in a receipt; those that sent the most
 
 
 class AwaitedNet(StateRecord):
@@ -23,6 +25,19 @@ class AwaitedNet(StateRecord):
         return self.problem or f"{self.share:.0%} downloaded"
 
 
+class NetReceipt(StateRecord):
+    """A node's report of how it has downloaded a net."""
+
+    model_config = ConfigDict(extra="ignore")
+
+    strategy: Annotated[str, Field(pattern="^[a-z_]{1,20}$")]  # later versions may have others
+    at: Time  # when the download was verified, by that node's clock
+    bytes_from: Annotated[dict[Name, Count], Field(max_length=SENDERS_MAX)]  # uncompressed, in the last attempt
+
+
+Receipts = Mapping[str, NetReceipt]  # by digest
+
+
 @dataclass(frozen=True, slots=True)
 class NetReports:
     """The reports of all nodes, this one included."""
@@ -30,6 +45,7 @@ class NetReports:
     installed: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # verified digests, by node and game
     awaited: Mapping[str, Mapping[str, AwaitedNet]] = field(default_factory=dict)  # by node and digest
     silent: Mapping[str, str] = field(default_factory=dict)  # nodes without recent contact, and for how long
+    receipts: Mapping[str, Receipts] = field(default_factory=dict)  # by node
 
 
 NO_REPORTS = NetReports()

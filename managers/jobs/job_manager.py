@@ -155,7 +155,7 @@ class JobHost:
         )
         if isinstance(spec, SelfplaySpec):
             own = {"memory_bytes_max": memory.planned_bytes, "find_wins": settings.selfplay.find_wins}
-            spec = spec.model_copy(update=own | shard_options(settings.node, kept, job.game, is_guest=self.is_guest))
+            spec = spec.model_copy(update=own | shard_options(self.live_settings, kept, job, is_guest=self.is_guest))
         if job.process_kind == "training" and not job.id.startswith(OWN):
             is_auto = settings.training.machines == "auto"
             options = await asyncio.to_thread(group_options, job, kept, self.trusted_network, only_if_faster=is_auto)

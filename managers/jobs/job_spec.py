@@ -3,7 +3,8 @@
 from contextlib import suppress
 from typing import Literal
 
-from config.node_section import NodeSettings
+from managers.deciders.sync_strategy import is_ephemeral
+from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import seed_of
 from managers.state.jobs import Job
@@ -34,6 +35,7 @@ from ringrift_core.jobs.spec import (
 
 SPOT_SHARD_S = 1.0  # between two shards of a job on an own machine that may be gone at any time
 SPOOL_S = 15.0  # between two writes of a job to its machine's spool
+EPHEMERAL_PACK_S = 2.0  # between two shards of a guest whose games must be copied within five seconds
 
 Precision = Literal["auto", "fp32", "bf16"]
 Spec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | CanarySpec
@@ -76,10 +78,14 @@ def spec_of(job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: P
             )
 
 
-def shard_options(node: NodeSettings, folder: NodeFolder, game: str, *, is_guest: bool) -> dict[str, object]:
+def shard_options(settings: LiveSettings, folder: NodeFolder, job: Job, *, is_guest: bool) -> dict[str, object]:
     """The fields of a selfplay spec that say how a node writes shards; rented machines are spot guests."""
+    node, state, game = settings.local.node, settings.state, job.game
+    is_urgent = state is not None and job.node is not None and is_ephemeral(settings.current, state, job.node)
     if not is_guest:
-        return {"shard_seconds": SPOT_SHARD_S} if node.spot else {}
+        return {"shard_seconds": SPOT_SHARD_S} if node.spot or is_urgent else {}
+    if is_urgent:
+        return {"spool": folder.spool(game), "shard_seconds": SPOT_SHARD_S, "pack_seconds": EPHEMERAL_PACK_S}
     return {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
 
 

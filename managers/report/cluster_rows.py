@@ -7,8 +7,10 @@ from managers.cluster.machine_records import Versions
 from managers.cluster.net_reports import AwaitedNet, NetReports
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import NOTHING, Seen
+from managers.cluster.size import SMALL_MAX
 from managers.deciders.net_traffic import installs_champions
 from managers.deciders.node_selector import NodeSelector
+from managers.deciders.sync_strategy import get_selected_strategy
 from managers.deciders.training_coordinator import gate_form
 from managers.promotion.promotion_result import last_evaluation
 from managers.promotion.promotion_ticket import Ticket, tickets_in
@@ -86,23 +88,34 @@ def elo_of(learner: Learner) -> EloStatus:
     return EloStatus(champion=champion, best=max(known, default=None))
 
 
-def distributions(state: ClusterState, nets: NetReports) -> dict[str, Distribution]:
+def distributions(state: ClusterState, nets: NetReports, settings: Settings) -> dict[str, Distribution]:
     """Which nodes have the champions, by digest."""
     return {
-        learner.champion: distribution(state, learner, learner.champion, nets)
+        learner.champion: distribution(state, learner, learner.champion, nets, settings)
         for learner in state.learners.values()
         if learner.champion is not None
     }
 
 
-def distribution(state: ClusterState, learner: Learner, champion: str, nets: NetReports) -> Distribution:
+def distribution(
+    state: ClusterState, learner: Learner, champion: str, nets: NetReports, settings: Settings
+) -> Distribution:
     """Which nodes have installed a champion; it is missing on all others that should."""
     members = state.members.keys() | nets.installed.keys()
     has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
     missing = tuple(sorted(node for node in members - has if installs_champions(state, node)))
     awaited = {node: found for node in missing if (found := nets.awaited.get(node, {}).get(champion)) is not None}
     awaited |= {node: AwaitedNet(problem=nets.silent[node]) for node in missing if node in nets.silent}
-    return Distribution(nodes=tuple(sorted(has)), missing=missing, awaited=awaited)
+    receipts = [
+        (node, by_net[champion]) for node, by_net in nets.receipts.items() if node in has and champion in by_net
+    ]
+    return Distribution(
+        nodes=tuple(sorted(has)),
+        missing=missing,
+        awaited=awaited,
+        strategy=get_selected_strategy(settings, learner, champion),
+        receipts=dict(receipts[:SMALL_MAX]),
+    )
 
 
 def promotion_status(

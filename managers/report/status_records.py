@@ -9,7 +9,7 @@ from pydantic import Field
 
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.machine_records import GpuRow, NodeResources, Versions
-from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.net_reports import AwaitedNet, NetReceipt
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import OutcomeLine
 from managers.files.shard_table import MissingShards
@@ -200,6 +200,8 @@ class Distribution(StateRecord):
     nodes: tuple[str, ...]  # whose canonical file has its digest
     missing: tuple[str, ...]  # other nodes, which should have it
     awaited: dict[str, AwaitedNet] = Field(default_factory=dict)  # what those nodes report
+    strategy: str = "hybrid"  # selected for this net
+    receipts: dict[str, NetReceipt] = Field(default_factory=dict)  # by node; in a large cluster only of neighbours
 
 
 class EloStatus(StateRecord):
@@ -317,6 +319,7 @@ class Status(StateRecord):
     duties: tuple[DutyStatus, ...] = ()  # the recurring work that this node monitors
     promotion_status: PromotionStatus
     model_distribution: dict[str, Distribution]  # by digest of a champion
+    sync_strategy: str = "hybrid"  # `exchange.strategy`
     daemons: dict[str, DaemonRow]
     loops: dict[str, LoopRow]
     conditions: tuple[Condition, ...] = ()  # all that is wrong; on the leader also what the members report

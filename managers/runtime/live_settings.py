@@ -53,6 +53,11 @@ class LiveSettings:
         return self._refresh().for_own_jobs
 
     @property
+    def state(self) -> ClusterState | None:
+        """The state behind these settings, for values such as `auto` that depend on the members."""
+        return None if self._source is None else self._source.state
+
+    @property
     def conditions(self) -> tuple[Condition, ...]:
         """A condition if the state has values that this release cannot use."""
         if not (unusable := self._refresh().unusable):

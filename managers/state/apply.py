@@ -368,6 +368,11 @@ def _roll_back(change: WorkingState, body: asked.RollBack) -> None:
     change.note(TransitionKind.CHAMPION_ROLLED_BACK, game=body.game)
 
 
+def _set_sync_strategy(change: WorkingState, body: asked.SetSyncStrategy) -> None:
+    override = learn.SyncOverride(sha256=body.sha256, strategy=body.strategy)
+    change.learner(change.state.learner(body.game).model_copy(update={"sync_override": override}))
+
+
 def _hold_rollbacks(change: WorkingState, body: asked.HoldRollbacks) -> None:
     learner = change.state.learner(body.game)
     if learner.held == body.reason:
@@ -510,6 +515,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.CountData: _count_data,
     asked.Qualify: _qualify,
     asked.Judge: _judge,
+    asked.SetSyncStrategy: _set_sync_strategy,
     asked.AddNet: _add_net,
     asked.Promote: _promote,
     asked.RollBack: _roll_back,

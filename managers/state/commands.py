@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, TypeAdapter
 
-from config.sections import NetSize
+from config.sections import NetSize, SyncStrategyName
 from managers.state.jobs import ReportedCause, TrainingPace
 from managers.state.learners import DataCount
 from managers.state.members import MEMBERS_MAX, Origin
@@ -337,6 +337,17 @@ class HoldRollbacks(StateRecord):
     reason: Text
 
 
+class SetSyncStrategy(StateRecord):
+    """Select the sync strategy of one net, which need not be known yet."""
+
+    SINCE = 2
+
+    kind: Literal["set_sync_strategy"] = "set_sync_strategy"
+    game: Game
+    sha256: Digest
+    strategy: SyncStrategyName
+
+
 class HaltAll(StateRecord):
     """Stop all jobs and assign no new ones."""
 
@@ -368,7 +379,7 @@ class ChangeSettings(StateRecord):
 
 Body = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave | ReportPace
-    | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork
+    | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork | SetSyncStrategy
     | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
     | HaltAll | ResumeAll | ChangeSettings | Finalize,
     Field(discriminator="kind"),

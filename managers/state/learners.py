@@ -11,7 +11,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from config.sections import NetSize
+from config.sections import NetSize, SyncStrategyName
 from managers.state.bounds import total_of
 from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.record import (
@@ -147,6 +147,13 @@ class DataCount(StateRecord):
     newest_at: Time = 0.0
 
 
+class SyncOverride(StateRecord):
+    """A sync strategy that replaces `exchange.strategy` for one net."""
+
+    sha256: Digest
+    strategy: SyncStrategyName
+
+
 class Learner(StateRecord):
     """The learning state of one configuration."""
 
@@ -172,6 +179,7 @@ class Learner(StateRecord):
     ratings: tuple[AgentRating, ...] = ()
     rated_at: Time | None = None
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (tally.py)
+    sync_override: SyncOverride | None = since(2, None)  # the latest
 
     @property
     def reign(self) -> Reign | None:

@@ -6,6 +6,8 @@ Nodes install the champion automatically, so the result depends on the net:
 - another net without `force`: 409
 - a former champion with `force`: 200, after a rollback to it, which also blocks the net that it replaces
 - any other net with `force`: 202, and the ticket of a manual promotion
+
+A `strategy` is written to the state first, so every node knows it by the time it learns of the champion.
 """
 
 from pathlib import Path
@@ -14,7 +16,9 @@ from aiohttp import web
 
 from managers.promotion.promotion_ticket import Request
 from managers.report.cluster_rows import distribution
-from managers.state.learners import Learner
+from managers.state.commands import SetSyncStrategy
+from managers.state.learners import Learner, SyncOverride
+from managers.state.schema import require_schema
 from p2p.api.answers import DistributionAnswer
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import FORWARDED_BY
@@ -36,10 +40,11 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
         form = await body_of(request, DistributeForm)
         path, sha256 = await file_of(node, form.model_path)
         learner = learner_of(node, form, path, sha256)
-        if sha256 == learner.champion:
-            return _where(node, learner)
-        if not form.force:
+        if sha256 != learner.champion and not form.force:
             raise RequestError(_refusal(learner, path, sha256), 409)
+        await _select_strategy(node, form, learner, sha256)
+        if sha256 == learner.champion:
+            return _where(node, node.state.learner(learner.game))
         reason = form.reason.strip() or BY_HAND
         key = ConfigKey.parse(learner.game)
         if any(reign.sha256 == sha256 for reign in learner.reigns):
@@ -52,6 +57,22 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
         return await submitted(node, Request.of(key, form.model_path, force=True, reason=reason), request)
 
     return {"POST /admin/distribute-model": distribute}
+
+
+def require_strategy_support(node: NodeFacade, form: DistributeForm) -> None:
+    """NotFinalizedError if the request names a strategy while older nodes may still be members."""
+    if form.strategy is not None:
+        require_schema(node.state, SetSyncStrategy.SINCE, "selecting a sync strategy for one net")
+
+
+async def _select_strategy(node: NodeFacade, form: DistributeForm, learner: Learner, sha256: str) -> None:
+    """Store the requested strategy; a client that polls with the same request writes nothing."""
+    require_strategy_support(node, form)
+    if form.strategy is None or learner.sync_override == SyncOverride(sha256=sha256, strategy=form.strategy):
+        return
+    result = await node.local.write(SetSyncStrategy(game=learner.game, sha256=sha256, strategy=form.strategy))
+    if not result.accepted:
+        raise RequestError(f"the sync strategy was not stored: {result.reason}; try again", 409)
 
 
 async def file_of(node: NodeFacade, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
@@ -100,5 +121,5 @@ def _refusal(learner: Learner, path: Path, sha256: str) -> str:
 def _where(node: NodeFacade, learner: Learner) -> web.Response:
     champion = learner.champion
     assert champion is not None, "it was compared with the file"
-    found = distribution(node.state, learner, champion, node.net_reports)
+    found = distribution(node.state, learner, champion, node.net_reports, node.settings)
     return json_answer(DistributionAnswer(game=learner.game, sha256=champion, **dict(found)))

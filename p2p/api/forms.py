@@ -4,7 +4,7 @@ from typing import Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from config.sections import NetSize
+from config.sections import NetSize, SyncStrategyName
 from managers.events.event import Reason
 from managers.promotion.promotion_ticket import ModelPath
 from managers.state.record import StateRecord, Text
@@ -58,6 +58,7 @@ class DistributeForm(StateRecord):
     board_type: str | None = None  # these two: if the configuration is not known otherwise
     num_players: int | None = None
     reason: Text = ""
+    strategy: SyncStrategyName | None = None  # for this net, instead of `exchange.strategy`
 
 
 class TrainForm(StateRecord):

@@ -19,7 +19,7 @@ from managers.promotion.net_intake import VERSION, version_path
 from managers.promotion.promotion_ticket import Ticket, number_of
 from managers.promotion.version_numbers import VersionNumbers
 from p2p.api.answers import PromotionsAnswer
-from p2p.api.distribution_api import file_of, learner_of
+from p2p.api.distribution_api import file_of, learner_of, require_strategy_support
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import Translation
 from p2p.api.node_facade import NodeFacade
@@ -71,6 +71,7 @@ class OrderTranslation:
 
     async def _distribution(self, content: bytes) -> bytes:
         form = parse_form(content, DistributeForm, lenient=True)
+        require_strategy_support(self._node, form)  # an older leader would only report an unknown field
         path, sha256 = await file_of(self._node, form.model_path)
         key = ConfigKey.parse(learner_of(self._node, form, path, sha256).game)
         if form.force:

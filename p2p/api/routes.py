@@ -168,6 +168,7 @@ HELD = (
     Query("kind", "only files of this kind: net, shard, match or gauntlet"),
     Query("game", "a configuration"),
     Query("cursor", "cursor for the next page: `next` from an earlier response"),
+    Query("receipts", "1: also report how this node has downloaded its champions"),
     Query("unless", "`root` from an earlier response; if nothing has changed since then, no files are listed"),
     Query(
         "since",

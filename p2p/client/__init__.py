@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     )
     from p2p.client.promotion import PromotionController
     from p2p.client.rollback import RollbackManager
-    from p2p.client.sync_facade import AutoSyncDaemon, SyncFacade, SyncPlanner, sync
+    from p2p.client.sync_facade import AutoSyncDaemon, SyncFacade, SyncPlanner, SyncStrategy, sync
     from p2p.net.node_errors import NodeRefusal, NodeUnreachable
     from ringrift_core.evaluation.gauntlet import GameGauntlet
     from ringrift_core.registry import ModelRegistry, RollbackThresholds, create_rollback_alert_rules
@@ -71,6 +71,7 @@ __all__ = [
     "RollbackThresholds",
     "SyncFacade",
     "SyncPlanner",
+    "SyncStrategy",
     "TransferPriority",
     "UnifiedEventCoordinator",
     "UnifiedSignalComputer",

@@ -190,6 +190,11 @@ IMPORTS = (
         "p2p.client.sync_facade:AutoSyncDaemon",
     ),
     Documented(
+        "app.coordination.auto_sync_daemon.SyncStrategy",
+        "`HYBRID`, `BROADCAST`, `EPHEMERAL` and `AUTO`, for `AutoSyncDaemon.set_strategy` and `SyncFacade.sync_models`",
+        "p2p.client.sync_facade:SyncStrategy",
+    ),
+    Documented(
         "app.coordination.pipeline_actions.trigger_data_sync",
         "`await trigger_data_sync(board_type, num_players)`: `.success`, `.duration_seconds`, `.error`",
         "p2p.client.pipeline_actions:trigger_data_sync",
@@ -389,9 +394,10 @@ CLASSES = (  # which the documents describe, but do not import; loops, services 
     Documented("config/distributed_hosts.yaml", "unchanged; `config/distributed_hosts.example.yaml` shows the format"),
     Documented("config/promotion_daemon.yaml", f"unchanged: the settings for {PROMOTE} `--daemon`"),
     Documented("/etc/ringrift/node.conf", "unchanged: this machine's settings"),
-    Documented("HYBRID", "sync strategy; not needed: SHARD_SYNC copies every shard to other nodes"),
-    Documented("EPHEMERAL", "sync strategy; `ringrift-p2p --spot`: other nodes copy its games at once"),
-    Documented("BROADCAST", "sync strategy; not needed: MODEL_SYNC brings every champion to all nodes"),
+    Documented("HYBRID", "`exchange.strategy: hybrid`, the default: nodes pass nets on to each other"),
+    Documented("EPHEMERAL", "`exchange.strategy: ephemeral`: games are copied and transfers rerouted within 5 s"),
+    Documented("BROADCAST", "`exchange.strategy: broadcast`: the leader sends nets to every node"),
+    Documented("AUTO", "`exchange.strategy: auto`: ephemeral on spot machines, hybrid on the others"),
     Documented(
         "unretire",
         "not needed: a machine that comes back rejoins automatically; `ringrift-p2p nodes resume` ends a drain",

@@ -1,16 +1,28 @@
 """SyncFacade, AutoSyncDaemon and SyncPlanner, as the RingRift documents name them: what a node fetches from others."""
 
 import asyncio
+from enum import StrEnum
 from typing import Self
 
-from p2p.api.answers import SyncAnswer, SyncPlanAnswer
+from p2p.api.answers import DistributionAnswer, SyncAnswer, SyncPlanAnswer
+from p2p.api.settings_records import ClusterConfig, ConfigResult
 from p2p.client.cluster_status import game_of
 from p2p.client.node_http import node_http
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 
 SYNC = "/admin/sync"
+STRATEGY_KEY = "exchange.strategy"
 WHATS = ("games", "models", "all")
+
+
+class SyncStrategy(StrEnum):
+    """The values of `exchange.strategy` (docs/guide/sync.md)."""
+
+    HYBRID = "hybrid"
+    BROADCAST = "broadcast"
+    EPHEMERAL = "ephemeral"
+    AUTO = "auto"
 
 
 class SyncFacade:
@@ -22,10 +34,18 @@ class SyncFacade:
             ConfigKey.parse(config_key)
         return await sync("games")
 
-    async def sync_models(self, model_path: str | None = None) -> SyncAnswer:
-        """Fetch champions and their gauntlets; RulesError if `model_path` is not the name of a production net."""
+    async def sync_models(self, model_path: str | None = None, strategy: str | None = None) -> SyncAnswer:
+        """Fetch champions and their gauntlets; RulesError if `model_path` is not the name of a production net.
+
+        A `strategy` applies to that net on all nodes that do not have it yet.
+        """
         if model_path is not None:
             game_of(model_path)
+        if strategy is not None:
+            if model_path is None:
+                raise RulesError("a strategy needs a model_path; for all nets use AutoSyncDaemon.set_strategy")
+            body = {"model_path": model_path, "strategy": strategy}
+            await asyncio.to_thread(node_http().post, "/admin/distribute-model", DistributionAnswer, body)
         return await sync("models")
 
     async def sync(self, what: str = "all") -> SyncAnswer:
@@ -40,6 +60,16 @@ class AutoSyncDaemon:
     def get_instance(cls) -> Self:
         """An object with these methods."""
         return cls()
+
+    async def get_strategy(self) -> SyncStrategy:
+        """The cluster's sync strategy."""
+        config = await asyncio.to_thread(node_http().get, "/config/cluster", ClusterConfig)
+        return SyncStrategy(str({setting.key: setting.value for setting in config.settings}[STRATEGY_KEY]))
+
+    async def set_strategy(self, strategy: str) -> None:
+        """Change the cluster's sync strategy; errors as those of `NodeHttp.post`."""
+        body = {"set": {STRATEGY_KEY: strategy}}
+        await asyncio.to_thread(node_http().post, "/admin/config", ConfigResult, body)
 
     async def trigger_urgent_sync(self, config_key: str | None = None) -> SyncAnswer:
         """Fetch shards now; as `SyncFacade.sync_games`."""

@@ -7,6 +7,7 @@ loop's thread.
 
 import asyncio
 import os
+from collections import Counter
 from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 
@@ -23,6 +24,7 @@ class ArrivingFile:
         self.file = file
         self.content = file.content
         self.here = set(here)
+        self.bytes_from = Counter[str]()  # verified, by sender
         self._handle = os.open(file.path, os.O_RDONLY | os.O_CLOEXEC)
         self._changed = asyncio.Event()  # set when the next chunk arrives
 

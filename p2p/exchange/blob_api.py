@@ -15,7 +15,7 @@ from time import monotonic
 
 from aiohttp import web
 
-from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.net_reports import AwaitedNet, Receipts
 from managers.files.ref import KINDS, Kind
 from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
 from p2p.exchange.byte_planes import ENCODING, encode_frame
@@ -42,6 +42,7 @@ def blob_handlers(
     withdrawn: Callable[[], Mapping[str, Withdrawal]],
     arriving: ArrivingFiles,
     speed: SendSpeed,
+    get_receipts: Callable[[], Receipts] = dict,
 ) -> Handlers:
     """Return the handlers; `champions` returns the digests of the verified canonical files here, by configuration.
 
@@ -68,6 +69,7 @@ def blob_handlers(
             champions=dict(champions()),
             awaited=dict(awaited()),
             withdrawn=dict(withdrawn()),
+            receipts=dict(get_receipts()) if number_of(request, "receipts", 0, 1, 0) else {},
             since=None if change is None else change.before,
             gone=() if change is None else change.gone,
         )
@@ -83,9 +85,8 @@ def blob_handlers(
         )
 
     async def blob(request: web.Request) -> web.StreamResponse:
-        sha256 = digest_in(request)
-        wait_s, file = _wait_s(request), arriving.get(sha256)
-        if wait_s and file is not None:
+        sha256, wait_s = digest_in(request), _wait_s(request)
+        if wait_s and (file := arriving.get(sha256)) is not None:
             return await _passed_on(request, file, wait_s, speed)
         await catalogue.contents()
         path = await asyncio.to_thread(catalogue.path, sha256)

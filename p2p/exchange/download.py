@@ -130,7 +130,7 @@ class Download:
             holder, path, first, stop, timeout_s=limit_s, silence_s=self._limits.silence_s, encoding=BYTE_PLANES
         ) as parts:
             count = 0
-            async for index in stored_chunks(parts, run.start, self._arriving, self._throttle):
+            async for index in stored_chunks(holder, parts, run.start, self._arriving, self._throttle):
                 self._queue.mark_received(index)
                 async with self._progress:
                     self._progress.notify_all()
@@ -140,7 +140,7 @@ class Download:
 
 
 async def stored_chunks(
-    parts: AsyncIterator[bytes], first: int, arriving: ArrivingFile, throttle: Throttle
+    sender: str, parts: AsyncIterator[bytes], first: int, arriving: ArrivingFile, throttle: Throttle
 ) -> AsyncIterator[int]:
     """Verify and store the chunks that come, from number `first` on; yield the number of each.
 
@@ -151,6 +151,7 @@ async def stored_chunks(
         if not await asyncio.to_thread(arriving.file.put, index, chunk):
             raise WrongChunk(f"chunk {index} does not match its digest")
         arriving.note(index)
+        arriving.bytes_from[sender] += len(chunk)
         yield index
         index += 1
 

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Iterator, Mapping, Set
 
-from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.net_reports import AwaitedNet, Receipts
 from managers.deciders.net_traffic import installs_champions
 from managers.jobs.data_counter import DataCounter
 from managers.local_node import LocalNode
@@ -52,7 +52,7 @@ class Exchange(NodeFiles):
         self.auditor = Auditor(self, self.guest_shards)
         self.audits = AuditCoordinator(self, self.auditor)
         self.shards = ShardKeeper(self, source, self.guest_shards)
-        self.new_shards = NewShards(self)
+        self.new_shards = NewShards(self, self.replicator.wake)
         self.merger = ShardMerger(self, source, self.reader)
         self.models = ModelKeeper(self)
         node.duties.add_observer(DistributionDuty(node, self.awaited).observe)
@@ -78,6 +78,7 @@ class Exchange(NodeFiles):
             lambda: self.withdrawn.known,
             self.fetcher.arriving,
             self.speed,
+            self._get_receipts,
         )
 
     @property
@@ -93,6 +94,10 @@ class Exchange(NodeFiles):
         return {
             sha256: self.models.awaited(sha256) for game, sha256 in champions.items() if installed.get(game) != sha256
         }
+
+    def _get_receipts(self) -> Receipts:
+        receipts = self.fetcher.receipts
+        return {sha256: receipts[sha256] for sha256 in self.node.installer.installed.values() if sha256 in receipts}
 
     # ---- for the pipeline: SharedFiles ----
 
@@ -110,6 +115,11 @@ class Exchange(NodeFiles):
     def all_awaited(self) -> Mapping[str, Mapping[str, AwaitedNet]]:
         """Champions that are not installed yet, by node and digest."""
         return {**self.peers.awaited, self.node.name: self.awaited()}
+
+    @property
+    def all_receipts(self) -> Mapping[str, Receipts]:
+        """How this node and its neighbours have downloaded their champions, by node."""
+        return {self.node.name: self._get_receipts(), **self.peers.receipts}
 
     @property
     def conditions(self) -> Iterator[Condition]:

@@ -11,7 +11,7 @@ A slot is held only while holders send. Checking a file and waiting in a chain m
 they take none.
 
 Many nodes need a new net at the same time, so a net comes from others that fetch it too, as planned (spread.py). What
-is missing after that, and any other file, comes from the holders.
+is missing after that, a broadcast net and any other file come from the holders.
 """
 
 import asyncio
@@ -26,8 +26,12 @@ from weakref import WeakValueDictionary
 
 from pydantic import ValidationError
 
+from config.sections import SyncStrategyName
+from managers.cluster.net_reports import SENDERS_MAX, NetReceipt
 from managers.files.ref import SIZE_MAX, Kind, Ref
-from p2p.exchange.arriving import ArrivingFiles
+from managers.runtime.machine_conditions import wall_time
+from managers.state.record import with_newest
+from p2p.exchange.arriving import ArrivingFile, ArrivingFiles
 from p2p.exchange.catalogue import Catalogue
 from p2p.exchange.download import Download, FetchError, HolderLimits, Throttle, unpaced
 from p2p.exchange.download_installer import Admit, DownloadInstaller, ReadFirst, check_manifest, local_path
@@ -48,6 +52,7 @@ LIST_S = 30.0  # for a list of chunks: the holder may have to read the file firs
 # For further chunk lists once one has arrived, and for a manifest before the next holder is asked too.
 OTHERS_S = 2.0
 SMALL_S = 20.0  # for a file of one chunk
+RECEIPTS_MAX = 2048  # of the latest nets; most never become champion
 HOLDER_LIMITS = HolderLimits()
 
 logger = logging.getLogger(__name__)
@@ -62,6 +67,7 @@ class _Wanted:
     game: str
     ref: Ref | None  # what another node has reported about it
     read: ReadFirst | None  # of a shard that must be read first
+    strategy: SyncStrategyName  # of a net
 
     def __str__(self) -> str:
         return f"{self.kind} {self.sha256[:16]} of {self.game}"
@@ -86,6 +92,7 @@ class Fetcher:
         self._limits = limits
         self._plans = plans
         self.arriving = ArrivingFiles()
+        self.receipts: dict[str, NetReceipt] = {}  # by digest
         self._slots = TransferSlots(FETCHES_MAX)
         self._shard_slots = TransferSlots(SHARD_FETCHES_MAX)
         self._locks = WeakValueDictionary[str, asyncio.Lock]()  # by digest, as long as it has callers
@@ -99,6 +106,8 @@ class Fetcher:
         ref: Ref | None = None,
         throttle: Throttle = unpaced,
         read: ReadFirst | None = None,
+        *,
+        strategy: SyncStrategyName = "hybrid",
     ) -> Path:
         """Return the path of a file, fetching it if it is not here; `ref` is what other nodes report about it.
 
@@ -109,7 +118,7 @@ class Fetcher:
             known = await asyncio.to_thread(local_path, self._folder, sha256, kind, game)
             if known is not None:
                 return known
-            return await self._fetch(_Wanted(sha256, kind, game, ref, read), holders, throttle)
+            return await self._fetch(_Wanted(sha256, kind, game, ref, read, strategy), holders, throttle)
 
     async def _fetch(self, wanted: _Wanted, holders: Sequence[str], throttle: Throttle) -> Path:
         sha256, kind, game = wanted.sha256, wanted.kind, wanted.game
@@ -125,9 +134,12 @@ class Fetcher:
             room = self._folder.incoming_nets if kind == "net" else self._folder.incoming
             file = PartialFile(room, sha256, content)
             async with self.arriving.receive(file, lingers=kind == "net") as arriving:
-                if kind == "net" and self._plans is not None:
-                    ask = partial(self._plans.ask, sha256, group, len(content.chunks))
-                    await SpreadDownload(self._calls, arriving, self._limits, ask, slots).run()
+                if kind == "net" and self._plans is not None and wanted.strategy != "broadcast":
+                    is_ephemeral = wanted.strategy == "ephemeral"
+                    ask = partial(self._plans.ask, sha256, group, len(content.chunks), is_ephemeral=is_ephemeral)
+                    await SpreadDownload(
+                        self._calls, arriving, self._limits, ask, slots, is_ephemeral=is_ephemeral
+                    ).run()
                 download = Download(self._calls, arriving, self._limits, self._pace(kind, throttle))
                 if not (complete := arriving.share == 1):
                     async with slots.take(kind):
@@ -136,6 +148,7 @@ class Fetcher:
                 if complete and await asyncio.to_thread(file.whole):
                     if kind == "net":
                         self._catalogue.note_download(sha256, content)
+                        self._record_receipt(wanted, arriving)
                     if kind == "shard" and wanted.ref is not None:
                         await asyncio.to_thread(self._catalogue.shards.guests.note_copy, wanted.ref)
                     return await self._installer.install(file, sha256, kind, game, beside, wanted.read)
@@ -144,6 +157,11 @@ class Fetcher:
                 logger.warning("blob %s: no longer asking %s: %s", sha256[:16], holder, problems[holder])
         reasons = "; ".join(dict.fromkeys(problems.values()))
         raise FetchError(f"{wanted} cannot be fetched: {reasons}")
+
+    def _record_receipt(self, wanted: _Wanted, arriving: ArrivingFile) -> None:
+        bytes_from = dict(arriving.bytes_from.most_common(SENDERS_MAX))
+        receipt = NetReceipt(strategy=wanted.strategy, at=round(wall_time(), 2), bytes_from=bytes_from)
+        self.receipts = with_newest(self.receipts, wanted.sha256, receipt, RECEIPTS_MAX)
 
     def _pace(self, kind: Kind, throttle: Throttle) -> Throttle:
         """Return a throttle that also gives way to more urgent files."""

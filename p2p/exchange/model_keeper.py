@@ -4,8 +4,8 @@ The leader also fetches the current nets, the next champions, and the matches of
 files exist. A net that no node can send for LOST_S is lost, and the leader continues without it; a download
 that makes progress, or waits for its turn, does not count. Rented machines skip large champions (net_traffic.py).
 
-The strategy is HYBRID by pull: a node that lacks a champion asks its maker, then any node that reports holding it, so
-it works without a leader. The daemon MODEL_DISTRIBUTION (managers/promotion/model_installer.py) installs the files, and
+A node that lacks a champion fetches it as its sync strategy says (`NodeFiles.fetch_net`); every strategy also
+works without a leader. The daemon MODEL_DISTRIBUTION (managers/promotion/model_installer.py) installs the files, and
 AUTO_PROMOTION reads the gauntlets; both wait for what is not here.
 """
 
@@ -41,6 +41,7 @@ STEP_S = 900.0  # for one pass, its fetches included
 TURN_S = 30.0  # after which a pass starts no further fetch, so that the next one sees what is missing by then
 LOST_S = 60.0  # how long the leader waits for a net that no node sends, before it continues without it
 PAUSE_PASSES = 10  # passes that leave a file out after its fetch has failed
+EPHEMERAL_PAUSE_PASSES = 3
 REST_PASSES = 10  # passes of which one looks at the disk, while nothing is missing and the state does not change
 
 logger = logging.getLogger(__name__)
@@ -155,7 +156,8 @@ class ModelKeeper:
             else:
                 await self._result(file, others)
         except (FetchError, StorageError) as error:
-            self._paused[file] = PAUSE_PASSES
+            is_ephemeral = self._files.choose_strategy(file.game, file.name) == "ephemeral"
+            self._paused[file] = EPHEMERAL_PAUSE_PASSES if is_ephemeral else PAUSE_PASSES
             self._problems[file] = str(error)
             if file.kind == "net" and isinstance(error, FetchError):  # else the fault is this node's
                 self._note_failure(file.name)

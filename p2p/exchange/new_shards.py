@@ -1,4 +1,4 @@
-"""NEW_SHARDS: has another node copy the shards of a spot machine as soon as they are written.
+"""NEW_SHARDS: has another node copy the shards of a spot or ephemeral machine as soon as they are written.
 
 SHARD_SYNC would copy them within seconds, but the machine may be gone by then. Audited guests have
 GUEST_REPLICATION instead.
@@ -6,6 +6,7 @@ GUEST_REPLICATION instead.
 
 import asyncio
 
+from managers.deciders.sync_strategy import is_ephemeral
 from managers.runtime.every import periodic
 from managers.state.jobs import Job
 from managers.state.ports import Report
@@ -22,7 +23,9 @@ WAITING_MAX = 100  # shards; what is beyond is left to SHARD_SYNC
 class NewShards:
     """The shards of this node that no other node knows yet."""
 
-    def __init__(self, files: NodeFiles) -> None:
+    def __init__(self, files: NodeFiles, guest_replication: asyncio.Event) -> None:
+        """Setting `guest_replication` starts a pass of that service."""
+        self._guest_replication = guest_replication
         self._files = files
         self._waiting: list[str] = []  # names of shards
         self._wake = asyncio.Event()
@@ -30,7 +33,14 @@ class NewShards:
 
     def on_report(self, _job: Job, report: Report) -> None:
         """Offer the shard that a job reports, if it does."""
-        if report.get("event") == "shard" and not self._files.policy.is_audited(self._files.node.name):
+        if report.get("event") != "shard":
+            return
+        node = self._files.node
+        is_urgent = is_ephemeral(node.live_settings.current, node.state, node.name)
+        if self._files.policy.is_audited(node.name):
+            if is_urgent:
+                self._guest_replication.set()
+        elif is_urgent or node.settings.node.spot:
             self._waiting = [*self._waiting, str(report.get("name")).removesuffix(ARRAYS)][-WAITING_MAX:]
             self._wake.set()
 

@@ -4,7 +4,9 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 
+from config.sections import SyncStrategyName
 from managers.cluster.size import is_large
+from managers.deciders.sync_strategy import choose_net_strategy
 from managers.deciders.trust import maker_of
 from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
 from managers.files.ref import Ref
@@ -28,6 +30,8 @@ from p2p.net.node_calls import CallError, NodeCalls
 from ringrift_core.selfplay.manifest import Manifest
 
 ANSWER_BYTES_MAX = 1000
+BROADCAST_WAIT_S = 30.0  # for a leader that is being elected, or is still fetching the net itself
+BROADCAST_RETRY_S = 1.0
 
 logger = logging.getLogger(__name__)
 
@@ -86,23 +90,49 @@ class NodeFiles:
     async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
         """Fetch a net that is not here; FetchError when no node sends it.
 
-        First `holder` is asked, by default the maker; then the leader, which has the nets that people submit and
-        fetches the current ones; then those that report holding it. In a small cluster all others follow.
+        Unless the leader broadcasts it, `holder` is asked first, by default the maker; then the leader, which has the
+        nets that people submit and fetches the current ones; then those that report holding it. In a small cluster all
+        others follow.
         A net that a rented machine has trained is requested from rented machines first, to spare the owner's uplink.
         """
         if await asyncio.to_thread(local_path, self.node.folder, sha256, "net", game) is not None:
             return
+        if await self._fetch_broadcast(game, sha256):
+            return
+        strategy: SyncStrategyName = "ephemeral" if self.choose_strategy(game, sha256) == "ephemeral" else "hybrid"
         state, others = self.node.state, self.others()
         likely = [holder or maker_of(state, game, sha256), leader_of(state), *self.peers.holders(sha256)]
         if state.is_rented(likely[0] or self.node.name) and (rented := rented_sources(state, game, likely, others)):
             try:
-                await self.fetcher.fetch(sha256, "net", game, rented)
+                await self.fetcher.fetch(sha256, "net", game, rented, strategy=strategy)
             except FetchError as error:
                 logger.info("trying all nodes, because no rented machine has sent the net: %s", error)
             else:
                 return
         asked = dict.fromkeys([*likely, *(() if is_large(state) else sorted(others))])
-        await self.fetcher.fetch(sha256, "net", game, [node for node in asked if node is not None and node in others])
+        holders = [node for node in asked if node is not None and node in others]
+        await self.fetcher.fetch(sha256, "net", game, holders, strategy=strategy)
+
+    def choose_strategy(self, game: str, sha256: str) -> SyncStrategyName:
+        """The strategy by which this node fetches a net."""
+        return choose_net_strategy(self.node.live_settings.current, self.node.state, self.node.name, game, sha256)
+
+    async def _fetch_broadcast(self, game: str, sha256: str) -> bool:
+        """Fetch a net from the leader alone; False if it is not broadcast, or the leader does not send it."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + BROADCAST_WAIT_S
+        while self.choose_strategy(game, sha256) == "broadcast":
+            holders = list(self.others() & {leader_of(self.node.state)})
+            try:
+                await self.fetcher.fetch(sha256, "net", game, holders, strategy="broadcast")
+            except FetchError as error:
+                if not holders or clock() >= deadline:
+                    logger.warning("falling back to hybrid sync, because the leader has not sent the net: %s", error)
+                    break
+                await asyncio.sleep(BROADCAST_RETRY_S)
+            else:
+                return True
+        return False
 
     async def delete_withdrawn(self) -> list[Ref]:
         """Delete the copies of shards that withdrawn guests have made; return all other shards that are here."""

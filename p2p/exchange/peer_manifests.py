@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, replace
 
 from pydantic import ValidationError
 
-from managers.cluster.net_reports import AwaitedNet
+from managers.cluster.net_reports import AwaitedNet, Receipts
 from managers.files.ref import Kind, Ref
 from p2p.exchange.refs import PAGE_MAX, ManifestPage, Withdrawal, root_of
 from p2p.net.node_calls import CallError, NodeCalls
@@ -112,6 +112,7 @@ class PeerManifests:
         self._alike: dict[ListBounds, set[str]] = {}  # the other nodes by their bounds, as of the last refresh
         self._neighbours: Collection[str] = ()  # as of the last pass
         self._unused: dict[str, int] = {}  # passes since each list was last needed
+        self._receipts: dict[str, ManifestPage] = {}  # the latest response with receipts, by neighbour
         self._slots = asyncio.Semaphore(ASKED_MAX)
         self.version = 0  # grows whenever the files or the set of nodes change
 
@@ -121,6 +122,27 @@ class PeerManifests:
         await self.refresh(neighbours)
         self._neighbours = neighbours
         self._manifests = {node: it for node, it in self._manifests.items() if node in self._unused}
+        followed = {node: manifest for node, manifest in self._manifests.items() if node in neighbours}
+        self._receipts = {node: page for node, page in self._receipts.items() if node in followed}
+        async with asyncio.TaskGroup() as group:
+            for node, manifest in followed.items():
+                if manifest.champions != (self._receipts[node].champions if node in self._receipts else {}):
+                    group.create_task(self._fetch_receipts(node, manifest))
+
+    async def _fetch_receipts(self, node: str, manifest: PeerManifest) -> None:
+        """Receipts are requested once per champion, so that the regular responses stay short."""
+        try:
+            async with self._slots:
+                page = await self._page(node, f"/manifest?unless={manifest.root}&since={manifest.root}&receipts=1")
+        except (CallError, ValidationError) as error:
+            logger.info("cannot fetch the receipts of %s: %s", node, error)
+        else:
+            self._receipts = {**self._receipts, node: page}  # a new dict, because the status reads it in a thread
+
+    @property
+    def receipts(self) -> Mapping[str, Receipts]:
+        """How each neighbour has downloaded its champions."""
+        return {node: page.receipts for node, page in self._receipts.items()}
 
     async def refresh(self, nodes: Collection[str] | None = None) -> None:
         """Ask some nodes for changes, by default all others; the manifest of one that is silent is kept."""

@@ -1,6 +1,6 @@
 """SHARD_SYNC: copies new shards to a second node within seconds, so that no data is lost with one node.
 
-Strategy EPHEMERAL: every few seconds a node asks its neighbours what they hold and fetches the shards that it should
+Every few seconds a node asks its neighbours what they hold and fetches the shards that it should
 keep (replicas.py), newest first. The same answers show which of its own shards are announced: stored on enough nodes. A
 shard that was announced once stays so. Shards that only guests hold are read first (shard_source.py).
 Audited guests take no part in this (audits/), so they announce their shards at once.

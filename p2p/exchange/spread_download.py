@@ -16,6 +16,7 @@ from p2p.exchange.transfer_slots import TransferSlots
 from p2p.net.node_calls import CallError, CallRefused, NodeCalls
 
 WAIT_S = 5  # for a node that does not have the next chunk yet, before the plan is asked again
+EPHEMERAL_WAIT_S, EPHEMERAL_SILENCE_S = 1, 3.0  # so that a vanished parent is replaced within five seconds
 STARVED_S = 30.0  # without any new chunk, before the file is fetched in the ordinary way
 
 logger = logging.getLogger(__name__)
@@ -26,7 +27,14 @@ class SpreadDownload:
     """Fetches the missing chunks of a file."""
 
     def __init__(
-        self, calls: NodeCalls, arriving: ArrivingFile, limits: HolderLimits, ask_plan: AskPlan, slots: TransferSlots
+        self,
+        calls: NodeCalls,
+        arriving: ArrivingFile,
+        limits: HolderLimits,
+        ask_plan: AskPlan,
+        slots: TransferSlots,
+        *,
+        is_ephemeral: bool,
     ) -> None:
         """It takes none of the `slots`, but their transfers give way while the parent sends."""
         self._slots = slots
@@ -35,6 +43,9 @@ class SpreadDownload:
         self._arriving = arriving
         self._limits = limits
         self._ask_plan = ask_plan
+        self._wait_s = EPHEMERAL_WAIT_S if is_ephemeral else WAIT_S
+        self._silence_s = EPHEMERAL_SILENCE_S if is_ephemeral else WAIT_S + limits.silence_s
+        self._response_s = EPHEMERAL_SILENCE_S if is_ephemeral else None  # for all addresses and relays together
         self._came_at = 0.0
 
     async def run(self) -> None:
@@ -47,9 +58,10 @@ class SpreadDownload:
                 break
             try:
                 await self._fetch(parent, run)
-            except (CallError, EncodingError, WrongChunk) as error:
+            except (CallError, EncodingError, WrongChunk, TimeoutError) as error:
                 if not (isinstance(error, CallRefused) and error.code == NOT_HERE_YET):
-                    logger.info("blob %s: switching from %s to another node: %s", self._sha256[:16], parent, error)
+                    reason = str(error) or "it has not responded"
+                    logger.info("blob %s: switching from %s to another node: %s", self._sha256[:16], parent, reason)
                     lost.append(parent)
 
     def _missing(self) -> range | None:
@@ -64,18 +76,22 @@ class SpreadDownload:
         """Fetch the first chunks of a run, or all, and store each as soon as it is complete."""
         content = self._arriving.content
         first, stop = run.start * content.chunk_bytes, min(run.stop * content.chunk_bytes, content.size_bytes)
-        async with self._calls.fetch_range(
-            parent,
-            f"/blobs/{self._sha256}",
-            first,
-            stop,
-            timeout_s=self._limits.run_s(stop - first),
-            silence_s=WAIT_S + self._limits.silence_s,
-            wait_s=WAIT_S,
-            encoding=BYTE_PLANES,
-        ) as parts:
+        async with (
+            asyncio.timeout(self._response_s) as deadline,
+            self._calls.fetch_range(
+                parent,
+                f"/blobs/{self._sha256}",
+                first,
+                stop,
+                timeout_s=self._limits.run_s(stop - first),
+                silence_s=self._silence_s,
+                wait_s=self._wait_s,
+                encoding=BYTE_PLANES,
+            ) as parts,
+        ):
+            deadline.reschedule(None)
             with self._slots.prioritize("net"):
-                async for _ in stored_chunks(parts, run.start, self._arriving, unpaced):
+                async for _ in stored_chunks(parent, parts, run.start, self._arriving, unpaced):
                     self._came_at = self._time()
 
     def _time(self) -> float:

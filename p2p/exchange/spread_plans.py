@@ -4,6 +4,7 @@ The leader is asked, because all nodes know it. If it does not respond, a node t
 node can do it: a plan consists of nothing but the nodes that have asked for it.
 
 Rented machines form a chain of their own. The owner's link may be slow, and would hold up every machine behind it.
+So do nodes with the ephemeral strategy, so that no other node waits behind one that vanishes.
 """
 
 from collections import OrderedDict
@@ -35,6 +36,7 @@ class ParentForm(PeerMessage):
     sources: Annotated[tuple[Name, ...], Field(min_length=1, max_length=SOURCES_MAX)]  # nodes that have all of it
     lost: Annotated[tuple[Name, ...], Field(max_length=LOST_MAX)] = ()  # nodes that did not send what they should
     mbit: Annotated[int, Field(ge=0, le=1 << 30)] = ORDINARY_MBIT  # at which it can send
+    is_ephemeral: bool = False
 
 
 class ParentAnswer(PeerMessage):
@@ -51,11 +53,11 @@ class SpreadPlans:
         self._calls = calls
         self._state = state
         self._speed = speed
-        self._plans: OrderedDict[tuple[str, bool], Spread] = OrderedDict()  # by digest, and whether for rented machines
+        self._plans: OrderedDict[tuple[str, bool, bool], Spread] = OrderedDict()  # by digest and kind of node
 
     def parent(self, sha256: str, node: str, form: ParentForm) -> ParentAnswer:
         """Answer a node."""
-        key = sha256, self._state().is_rented(node)
+        key = sha256, self._state().is_rented(node), form.is_ephemeral
         plan = self._plans.setdefault(key, Spread(form.chunks))
         self._plans.move_to_end(key)
         while len(self._plans) > PLANS_MAX:
@@ -64,10 +66,16 @@ class SpreadPlans:
         can_be_dialled = member is not None and bool(member.addresses)
         return ParentAnswer(parent=plan.parent(node, form.sources, form.lost, form.mbit if can_be_dialled else 0))
 
-    async def ask(self, sha256: str, sources: Sequence[str], chunks: int, lost: Sequence[str]) -> str | None:
+    async def ask(
+        self, sha256: str, sources: Sequence[str], chunks: int, lost: Sequence[str], *, is_ephemeral: bool = False
+    ) -> str | None:
         """Return the node from which to fetch a file; None if nobody has a plan for it."""
         form = ParentForm(
-            chunks=chunks, sources=tuple(sources[:SOURCES_MAX]), lost=tuple(lost[-LOST_MAX:]), mbit=self._speed.mbit
+            chunks=chunks,
+            sources=tuple(sources[:SOURCES_MAX]),
+            lost=tuple(lost[-LOST_MAX:]),
+            mbit=self._speed.mbit,
+            is_ephemeral=is_ephemeral,
         )
         leadership = self._state().roles.get(LEADER)
         for planner in dict.fromkeys([*([leadership.node] if leadership else []), *sources]):

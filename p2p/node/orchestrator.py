@@ -256,8 +256,7 @@ class Node:
         consensus.on_snapshot(lambda _version, _before, after: local.observe_time(after.now))
         self._report.wakes(self._heartbeat.wake)
         local.report_listeners += [exchange.runs.on_report, exchange.shared_runs.on_report, exchange.helper.on_report]
-        if local.settings.node.spot:  # it may be gone before SHARD_SYNC looks
-            local.report_listeners.append(exchange.new_shards.on_report)
+        local.report_listeners.append(exchange.new_shards.on_report)
 
     @property
     def services(self) -> tuple[Service, ...]:

@@ -36,7 +36,7 @@ from ringrift_core.selfplay.manifest import ShardHead, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_manifest, write_shard
-from ringrift_core.selfplay.spool import lock_spool, pack_spool
+from ringrift_core.selfplay.spool import PACK_S, lock_spool, pack_spool
 from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
 
 GAMES_PER_SHARD = 256
@@ -201,7 +201,8 @@ class ShardWriter:
     def pack(self, *, force: bool = False) -> None:
         """Pack the spool, if there is one and it is due."""
         if self._spec.spool is not None:
-            for path in pack_spool(self._spec.spool, self._spec.out, datetime.now(UTC).timestamp(), force=force):
+            now, interval_s = datetime.now(UTC).timestamp(), self._spec.pack_seconds or PACK_S
+            for path in pack_spool(self._spec.spool, self._spec.out, now, force=force, interval_s=interval_s):
                 self._report_shard(path)
 
     def head(self) -> ShardHead:

@@ -91,6 +91,7 @@ class SelfplaySpec(Spec):
     memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # to choose `slots` by; None: no limit
     shard_seconds: Annotated[float, Field(ge=0, le=3600)] = 30.0  # longest wait of a finished game for its shard
     spool: Path | None = None  # folder in which the jobs of a machine pool their games; None: straight to `out`
+    pack_seconds: Annotated[float, Field(gt=0, le=60)] | None = None  # between two batches of `spool`; None: a minute
     may_compile: bool = True  # switch to a compiled net on a GPU where that is faster
     unfinished: Path | None = None  # folder in which a stopped job leaves its games to the next one; None: lost
     record: RecordSpec | None = None  # None: no game is kept with search data

@@ -32,15 +32,15 @@ LOCK, PACKING, PACKED = "lock", "packing.txt", "packed.txt"
 logger = logging.getLogger(__name__)
 
 
-def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False) -> list[Path]:
-    """Move the games in `spool` to shards in `out` and return these; only every PACK_S, unless `force`.
+def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False, interval_s: float = PACK_S) -> list[Path]:
+    """Move the games in `spool` to shards in `out` and return these; only every `interval_s`, unless `force`.
 
     StorageError when a folder cannot be read or written.
     """
-    if not force and not _is_due(spool, now):
+    if not force and not _is_due(spool, now, interval_s):
         return []
     with lock_spool(spool):
-        if not force and not _is_due(spool, now):  # another process was faster
+        if not force and not _is_due(spool, now, interval_s):  # another process was faster
             return []
         packed = _finish_batch(spool, out, now)  # of a process that was killed
         if names := [path.stem for path in shards_in(spool)]:
@@ -63,10 +63,10 @@ def lock_spool(spool: Path) -> Iterator[None]:
         raise StorageError(f"{spool}: cannot be read or written: {error.strerror}") from error
 
 
-def _is_due(spool: Path, now: float) -> bool:
+def _is_due(spool: Path, now: float, interval_s: float) -> bool:
     for name in (PACKING, PACKED):  # so that no process waits for the lock while another one is packing
         with suppress(OSError):
-            return abs(now - (spool / name).stat().st_mtime) >= PACK_S
+            return abs(now - (spool / name).stat().st_mtime) >= interval_s
     return True
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from config.node_section import NodeSettings
 from managers.cluster.net_reports import AwaitedNet
 from managers.jobs.job_spec import spec_of
 from managers.state.commands import Cancel, Leave
@@ -62,6 +63,8 @@ def test_a_pass_renews_the_digest_by_which_gossip_tells_others_of_new_files(tmp_
 
 def test_a_shard_that_is_offered_at_once_is_copied_without_a_pass(tmp_path: Path):
     async def test(world: World) -> None:
+        local = world["n1"].exchange.node
+        local.settings = local.settings.model_copy(update={"node": NodeSettings(spot=True)})
         new, cluster = world["n1"].exchange.new_shards, world.mesh.cluster
         job = cluster.job(cluster.queued(selfplay()))
         for number in (1, 2):

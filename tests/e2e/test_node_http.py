@@ -1,5 +1,6 @@
 """A node as a real process, asked as curl does: every question of the table, orders, a stream over a restart."""
 
+import asyncio
 import http.client
 import json
 import os
@@ -11,9 +12,13 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import ROUTES
+from p2p.client import AutoSyncDaemon, SyncFacade, SyncStrategy
 from p2p.net.principals import Principal
+from ringrift_core.errors import RulesError
 from tests.ports import free_ports
 from tests.waiting import wait_until
 
@@ -127,3 +132,16 @@ def test_a_node_answers_its_table_takes_orders_and_its_events_outlive_a_restart(
         found = node.get("/events?types=LOOP_HALTED,LOOP_RESUMED")
         assert [row["type"] for row in found["events"]] == ["LOOP_HALTED", "LOOP_RESUMED"]
         assert node.get(f"/events?since={halted}")["gap"] is False
+
+
+def test_python_selects_each_sync_strategy(tmp_path: Path, monkeypatch):
+    with running(tmp_path) as node:
+        monkeypatch.setenv("RINGRIFT_P2P_URL", f"http://127.0.0.1:{node.port}")
+        monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", TOKEN)
+        wait_until(lambda: node.get("/config/cluster")["writable"], "the initial settings", limit_s=WAIT_S)
+        daemon = AutoSyncDaemon.get_instance()
+        for strategy in SyncStrategy:
+            asyncio.run(daemon.set_strategy(strategy))
+            assert asyncio.run(daemon.get_strategy()) is strategy
+        with pytest.raises(RulesError, match="ephemeral"):
+            asyncio.run(SyncFacade().sync_models("models/canonical_hex8_2p.pth", "multicast"))

@@ -478,6 +478,9 @@ class PlainCluster:
         self.crown(learner, body.to, kind="rollback", evidence=None)
         tally(learner, f"rollback.{body.trigger}")
 
+    def set_sync_strategy(self, body: asked.SetSyncStrategy) -> None:
+        self.learners[body.game]["sync_override"] = {"sha256": body.sha256, "strategy": body.strategy}
+
     def change_settings(self, body: asked.ChangeSettings) -> None:
         need(body.expected == self.revision)
         self.revision += 1

@@ -469,6 +469,8 @@ class Commands(RuleBasedStateMachine):
         self.ask(
             asked.ChangeSettings(expected=expected, values=values, unset=(dice.one("abc"),), by="me", source="set")
         )
+        game, strategy = dice.one(list(GAMES)), dice.one(("broadcast", "auto"))
+        self.ask(asked.SetSyncStrategy(game=game, sha256=dice.one(NETS), strategy=strategy))
 
     # ---- what a network does ----
 

@@ -49,7 +49,7 @@ class GuestReplicator:
         self._archive_at = self._retry_at = -inf
         self._is_handing_over = False  # somebody waits for the copies
         self._is_archive_full = False
-        self._wake = asyncio.Event()
+        self.wake = asyncio.Event()
         interval_s, timeout_s = self._node.settings.exchange.interval_seconds, (2 * OFFERS_MAX + 1) * OFFER_S
         self._duty = self._node.duties.register(
             GUEST_REPLICATION,
@@ -57,13 +57,13 @@ class GuestReplicator:
             is_pending=lambda: files.policy.may_count(self._node.name),
             is_blocked=self._node.is_cut_off,
         )
-        self.service = periodic("GUEST_REPLICATION", interval_s, self.replicate, timeout_s=timeout_s, wake=self._wake)
+        self.service = periodic("GUEST_REPLICATION", interval_s, self.replicate, timeout_s=timeout_s, wake=self.wake)
 
     async def hand_over(self) -> list[Ref]:
         """Have all shards copied and counted, because this node is about to leave; return those that still wait."""
         alive, refs = self._files.alive(), await self._list_own()
         self._is_handing_over = True
-        self._wake.set()
+        self.wake.set()
         self._files.table.announce(ref.stem for ref in refs)
         self._counter.end_pause()
         if (peer := _find_peer(alive)) is not None:

@@ -32,6 +32,8 @@ def test_games_with_the_same_search_are_packed_once_a_minute(tmp_path):
     fill(pool, [9])
     assert not pack_spool(pool, out, now)
     assert len(pack_spool(pool, out, time.time() + PACK_S + 1)) == 1
+    fill(pool, [8])
+    assert len(pack_spool(pool, out, time.time() + 3, interval_s=2)) == 1
 
 
 @pytest.mark.parametrize(

@@ -132,7 +132,13 @@ def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
     )
     assert (found.node_id, found.role, found.leader_id, found.epoch) == ("here", "leader", "here", loop.state.seq)
     assert (found.alive_peers, found.alive_peer_count, found.peers) == ((), 0, ())
-    assert found.model_distribution[digest(1)].model_dump() == {"nodes": ("here",), "missing": (), "awaited": {}}
+    assert found.model_distribution[digest(1)].model_dump() == {
+        "nodes": ("here",),
+        "missing": (),
+        "awaited": {},
+        "strategy": "hybrid",
+        "receipts": {},
+    }
     assert found.champions[GAME].sha256 == digest(1)
     assert found.current_net == {GAME: digest(1)}
     assert found.elo[GAME].best == 1400.0

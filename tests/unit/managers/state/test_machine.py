@@ -103,6 +103,7 @@ def _join_fully(cluster: Commanded) -> None:
         rules="0a1b",
     )
     cluster.do(body)
+    cluster.do(asked.SetSyncStrategy(game=GAME, sha256="a" * 64, strategy="broadcast"))
     cluster.do(asked.ReportNetwork(node="n1", session=3, address="10.0.0.1", gpu_model="RTX 4090"))
     cluster.invite("guest.00000001")
     cluster.do(asked.Drain(node="guest.00000001"))

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from managers.pipeline import Pipeline
+from managers.state.commands import Finalize
 from tests.commanded import GAME
 from tests.unit.p2p.api.test_promotion_api import Client, asked, get, post
 from tests.unit.registry.nets import SavedNet, family
@@ -30,9 +31,36 @@ def test_the_champions_file_is_where_it_should_be(tmp_path: Path, nets: list[Sav
     node = body["nodes"][0]
     assert (status, body) == (
         200,
-        {"game": GAME, "sha256": nets[1].sha256, "nodes": [node], "missing": [], "awaited": {}},
+        {
+            "game": GAME,
+            "sha256": nets[1].sha256,
+            "nodes": [node],
+            "missing": [],
+            "awaited": {},
+            "strategy": "hybrid",
+            "receipts": {},
+        },
     )
     assert (missing["nodes"], missing["missing"]) == ([], [node])
+
+
+def test_a_strategy_is_stored_once_and_only_for_an_accepted_request(tmp_path: Path, nets: list[SavedNet]):
+    async def ask(client: Client, pipeline: Pipeline) -> None:
+        status, body = await post(client, PATH, {"model_path": CANONICAL, "strategy": "auto"})
+        assert (status, body["error"]["code"]) == (409, "not_finalized")
+        assert (await pipeline.node.write(Finalize(schema_version=2))).accepted
+        _, body = await post(client, PATH, {"model_path": CANONICAL, "strategy": "BROADCAST"})
+        learner = pipeline.consensus.state.learner(GAME)
+        assert body["strategy"] == "broadcast"
+        for fields in ({}, {"strategy": "broadcast"}):
+            assert await post(client, PATH, {"model_path": CANONICAL, **fields}) == (200, body)
+        status, body = await post(client, PATH, {"model_path": CANONICAL, "strategy": "multicast"})
+        assert (status, "ephemeral" in str(body)) == (400, True)
+        (tmp_path / "models/old.pth").write_bytes(nets[0].path.read_bytes())
+        assert (await post(client, PATH, {"model_path": "models/old.pth", "strategy": "auto"}))[0] == 409
+        assert pipeline.consensus.state.learner(GAME) is learner
+
+    asked(tmp_path, nets, ask)
 
 
 def test_without_force_another_net_is_refused_with_what_it_is(tmp_path: Path, nets: list[SavedNet]):
