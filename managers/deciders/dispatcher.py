@@ -10,6 +10,8 @@ a gauntlet is running, since training starts only after new games. A job that fi
 selfplay job, or the newest if several are equal. That job is cancelled, not requeued: its games are on the disk and
 count, and which configuration plays next is decided again. A requeued job would start its time over with each
 interruption and never finish.
+
+A job that a user has pinned to a node runs only there, and is cancelled if that node cannot take it.
 """
 
 import math
@@ -42,6 +44,7 @@ from managers.state.tasks import CHILD_KINDS, GauntletTask, PartTask, is_child, 
 
 AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
 AGEING = 10
+PINNED_WAIT_S = 600.0  # for the node of a pinned job to restart or to finish other work
 FILLERS = frozenset({"selfplay", "part"})  # use spare cores only, so that they wait for some is normal and not reported
 NODES_MAX = 5  # nodes that a reason names
 ROOM = "has capacity; the job will start within a second"
@@ -100,7 +103,7 @@ class Dispatcher:
     def _move_to_gpus(self, state: ClusterState, now: float, unfit: Mapping[str, str]) -> Iterator[Release]:
         """Requeue long runs that began on CPU cores before any rented GPU had joined: paid machines wait for them."""
         for job in state.jobs.active.values():
-            if job.kind != "training" or job.started_at is None or now - job.started_at <= RUN_S:
+            if job.kind != "training" or job.pinned_node or job.started_at is None or now - job.started_at <= RUN_S:
                 continue
             if (trainer := state.members.get(job.node or "")) is None or trainer.gpus:
                 continue
@@ -183,6 +186,8 @@ class RoomTable:
         A job that finds none and has waited for more than AGEING_S reserves every node that may have it and has enough
         memory for it.
         """
+        if job.pinned_node is not None:
+            return self._place_pinned(job, job.pinned_node, now)
         exhausted = self._barred(job, now)
         if job.kind == "selfplay":
             room = self._way(job).next(job, exhausted)
@@ -232,6 +237,8 @@ class RoomTable:
 
     def obstacles(self, job: Job, now: float) -> dict[str, str]:
         """Why each node does not take a job; "" where it has room."""
+        if job.pinned_node is not None:
+            return {job.pinned_node: self._pinned_reason(job, job.pinned_node, now)}
         found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
         found |= {node: room.why_not(job) for node, room in self._rooms.items()}
         found |= dict.fromkeys(self._without_gpu(job, now), NO_GPU.message)
@@ -248,6 +255,25 @@ class RoomTable:
             ranked = rank_child_nodes(self._state, self._settings, job, now)
             return {node: found[node] or ranked[node] for node in sorted(ranked, key=lambda node: bool(ranked[node]))}
         return found
+
+    def _place_pinned(self, job: Job, node: str, now: float) -> list[Body]:
+        """Only selfplay may wait for capacity without a limit: a queued run blocks all training of its game."""
+        if not (reason := self._pinned_reason(job, node, now)):
+            return self._rooms[node].assign(job)
+        is_overdue = now - max(job.queued_at, job.not_before) > PINNED_WAIT_S
+        may_wait = not is_overdue or (job.kind == "selfplay" and node in self._rooms)
+        if may_wait and node in self._state.members:
+            return []
+        return [Cancel(job=job.id, reason=f"the requested node {node} cannot run it: {reason}")]
+
+    def _pinned_reason(self, job: Job, node: str, now: float) -> str:
+        """Why a node does not take the job that is pinned to it; "" if it does."""
+        if (member := self._state.members.get(node)) is None:
+            return "it has left the cluster"
+        if reason := self._selector.why_unfit(member) or self._selector.refusals(job).get(node):
+            return reason
+        room = self._rooms[node]
+        return NO_GPU.message if nodes_without_gpu(job, {node: room}, now) else room.why_not(job)
 
     def _place_child(self, job: Job, now: float) -> Room | None:
         return next((self._rooms[node] for node, why in self.obstacles(job, now).items() if not why), None)

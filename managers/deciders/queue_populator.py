@@ -20,7 +20,7 @@ from managers.deciders.game_assignment import Assignment
 from managers.deciders.job_memory import needed_bytes
 from managers.deciders.room import NodeCapacity, gpus_of, memory_left
 from managers.deciders.selfplay_scheduler import BOOTSTRAPPED, SelfplayScheduler, ShareBalance
-from managers.deciders.selfplay_teams import TEAM_MAX, is_open_ended, processes_of, team_size, teams_for
+from managers.deciders.selfplay_teams import TEAM_MAX, is_open_ended, is_preemptible, processes_of, team_size, teams_for
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.jobs import QUEUED_MAX, Job, JobStatus
@@ -88,8 +88,9 @@ class QueuePopulator:
         for member in state.members.values():
             if member.draining or not member.is_real:
                 continue
-            others = sum(job.cores for job in running.get(member.node, ()) if job.kind != "selfplay")
-            wanted += max(member.cores - others, self._scheduler.cores_of_selfplay(member))
+            others = sum(job.cores for job in running.get(member.node, ()) if not is_preemptible(job))
+            targets = self._scheduler.get_hybrid_job_targets(member)
+            wanted += max(targets.gpu + targets.cpu - others, self._scheduler.cores_of_selfplay(member))
         return wanted
 
     def _teams(
@@ -244,4 +245,4 @@ def _finds_no_room(job: Job, now: float) -> bool:
 
 def _selfplay(state: ClusterState) -> list[Job]:
     unended = (JobStatus.QUEUED, JobStatus.LEASED, JobStatus.RUNNING)
-    return [job for job in state.jobs.active.values() if job.kind == "selfplay" and job.status in unended]
+    return [job for job in state.jobs.active.values() if is_preemptible(job) and job.status in unended]

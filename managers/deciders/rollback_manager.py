@@ -57,11 +57,14 @@ class RollbackManager:
         """Rollbacks that the games call for; some milliseconds of computing per configuration."""
         return sum((self._decide(state, game, now) for game in self._settings.active_games), Decision())
 
-    def should_rollback(self, learner: Learner, now: float) -> RollbackDecision | None:
+    def should_rollback(
+        self, learner: Learner, now: float, thresholds: RollbackThresholds | None = None
+    ) -> RollbackDecision | None:
         """The policy's decision about the current champion; None without a champion."""
         if learner.reign is None:
             return None
-        return self._policy.should_rollback(observations_of(learner), utc(now))
+        policy = self._policy if thresholds is None else RollbackPolicy(thresholds)
+        return policy.should_rollback(observations_of(learner), utc(now))
 
     def rollback(self, learner: Learner, trigger: Trigger, reason: str, to: str | None = None) -> RollBack | None:
         """The command that replaces the champion by `to`, or by the champion before it; None when there is none."""

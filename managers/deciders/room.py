@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.gpu_slots import devices_of, uses_gpu
 from managers.deciders.job_memory import GB, job_bytes
-from managers.deciders.selfplay_teams import processes_of
+from managers.deciders.selfplay_teams import is_preemptible, processes_of
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.commands import Assign, Body, Cancel
@@ -86,7 +86,7 @@ class Room:
             on_gpu=on_gpu,
             memory_bytes=free_bytes,
             selfplay=sorted(
-                (job for job in running if job.kind == "selfplay"),
+                (job for job in running if is_preemptible(job)),
                 key=lambda it: (it.id not in on_gpu, -it.cores, began(it)),
             ),
             memory_max_bytes=free_bytes + sum(job_bytes(job, gpus=slots > 0) for job in running),
@@ -118,7 +118,7 @@ class Room:
             others = self.other_cores - (self.judging_cores if job.kind == "training" else 0)
             if others > 0 and others + cores > self.other_cores_max:
                 return SELFPLAY_SHARE if self.other_cores_max < self.member.cores else TOO_FEW_CORES
-        if job.kind != "selfplay":
+        if not is_preemptible(job):
             free += sum(it.cores for it in self.selfplay)
             free_bytes += sum(self.needs(it) for it in self.selfplay)
         if free < cores:
@@ -129,7 +129,7 @@ class Room:
         """Why a job cannot begin here, as a message for people; "" when it can."""
         condition = self.unschedulable_reason(job)
         if condition is TOO_LITTLE_MEMORY:
-            giving_way = 0 if job.kind == "selfplay" else sum(self.needs(it) for it in self.selfplay)
+            giving_way = 0 if is_preemptible(job) else sum(self.needs(it) for it in self.selfplay)
             left, needed = max(0.0, self.memory_bytes + giving_way) / GB, self.needs(job) / GB
             return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f} GB"
         if condition is TOO_FEW_CORES:
@@ -152,12 +152,11 @@ class Room:
     def assign(self, job: Job) -> list[Body]:
         """Give a job its room; the commands for it: selfplay jobs to cancel, then the assignment."""
         cores, needed, bodies = self.cores(job), self.needs(job), list[Body]()
+        if job.kind == "selfplay" and job.pinned_node is not None and uses_gpu(job.task) and not self.suits(job):
+            holders = [other for other in self.selfplay if other.id in self.on_gpu]
+            bodies += [self._preempt(holders[-1], job)] if holders else []
         while self.free_cores < cores or self.memory_bytes < needed:
-            victim = self.selfplay.pop()
-            bodies.append(Cancel(job=victim.id, reason=f"stopped to make room for {job.id}"))
-            self.free_cores += victim.cores
-            self.memory_bytes += self.needs(victim)
-            self.on_gpu.pop(victim.id, None)
+            bodies.append(self._preempt(self.selfplay[-1], job))
         if uses_gpu(job.task) and self.suits(job):
             self.on_gpu[job.id] = job
         self.free_cores -= cores
@@ -167,6 +166,13 @@ class Room:
         self.other_cores += cores if job.kind != "selfplay" else 0
         self.judging_cores += cores if job.kind in JUDGING else 0
         return [*bodies, Assign(job=job.id, node=self.member.node, session=self.member.session)]
+
+    def _preempt(self, victim: Job, job: Job) -> Cancel:
+        self.selfplay = [other for other in self.selfplay if other is not victim]
+        self.free_cores += victim.cores
+        self.memory_bytes += self.needs(victim)
+        self.on_gpu.pop(victim.id, None)
+        return Cancel(job=victim.id, reason=f"stopped to make room for {job.id}")
 
 
 def gpus_of(member: Member, machine: NodeCapacity | None) -> int:

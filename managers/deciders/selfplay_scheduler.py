@@ -83,6 +83,15 @@ class SelfplayScheduler:
         """The configuration that the next selfplay job plays; None when all of them are `resting`."""
         return self.turns(state, now).next(resting)
 
+    def pick_configs(self, state: ClusterState, now: float, unfit: Collection[str]) -> Mapping[str, str | None]:
+        """The configuration that each member plays next; a rented machine plays one that is assigned to it."""
+        turns, assigned = self.turns(state, now), self.assignment(state, now, unfit)
+        resting = {pause.game for pause in self.pauses(state, now)}
+        default = turns.next(resting) or turns.next()
+        return {
+            node: turns.next(turns.shares.keys() - set(assigned.get(node, ()))) or default for node in state.members
+        }
+
     def turns(self, state: ClusterState, now: float) -> ShareBalance:
         """Shares and received selfplay.
 

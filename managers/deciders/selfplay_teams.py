@@ -29,6 +29,11 @@ def is_open_ended(job: Job) -> bool:
     return isinstance(job.task, SelfplayTask) and not job.task.games
 
 
+def is_preemptible(job: Job) -> bool:
+    """Whether a job is selfplay that only fills free cores; selfplay that a user has requested runs to its end."""
+    return job.kind == "selfplay" and job.pinned_node is None
+
+
 def processes_of(job: Job) -> int:
     """How many processes a job runs: one for each core if it is selfplay without a number of games, else one."""
     return job.cores if job.cores > 1 and is_open_ended(job) else 1

@@ -1,10 +1,11 @@
 """The base classes of all events, and DataEventType, the table of their public names and aliases."""
 
+import re
 from collections.abc import Mapping
 from difflib import get_close_matches
-from enum import StrEnum
+from enum import EnumType, StrEnum
 from types import MappingProxyType
-from typing import Annotated, Any, ClassVar
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 from pydantic import (
     AfterValidator,
@@ -22,6 +23,9 @@ from ringrift_core.evaluation.record import GameName, Label
 from ringrift_core.game.config_key import ConfigKey
 
 ENTRIES_MAX = 100  # in a mapping that an event contains
+CUSTOM = "custom."  # prefix of the event types that users define
+CUSTOM_NAME = re.compile("[A-Z][A-Z0-9_]{0,63}")
+TYPO_SIMILARITY = 0.9  # to a built-in name, from which an attribute counts as mistyped
 Count = Annotated[int, Field(ge=0)]
 Positive = Annotated[int, Field(ge=1)]
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -35,7 +39,38 @@ Numbers = Annotated[
 ]
 
 
-class DataEventType(StrEnum):
+class CustomEventType(str):
+    """An event type that a user defines, such as `custom.YOUR_EVENT`; it has the attributes of an enum member."""
+
+    __slots__ = ()
+
+    @property
+    def name(self) -> str:
+        """The name without the prefix."""
+        return self.removeprefix(CUSTOM)
+
+    @property
+    def value(self) -> str:
+        """The name as it is sent."""
+        return str(self)
+
+
+class _OpenEnumType(EnumType):
+    """Makes `DataEventType.YOUR_EVENT` a custom event type."""
+
+    if not TYPE_CHECKING:  # so that mypy still rejects unknown names in this project
+
+        def __getattr__(cls, name: str) -> str:
+            if not CUSTOM_NAME.fullmatch(name):
+                raise AttributeError(name)
+            if name in cls.__members__:
+                return cls.__members__[name]
+            if similar := get_close_matches(name, cls.__members__, n=1, cutoff=TYPO_SIMILARITY):
+                raise AttributeError(f"unknown event {name}; did you mean {similar[0]}? If not, use '{CUSTOM}{name}'")
+            return CustomEventType(CUSTOM + name)
+
+
+class DataEventType(StrEnum, metaclass=_OpenEnumType):
     """Public names of events. A name with the value of another is its alias: looking it up gives that other member."""
 
     WORK_QUEUED = "WORK_QUEUED"
@@ -93,7 +128,22 @@ class DataEventType(StrEnum):
             return cls.__members__[word]
         near = get_close_matches(word, cls.__members__, n=3)
         hint = f"did you mean {' or '.join(near)}?" if near else "docs/reference/events.md lists them"
-        raise RulesError(f"unknown event {name[:100]!r}; {hint}")
+        raise RulesError(f"unknown event {name[:100]!r}; {hint} (your own events begin with '{CUSTOM}')")
+
+
+EventType = DataEventType | CustomEventType
+
+
+def parse_event_type(name: str) -> EventType:
+    """Look up a built-in or custom event type; RulesError for any other name."""
+    if not name.lower().startswith(CUSTOM):
+        return DataEventType.of(name)
+    own_name = name[len(CUSTOM) :].replace(".", "_").upper()
+    if not CUSTOM_NAME.fullmatch(own_name):
+        raise RulesError(
+            f"invalid event name {name[:100]!r}; use a letter, then up to 63 letters, digits or underscores"
+        )
+    return CustomEventType(CUSTOM + own_name)
 
 
 class Event(BaseModel):

@@ -23,7 +23,7 @@ from operator import attrgetter
 
 from pydantic import ValidationError
 
-from managers.events.event import DataEventType, Event
+from managers.events.event import DataEventType, Event, EventType
 from managers.events.event_source import events_of
 from managers.events.event_text import text_of, weight_of
 from managers.events.events import INCIDENT_TYPES
@@ -62,7 +62,7 @@ class EventRow(StateRecord):
 class EventFilter:
     """The events that a reader wants; a part that is left out wants all."""
 
-    types: Collection[DataEventType] = ()
+    types: Collection[EventType] = ()
     weights: Collection[Weight] = ()
     game: str | None = None
     node: str | None = None  # that the event is about, or that published it

@@ -16,7 +16,7 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 
-from managers.events.event import DataEventType, Event
+from managers.events.event import CUSTOM, Event, parse_event_type
 from managers.events.event_journal import KEPT_MAX, LAST, EventJournal
 from managers.events.events import make_event
 from managers.events.subscriber import DeadLetter, Handler, Subscriber, SubscriberStatus, handling
@@ -186,7 +186,8 @@ class EventRouter(BaseRouter):
 
     def unsubscribe(self, handler: Handler) -> None:
         """End all subscriptions of a handler."""
-        self._remove_topic(handler, {EVERYTHING, *DataEventType})
+        if (subscriber := self._subscribers.get(handler)) is not None:
+            self._remove_topic(handler, set(subscriber.topics))
 
     def publish(
         self, event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
@@ -272,7 +273,7 @@ class EventRouter(BaseRouter):
         self._seen[event.event_id] = None
         if len(self._seen) > SEEN_MAX:
             self._seen.popitem(last=False)
-        self._by_type[event.type.value] += 1
+        self._by_type[f"{CUSTOM}*" if event.type.startswith(CUSTOM) else event.type.value] += 1  # keeps it bounded
         if self._trace:
             logger.info("event %s %s from %s: %s", event.type, event.event_id, event.source, event.payload)
         self.journal.append(event)
@@ -347,5 +348,5 @@ class EventRouter(BaseRouter):
 def _topic(kind: EventName) -> str:
     """The canonical name of a kind of events, so that aliases subscribe to the same."""
     if isinstance(kind, str):
-        return kind if kind == EVERYTHING else DataEventType.of(kind)
+        return kind if kind == EVERYTHING else parse_event_type(kind)
     return EVERYTHING if kind is Event else kind.type

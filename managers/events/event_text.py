@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any
 
+from managers.events.custom_event import CustomEvent
 from managers.events.event import DataEventType as Type
 from managers.events.event import Event
 from managers.events.events import (
@@ -66,7 +67,8 @@ def weight_of(event: Event) -> Weight:
 
 def text_of(event: Event) -> str:
     """The sentence about an event; it names the node of a program that claims what only others can know."""
-    text, publisher = _TEXTS[event.type](event), event.event_id.rpartition("/")[0].partition("/")[0]
+    text = f"{event.type} was published." if isinstance(event, CustomEvent) else _TEXTS[event.type](event)
+    publisher = event.event_id.rpartition("/")[0].partition("/")[0]
     of_itself = event.type in OF_NODES and getattr(event, "node_id", None) in {None, publisher}
     of_itself |= isinstance(event, ConditionEvent) and text.removeprefix("Resolved: ").startswith(f"{publisher}: ")
     return text if event.seq is not None or not publisher or of_itself else f"{publisher} reports: {text}"

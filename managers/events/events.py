@@ -10,8 +10,10 @@ from typing import Literal
 
 from pydantic import ValidationError
 
+from managers.events.custom_event import CustomEvent, encode_payload
 from managers.events.event import (
     Count,
+    CustomEventType,
     DataEventType,
     Event,
     GameEvent,
@@ -20,6 +22,7 @@ from managers.events.event import (
     Reason,
     Seconds,
     Share,
+    parse_event_type,
     refusal,
 )
 from managers.runtime.condition import Condition
@@ -471,7 +474,12 @@ EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
 
 def make_event(name: str, payload: Mapping[str, object], source: str, at: float) -> Event:
     """Make an event from a public name, alias or dotted topic; RulesError names the field that is wrong."""
-    kind = EVENTS[DataEventType.of(name)]
+    event_type = parse_event_type(name)
+    if isinstance(event_type, CustomEventType):
+        kind: type[Event] = CustomEvent
+        payload = {"type_name": event_type.value, "payload_json": encode_payload(event_type, payload)}
+    else:
+        kind = EVENTS[event_type]
     if own := set(payload) & set(Event.model_fields):
         raise RulesError(
             f"{kind.type}: {min(own)}: this name is reserved for a field of the event itself; remove it from the "
@@ -480,4 +488,4 @@ def make_event(name: str, payload: Mapping[str, object], source: str, at: float)
     try:
         return kind.model_validate({**payload, "source": source, "at": at})
     except ValidationError as error:
-        raise refusal(kind.type, error) from None
+        raise refusal(event_type, error) from None

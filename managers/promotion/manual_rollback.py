@@ -6,6 +6,7 @@ A model id is a config key; version_numbers.py decides which net a version means
 """
 
 import asyncio
+import logging
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import partial
@@ -16,17 +17,21 @@ from managers.promotion.version_numbers import SHORT, VersionNumbers
 from managers.runtime.limited_wait import wait_while_possible
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import RollBack
-from managers.state.learners import Learner
+from managers.state.commands import RollBack, SetBaseline
+from managers.state.learners import Learner, UserBaseline
 from managers.state.ports import LedConsensus
 from managers.state.proposer import Proposer
-from managers.state.record import Count, Digest, Game, StateRecord, Text
+from managers.state.record import ELO_MAX, Count, Digest, Game, StateRecord, Text
+from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry import RollbackEvent, Trigger
+from ringrift_core.registry import RollbackEvent, RollbackThresholds, Trigger
 
 WRITE_S = 10.0  # for a rollback to be written, while the connection of the request stays open
 BASELINE = "baseline"  # name of the metrics that `set_baseline` stores
+INSTALL_S = 3.0  # for a new champion to be installed here; with WRITE_S less than a client waits
+
+logger = logging.getLogger(__name__)
 
 
 class RollbackResult(StateRecord):
@@ -66,33 +71,37 @@ class ManualRollback:
         return self._settings.derive(RollbackManager)
 
     @property
-    def _drop_elo_max(self) -> float:
-        return self._settings.current.rollback.elo_drop_threshold
+    def thresholds(self) -> RollbackThresholds:
+        """The thresholds of automatic rollbacks, from the settings."""
+        return self._manager.thresholds
 
-    def should_rollback(self, model_id: str) -> tuple[bool, str]:
+    def should_rollback(self, model_id: str, thresholds: RollbackThresholds | None = None) -> tuple[bool, str]:
         """Whether the games call for a rollback of the champion, and why or why not; blocks for some milliseconds."""
-        learner = self._learner(model_id)
-        decision = self._manager.should_rollback(learner, self._clock())
+        learner, thresholds = self._learner(model_id), thresholds or self.thresholds
+        decision = self._manager.should_rollback(learner, self._clock(), thresholds)
         if decision is None:
             return False, f"{model_id} has no champion"
         baseline, rating = self.baseline_elo(learner.game), learner.rating(learner.champion)
         if not decision.should_roll_back and baseline is not None and rating is not None:
             drop_elo = baseline - rating.elo
-            if drop_elo - rating.margin > self._drop_elo_max:
+            if drop_elo - rating.margin > thresholds.elo_drop_threshold:
                 return True, (
                     f"the champion's Elo is {rating.elo:.0f}, which is {drop_elo:.0f} below its recorded baseline"
                 )
         return decision.should_roll_back, decision.reason
 
     def baseline_elo(self, model_id: str) -> float | None:
-        """The Elo that `set_baseline` last stored on this node for the champion; None without one. Reads the disk."""
+        """The Elo that `set_baseline` last stored for the champion; None without one. Reads the disk."""
+        learner = self._learner(model_id)
+        if (net := learner.nets.get(learner.champion or "")) is not None and net.user_baseline is not None:
+            return net.user_baseline.elo
+        # Baselines from before state schema 2 are only in the registry of the node that received them.
         key, registry = ConfigKey.parse(model_id), self._installer.registry
         present = registry.production(key)
-        if present is None or present.sha256 != self._consensus.state.learner(str(key)).champion:
+        if present is None or present.sha256 != learner.champion:
             return None
         stored = [it.values[BASELINE] for it in registry.metrics(key, present.version) if BASELINE in it.values]
-        elo = stored[-1].get("elo") if stored and isinstance(stored[-1], Mapping) else None
-        return float(elo) if isinstance(elo, int | float) else None
+        return _read_elo(stored[-1]) if stored and isinstance(stored[-1], Mapping) else None
 
     async def rollback_model(
         self, model_id: str, to_version: int | None = None, reason: str = "", to_sha256: str | None = None
@@ -136,28 +145,47 @@ class ManualRollback:
     async def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
         """Store metrics of the production net with its version, as a baseline; RulesError if the net is unknown.
 
-        Its `elo` counts for `should_rollback` and the baseline metric of this node. Automatic rollbacks ignore it.
+        Its `elo` counts for `should_rollback` and the baseline metric of every node; before the upgrade is finalized,
+        only of this one. Automatic rollbacks ignore it. StorageError if the cluster's state cannot be written.
         """
         key = ConfigKey.parse(model_id)
+        if (champion := self._learner(model_id).champion) is not None:  # it may have been promoted a moment ago
+            await self._installer.installed_path(str(key), champion, INSTALL_S)
         registry = self._installer.registry
         present = await asyncio.to_thread(registry.production, key)
         if present is None:
             raise RulesError(f"{model_id} has no production net")
         now = datetime.fromtimestamp(self._clock(), UTC)
         await asyncio.to_thread(partial(registry.set_metrics, key, present.version, {BASELINE: dict(metrics)}, now))
+        if self._consensus.state.schema_version < SetBaseline.SINCE:
+            logger.warning(
+                "the baseline of %s counts only on this node; set it again after `%s`", key, FINALIZE_COMMAND
+            )
+            return
+        baseline = UserBaseline(elo=_read_elo(metrics))
+        result = await self._written(SetBaseline(game=str(key), sha256=present.sha256, baseline=baseline))
+        if not result.accepted:
+            raise RulesError(f"the baseline of {key} was stored only on this node: {result.reason}")
 
-    async def _written(self, body: RollBack) -> Result:
+    async def _written(self, body: RollBack | SetBaseline) -> Result:
         try:
             return await wait_while_possible(
                 self._proposer.propose(body), lambda: self._consensus.write_problem, WRITE_S
             )
         except TimeoutError as error:
+            if isinstance(body, SetBaseline):
+                raise StorageError(f"the baseline of {body.game} could not be shared ({error}); try again") from None
             raise StorageError(
                 f"the rollback of {body.game} could not be saved ({error}); check the history, then try again"
             ) from None
 
     def _learner(self, model_id: str) -> Learner:
         return self._consensus.state.learner(str(ConfigKey.parse(model_id)))
+
+
+def _read_elo(metrics: Mapping[str, object]) -> float | None:
+    elo = metrics.get("elo")
+    return float(max(-ELO_MAX, min(ELO_MAX, elo))) if isinstance(elo, int | float) else None
 
 
 def _refusal(learner: Learner, target: str | None) -> str:

@@ -169,6 +169,10 @@ class NodeFolder:
         """The rollbacks, newest first."""
         return self.root / "data" / "rollback_history.json"
 
+    def exports(self, game: str) -> Path:
+        """The latest replay window of a configuration that a user has exported."""
+        return self.root / "exports" / game
+
     def shards(self, game: str) -> Path:
         """The shards of a configuration."""
         return self.root / "data" / "shards" / game

@@ -76,10 +76,18 @@ class WorkingState:
         """Add a transition."""
         self.transitions.append(StateTransition(what=what, **subjects))
 
-    def queue(self, task: Task, priority: int, cores: int, attempts_max: int) -> None:
+    def queue(self, task: Task, priority: int, cores: int, attempts_max: int, pinned_node: str | None = None) -> None:
         """Queue a new job, named after its kind, its configuration and the seq."""
         name = f"{task.kind}-{task.game}-{self.seq}"
-        job = Job(id=name, task=task, priority=priority, cores=cores, attempts_max=attempts_max, queued_at=self.now)
+        job = Job(
+            id=name,
+            task=task,
+            priority=priority,
+            cores=cores,
+            attempts_max=attempts_max,
+            queued_at=self.now,
+            pinned_node=pinned_node,
+        )
         self.update(jobs=queue.enqueue(self.state.jobs, job))
         self.job = name
         self.note(TransitionKind.JOB_QUEUED, job=name, game=task.game)
@@ -148,7 +156,7 @@ def _enqueue(change: WorkingState, body: asked.Enqueue) -> None:
         if body.task.model != learner.champion:
             raise CommandRefused(RefusalCode.CANARY_NEEDS_CHAMPION)
         change.learner(learner.model_copy(update={"canaries": learner.canaries + 1, "canary_at": change.now}))
-    change.queue(body.task, body.priority, body.cores, body.attempts_max)
+    change.queue(body.task, body.priority, body.cores, body.attempts_max, body.pinned_node)
 
 
 def _assign(change: WorkingState, body: asked.Assign) -> None:
@@ -373,6 +381,12 @@ def _set_sync_strategy(change: WorkingState, body: asked.SetSyncStrategy) -> Non
     change.learner(change.state.learner(body.game).model_copy(update={"sync_override": override}))
 
 
+def _set_baseline(change: WorkingState, body: asked.SetBaseline) -> None:
+    learner = change.state.learner(body.game)
+    net = learn.known_net(learner, body.sha256).model_copy(update={"user_baseline": body.baseline})
+    change.learner(learn.with_net(learner, net))
+
+
 def _hold_rollbacks(change: WorkingState, body: asked.HoldRollbacks) -> None:
     learner = change.state.learner(body.game)
     if learner.held == body.reason:
@@ -519,6 +533,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.AddNet: _add_net,
     asked.Promote: _promote,
     asked.RollBack: _roll_back,
+    asked.SetBaseline: _set_baseline,
     asked.HoldRollbacks: _hold_rollbacks,
     asked.HaltAll: _halt,
     asked.ResumeAll: _resume,

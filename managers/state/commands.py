@@ -10,7 +10,7 @@ from pydantic import Field, TypeAdapter
 
 from config.sections import NetSize, SyncStrategyName
 from managers.state.jobs import ReportedCause, TrainingPace
-from managers.state.learners import DataCount
+from managers.state.learners import DataCount, UserBaseline
 from managers.state.members import MEMBERS_MAX, Origin
 from managers.state.record import (
     Address,
@@ -43,6 +43,7 @@ class Enqueue(StateRecord):
     priority: Annotated[int, Field(ge=0, le=1000)]
     cores: Annotated[int, Field(ge=1, le=1024)] = 1
     attempts_max: Annotated[int, Field(ge=1, le=100)] = 3
+    pinned_node: Name | None = since(2, None)
 
 
 class Assign(StateRecord):
@@ -348,6 +349,17 @@ class SetSyncStrategy(StateRecord):
     strategy: SyncStrategyName
 
 
+class SetBaseline(StateRecord):
+    """Record the baseline that a user has given for a net."""
+
+    SINCE = 2
+
+    kind: Literal["set_baseline"] = "set_baseline"
+    game: Game
+    sha256: Digest
+    baseline: UserBaseline
+
+
 class HaltAll(StateRecord):
     """Stop all jobs and assign no new ones."""
 
@@ -381,7 +393,7 @@ Body = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave | ReportPace
     | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork | SetSyncStrategy
     | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
-    | HaltAll | ResumeAll | ChangeSettings | Finalize,
+    | HaltAll | ResumeAll | ChangeSettings | SetBaseline | Finalize,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

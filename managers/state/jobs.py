@@ -95,6 +95,7 @@ class Job(StateRecord):
     cause: JobCause | None = since(2, None)
     exhausted_node: Name | None = since(2, None)  # while it is queued: where its latest attempt ran out of memory
     pace: TrainingPace | None = since(2, None)  # of a training job, in its present assignment
+    pinned_node: Name | None = since(2, None)  # the only node that may run it, at a user's request
 
     @property
     def kind(self) -> str:

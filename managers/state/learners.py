@@ -71,6 +71,14 @@ class AbortedGauntlet(StateRecord):
     cause: JobCause | None
 
 
+class UserBaseline(StateRecord):
+    """The part of a user's `set_baseline` metrics that later ratings are compared with."""
+
+    SINCE = 2
+
+    elo: Elo | None  # None: the metrics have none
+
+
 class NetRecord(StateRecord):
     """A net that the cluster trained or that a person supplied."""
 
@@ -88,6 +96,7 @@ class NetRecord(StateRecord):
     reason: Text = ""  # the message of its gauntlet or rollback; show it with `wording.net_reason`
     aborted: AbortedGauntlet | None = since(2, None)  # its latest gauntlet, until the next one or a rollback
     arch: NetSize = since(2, "nano")  # as its checkpoint names it
+    user_baseline: UserBaseline | None = since(2, None)
 
 
 class Reign(StateRecord):

@@ -9,6 +9,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 
 TEXT_MAX = 1000  # characters of a reason; every node stores the state, so it holds no tracebacks
+ELO_MAX = 1e5
 
 T = TypeVar("T")
 
@@ -58,4 +59,4 @@ Text = Annotated[str, AfterValidator(shortened)]
 Count = Annotated[int, Field(ge=0, lt=1 << 62)]
 Saturated = AfterValidator(lambda number: min(number, COUNT_MAX))  # what voters have always accepted, as a `Count`
 Time = Annotated[float, Field(ge=0, lt=1e12)]  # unix seconds, by the proposer's clock
-Elo = Annotated[float, Field(ge=-1e5, le=1e5)]
+Elo = Annotated[float, Field(ge=-ELO_MAX, le=ELO_MAX)]

@@ -228,6 +228,8 @@ class ShouldAnswer(StateRecord):
 
     should_rollback: bool
     reason: str
+    # Those that were applied, if the query has set any; earlier releases ignore the query.
+    thresholds: dict[str, float] | None = Field(default=None, exclude_if=lambda value: value is None)
 
 
 class BaselineAnswer(StateRecord):

@@ -12,7 +12,7 @@ from typing import get_args
 
 from aiohttp import web
 
-from managers.events.event import DataEventType
+from managers.events.event import EventType, parse_event_type
 from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, cursor_of, cursor_text
 from managers.events.event_router import EventRouter
 from managers.events.outcomes import Weight
@@ -80,9 +80,9 @@ def words_of(request: web.Request, name: str) -> list[str]:
     return [word.strip() for word in (get_query(request, name) or "").split(",") if word.strip()]
 
 
-def types_of(request: web.Request) -> frozenset[DataEventType]:
+def types_of(request: web.Request) -> frozenset[EventType]:
     """The event types in the query; an empty set means all. RulesError for an unknown type, with similar names."""
     names = words_of(request, "types")
     if len(names) > TYPES_MAX:
         raise RequestError(f"at most {TYPES_MAX} event types can be requested at once")
-    return frozenset(DataEventType.of(name) for name in names)
+    return frozenset(parse_event_type(name) for name in names)

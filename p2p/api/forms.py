@@ -7,7 +7,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from config.sections import NetSize, SyncStrategyName
 from managers.events.event import Reason
 from managers.promotion.promotion_ticket import ModelPath
-from managers.state.record import StateRecord, Text
+from managers.state.record import Name, StateRecord, Text
 from p2p.net.credentials import CHARS_MAX
 from ringrift_core.evaluation.record import Label
 
@@ -67,6 +67,7 @@ class TrainForm(StateRecord):
     board_type: str
     num_players: int
     size: NetSize | None = None  # None: as it is, or as the loop decides
+    node: Name | None = None  # None: the leader chooses
 
 
 class SyncForm(StateRecord):

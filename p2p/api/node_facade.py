@@ -8,11 +8,13 @@ from collections.abc import Mapping
 
 from config.schema import Settings
 from managers.cluster.net_reports import NetReports
+from managers.deciders.room import gpus_of
 from managers.pipeline import Pipeline
 from managers.report.status import JobActivity, work_of
 from managers.report.status_board import StatusBoard
 from managers.runtime.supervisor import Supervisor
-from managers.state.cluster_state import ClusterState, Result
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import Enqueue
 from p2p.api.setting_sources import describe_sources
 
 SETTLE_S = 0.05  # after a service was started, before its state is reported
@@ -61,11 +63,12 @@ class NodeFacade:
         """The jobs that run, as far as this node knows."""
         return work_of(self._pipeline)
 
-    async def train(self, game: str, size: str | None) -> Result:
-        """Queue a training run now; `size` is that to which the net grows."""
-        pipeline = self._pipeline
-        order = pipeline.training.dispatch_training_job(self.state, game, size, has_gpu=pipeline.has_usable_gpu)
-        return await self.local.proposer("TRAINING").propose_once(order)
+    def build_training(self, game: str, size: str | None = None, target: str | None = None) -> Enqueue:
+        """The command for a training run now, sized for the `target` node if any; the net grows to `size`."""
+        has_gpu = self._pipeline.has_usable_gpu
+        if (member := self.state.members.get(target or "")) is not None:
+            has_gpu = gpus_of(member, self.local.machines.get(member.node)) > 0
+        return self._pipeline.training.dispatch_training_job(self.state, game, size, has_gpu=has_gpu)
 
     async def start(self, name: str) -> None:
         """Start a service; RulesError if it cannot be started."""

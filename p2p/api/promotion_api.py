@@ -14,8 +14,10 @@ of tickets are described in docs/formats/promotion-requests.md.
 """
 
 import asyncio
+from dataclasses import asdict
 
 from aiohttp import web
+from pydantic import TypeAdapter, ValidationError
 
 from managers.promotion.promotion_result import gate_plan, last_evaluation
 from managers.promotion.promotion_ticket import Request, tickets_in
@@ -26,9 +28,10 @@ from p2p.api.forwarding import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_forms import BY_HAND, PromoteForm, RollbackSection
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers, get_query, json_answer
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.registry import RollbackThresholds
 
 DIGITS_MAX = 18  # of the number of a request
 REQUESTS_MAX = 100  # in an answer
@@ -96,6 +99,15 @@ async def submitted(node: NodeFacade, promotion: Request, sender: web.Request) -
         raise RequestError(str(error), 409) from error
 
 
+def _parse_thresholds(request: web.Request, defaults: RollbackThresholds) -> RollbackThresholds:
+    values = {name: get_query(request, name) or default for name, default in asdict(defaults).items()}
+    try:
+        return TypeAdapter(RollbackThresholds).validate_python(values)
+    except ValidationError as error:
+        first = error.errors()[0]
+        raise RequestError(": ".join((*map(str, first["loc"]), first["msg"]))) from None
+
+
 def _rollbacks(node: NodeFacade) -> Handlers:
     async def rollback(request: web.Request) -> web.Response:
         form = await body_of(request, RollbackSection)
@@ -111,8 +123,10 @@ def _rollbacks(node: NodeFacade) -> Handlers:
 
     async def should(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
-        found, reason = await asyncio.to_thread(node.rollback.should_rollback, game)
-        return json_answer(ShouldAnswer(should_rollback=found, reason=reason))
+        thresholds = _parse_thresholds(request, node.rollback.thresholds)
+        is_due, reason = await asyncio.to_thread(node.rollback.should_rollback, game, thresholds)
+        applied = asdict(thresholds) if request.query else None
+        return json_answer(ShouldAnswer(should_rollback=is_due, reason=reason, thresholds=applied))
 
     async def baseline(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))

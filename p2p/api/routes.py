@@ -11,6 +11,7 @@ from functools import cache, lru_cache
 
 from pydantic import BaseModel
 
+from config.sections import RollbackSettings
 from managers.cluster.sightings import NodeReport
 from managers.deciders.audit_schedule import AuditRequest, AuditResult
 from managers.files.ref import Ref
@@ -25,7 +26,7 @@ from managers.report.curves import Curves
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import Status
 from managers.state.commands import Command
-from p2p.api import answers, forms, settings_records
+from p2p.api import answers, forms, scheduling_records, settings_records
 from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
 from p2p.api.probes import ProbeResponse
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
@@ -164,6 +165,11 @@ MACHINES = (
 )
 BYTE = (Query("from", "byte offset, or `next` from an earlier response; default: the earliest available", number=True),)
 GAME = (Query("game", "a configuration"),)
+THRESHOLDS = tuple(
+    Query(name, f"default: the setting `rollback.{name}`")
+    for name in RollbackSettings.model_fields
+    if name != "enabled"
+)
 HELD = (
     Query("kind", "only files of this kind: net, shard, match or gauntlet"),
     Query("game", "a configuration"),
@@ -331,12 +337,22 @@ ROUTES = (
         "(a rollback for a former champion, otherwise a promotion)", forms.DistributeForm, answers.DistributionAnswer,
          others=((200, RollbackResult), (202, Ticket))),
     get("/admin/rollback", "rollbacks, newest first", answers.RollbacksAnswer, WATCHERS),
-    get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldAnswer, WATCHERS),
+    get("/admin/rollback/{game}", "whether the champion should be rolled back", answers.ShouldAnswer, WATCHERS,
+        THRESHOLDS),
     post("/admin/rollback", "restore a former champion", RollbackSection, RollbackResult),
     post("/admin/rollback/{game}/baseline", "record the production net's metrics as its baseline", forms.BaselineForm,
          answers.BaselineAnswer, forwarded=False),
-    post("/admin/train", "train a configuration's net now, or grow it to a larger `size`", forms.TrainForm,
-         answers.QueuedAnswer, status=202),
+    post("/admin/train", "train a configuration's net now, or grow it to a larger `size`; with `node`, only there",
+         forms.TrainForm, answers.QueuedAnswer, status=202),
+    post("/admin/selfplay", "play a number of selfplay games on a node; default: on the best one",
+         scheduling_records.SelfplayRequest, answers.QueuedAnswer, status=202),
+    get("/admin/scheduling", "the nodes ranked for a job, with their selfplay targets and next configuration",
+        scheduling_records.SchedulingResponse, WATCHERS, (*GAME, Query("kind", "selfplay (default) or training")),
+        forwarded=True),
+    post("/admin/jobs/cleanup", "delete this node's folders of finished jobs, except the latest 50", forms.EmptyForm,
+         scheduling_records.CleanupResponse, forwarded=False),
+    post("/admin/export", "collect the replay window from all nodes as NPZ shards in this node's `exports/GAME`",
+         scheduling_records.ExportRequest, scheduling_records.ExportResponse, forwarded=False),
     get("/admin/sync", "the files that this node plans to fetch from other nodes", answers.SyncPlanAnswer, WATCHERS),
     post("/admin/sync", "fetch this node's missing files from other nodes now: `games`, `models` or `all`",
          forms.SyncForm, answers.SyncAnswer, forwarded=False),

@@ -2,11 +2,11 @@
 
 from aiohttp import web
 
-from p2p.api.answers import QueuedAnswer
 from p2p.api.forms import TrainForm
 from p2p.api.node_facade import NodeFacade
+from p2p.api.scheduling_api import enqueue, pin_job
 from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_answer
+from p2p.net.json_answer import Handlers
 from ringrift_core.game.config_key import ConfigKey
 
 
@@ -19,9 +19,7 @@ def training_handlers(node: NodeFacade) -> Handlers:
         running = next((it for it in state.jobs.active.values() if (it.kind, it.game) == ("training", game)), None)
         if running is not None:
             raise RequestError(f"training job {running.id} is in progress; try again when it has finished", 409)
-        result = await node.train(game, form.size)
-        if result.job is None:
-            raise RequestError(result.reason or "it was refused", 409)
-        return json_answer(QueuedAnswer(job=result.job), 202)
+        command = node.build_training(game, form.size, form.node)
+        return await enqueue(node, command if form.node is None else pin_job(node, command, form.node))
 
     return {"POST /admin/train": train}

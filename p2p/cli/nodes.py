@@ -75,6 +75,7 @@ def pause(
     _order(choose_node(url, data_dir), node, "pause", body, as_json=as_json)
 
 
+@nodes.command("unretire", help="The same as `resume`.")
 @nodes.command()
 def resume(
     node: NodeArgument, url: UrlOption = None, data_dir: FolderOption = None, as_json: AsGivenOption = False

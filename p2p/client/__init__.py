@@ -21,9 +21,27 @@ if TYPE_CHECKING:
     from managers.events.event import DataEventType
     from managers.events.event_router import CoordinatorStats, EventRouter
     from p2p.client.attached import attach, detach
-    from p2p.client.bandwidth import BandwidthCoordinatedRsync, TransferPriority, get_bandwidth_manager
+    from p2p.client.bandwidth import (
+        BandwidthCoordinatedRsync,
+        BandwidthManager,
+        TransferPriority,
+        get_bandwidth_manager,
+    )
     from p2p.client.cluster_status import check_model_availability, status, wait_for_model_distribution
-    from p2p.client.daemon_adapters import get_daemon_adapter
+    from p2p.client.daemon_adapters import (
+        AutoEvaluationDaemon,
+        CurriculumIntegration,
+        DistillationDaemonAdapter,
+        ExternalDriveSyncAdapter,
+        PromotionDaemonAdapter,
+        UnifiedDistributionDaemon,
+        UnifiedIdleShutdownDaemon,
+        UnifiedQueuePopulator,
+        UnifiedReplicationDaemon,
+        VastCpuPipelineAdapter,
+        get_daemon_adapter,
+    )
+    from p2p.client.daemon_adapters import AutoEvaluationDaemon as FeedbackLoopController
     from p2p.client.daemons import DaemonManager, DaemonType, LoopManager, get_daemon_manager, get_loop_manager
     from p2p.client.events import (
         UnifiedEventCoordinator,
@@ -36,45 +54,86 @@ if TYPE_CHECKING:
         get_router,
         publish,
     )
-    from p2p.client.health import get_health_check_orchestrator
+    from p2p.client.events import UnifiedEventCoordinator as CrossProcessEventQueue
+    from p2p.client.events import UnifiedEventCoordinator as DataEventBus
+    from p2p.client.events import UnifiedEventCoordinator as EventBus
+    from p2p.client.events import UnifiedEventCoordinator as StageEventBus
+    from p2p.client.events import UnifiedEventCoordinator as UnifiedEventRouter
+    from p2p.client.health import HealthCheckOrchestrator, get_health_check_orchestrator
     from p2p.client.not_yet import NotYetAvailable
+    from p2p.client.orchestrator import (
+        JobManager,
+        P2POrchestrator,
+        SelfplayScheduler,
+        StateManager,
+        TrainingCoordinator,
+        unretire,
+    )
     from p2p.client.pipeline_actions import (
         trigger_data_sync,
         trigger_evaluation,
+        trigger_npz_export,
         trigger_promotion,
         trigger_training,
     )
     from p2p.client.promotion import PromotionController
     from p2p.client.rollback import RollbackManager
     from p2p.client.sync_facade import AutoSyncDaemon, SyncFacade, SyncPlanner, SyncStrategy, sync
+    from p2p.client.sync_facade import SyncFacade as DistributedSyncCoordinator
+    from p2p.client.sync_facade import SyncFacade as SyncCoordinator
     from p2p.net.node_errors import NodeRefusal, NodeUnreachable
     from ringrift_core.evaluation.gauntlet import GameGauntlet
     from ringrift_core.registry import ModelRegistry, RollbackThresholds, create_rollback_alert_rules
 
 __all__ = [
+    "AutoEvaluationDaemon",
     "AutoSyncDaemon",
     "BandwidthCoordinatedRsync",
+    "BandwidthManager",
     "CoordinatorStats",
+    "CrossProcessEventQueue",
+    "CurriculumIntegration",
     "DaemonManager",
     "DaemonType",
+    "DataEventBus",
     "DataEventType",
+    "DistillationDaemonAdapter",
+    "DistributedSyncCoordinator",
+    "EventBus",
     "EventRouter",
+    "ExternalDriveSyncAdapter",
+    "FeedbackLoopController",
     "GameGauntlet",
+    "HealthCheckOrchestrator",
+    "JobManager",
     "LoopManager",
     "ModelRegistry",
     "NodeRefusal",
     "NodeSelector",
     "NodeUnreachable",
     "NotYetAvailable",
+    "P2POrchestrator",
     "PromotionController",
+    "PromotionDaemonAdapter",
     "RollbackManager",
     "RollbackThresholds",
+    "SelfplayScheduler",
+    "StageEventBus",
+    "StateManager",
+    "SyncCoordinator",
     "SyncFacade",
     "SyncPlanner",
     "SyncStrategy",
+    "TrainingCoordinator",
     "TransferPriority",
+    "UnifiedDistributionDaemon",
     "UnifiedEventCoordinator",
+    "UnifiedEventRouter",
+    "UnifiedIdleShutdownDaemon",
+    "UnifiedQueuePopulator",
+    "UnifiedReplicationDaemon",
     "UnifiedSignalComputer",
+    "VastCpuPipelineAdapter",
     "attach",
     "check_model_availability",
     "create_rollback_alert_rules",
@@ -96,8 +155,10 @@ __all__ = [
     "sync",
     "trigger_data_sync",
     "trigger_evaluation",
+    "trigger_npz_export",
     "trigger_promotion",
     "trigger_training",
+    "unretire",
     "wait_for_model_distribution",
 ]  # fmt: skip
 

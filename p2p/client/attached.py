@@ -28,7 +28,7 @@ class Attached:
         """The node's data folder."""
         return self.pipeline.node.folder.root
 
-    def ask(self, method: str, path: str, body: Mapping[str, object] | None = None) -> bytes:
+    def ask(self, method: str, path: str, body: Mapping[str, object] | None = None, timeout_s: float = 15.0) -> bytes:
         """Send a request through the node's Unix socket and return the response, a JSON object.
 
         RulesError on the node's own thread, which must not wait for itself; else errors as those of `NodeHttp.ask`.
@@ -41,7 +41,7 @@ class Attached:
         from p2p.net.node_client import NotRunning, fetch  # noqa: PLC0415
 
         try:
-            return fetch(self.folder, method, path, body)
+            return fetch(self.folder, method, path, body, timeout_s=timeout_s)
         except NotRunning as error:
             raise NodeUnreachable(str(error)) from None
         except RequestError as refusal:

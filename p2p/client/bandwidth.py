@@ -22,6 +22,7 @@ TRANSFERS_MAX = 4  # at once
 PER_HOST_MAX = 2
 EXPIRY_S = 3600.0  # then a transfer has lost its place, whatever it does
 LOOK_S = 0.1  # between two looks for a free place
+KIB_PER_MBIT = 1e6 / 8 / 1024
 TAIL_CHARS = 500  # of what rsync says about an error
 
 
@@ -42,7 +43,7 @@ class Allocation:
     host: str
     priority: TransferPriority
     expires_at: float  # monotonic
-    mbit: float  # its share; 0: no limit
+    mbit: float  # its guaranteed share; 0: no limit
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,9 +97,8 @@ class BandwidthManager:
         try:
             while not self._is_next(number):  # noqa: ASYNC110 - an event would belong to one event loop
                 await asyncio.sleep(LOOK_S)
-            shares = priority + sum(it.priority for it in self._held.values())
             expires_at = self._monotonic() + EXPIRY_S
-            held = Allocation(number, host, priority, expires_at, self.total_mbit * priority / shares)
+            held = Allocation(number, host, priority, expires_at, self._compute_share_mbit(priority))
             self._held[number] = held
         finally:
             del self._waiting[number]
@@ -107,13 +107,30 @@ class BandwidthManager:
         finally:
             self._held.pop(number, None)
 
+    def limit_mbit(self, allocation: Allocation) -> float:
+        """What a transfer may use now: the total while it is alone, else its share; nothing once it has expired."""
+        self._expire(self._monotonic())
+        if allocation.number not in self._held:
+            return 0.0
+        return self.total_mbit if len(self._held) == 1 else allocation.mbit
+
+    def _compute_share_mbit(self, priority: TransferPriority) -> float:
+        """A share never shrinks, so it leaves bandwidth for a normal transfer in each of the other free places."""
+        if not self.total_mbit:
+            return 0.0
+        return self._free_mbit * priority / (priority + (TRANSFERS_MAX - len(self._held) - 1) * TransferPriority.NORMAL)
+
+    @property
+    def _free_mbit(self) -> float:
+        return self.total_mbit - sum(allocation.mbit for allocation in self._held.values())
+
     def _expire(self, now: float) -> None:
         self._held = {number: it for number, it in self._held.items() if it.expires_at > now}
 
     def _is_next(self, number: int) -> bool:
         """Whether there is a place for a transfer, and none before it in the queue could take it."""
         self._expire(self._monotonic())
-        if len(self._held) >= TRANSFERS_MAX:
+        if len(self._held) >= TRANSFERS_MAX or (self.total_mbit and self._free_mbit <= 0):  # the total can be lowered
             return False
         hosts = Counter(it.host for it in self._held.values())
         fitting = [(-rank, other) for other, (host, rank) in self._waiting.items() if hosts[host] < PER_HOST_MAX]
@@ -140,24 +157,35 @@ class BandwidthCoordinatedRsync:
             raise RulesError(
                 "source and dest must not be empty or begin with a dash; write a path such as -name as ./-name"
             )
-        async with self._manager.allocate(host, priority) as place:
-            began = time.monotonic()
-            limit = [f"--bwlimit={max(1, int(place.mbit * 125))}"] if place.mbit else []
-            process = await asyncio.create_subprocess_exec(
-                self._rsync, "--archive", "--partial", *limit, "--", source, dest,
-                stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
-            )  # fmt: skip
-            try:
-                _, errors = await process.communicate()
-            finally:
-                if process.returncode is None:
-                    process.terminate()
-                    await process.wait()
-            error = errors.decode("utf-8", "replace").strip()[-TAIL_CHARS:]
-            took_s = time.monotonic() - began
-        if process.returncode == 0:
-            return SyncResult(success=True, duration_seconds=took_s, error=None)
-        return SyncResult(success=False, duration_seconds=took_s, error=error or f"exit code {process.returncode}")
+        began, duration_s, outcome = None, 0.0, None
+        while outcome is None:  # a limited transfer whose allocation has expired queues again
+            async with self._manager.allocate(host, priority) as allocation:
+                began = began or time.monotonic()
+                # rsync cannot change its limit, so one that began alone resumes at its share when others arrive.
+                outcome = await self._run(source, dest, allocation, self._manager.limit_mbit(allocation))
+                if outcome is None and self._manager.limit_mbit(allocation):
+                    outcome = await self._run(source, dest, allocation, allocation.mbit)
+                duration_s = time.monotonic() - began
+        exit_code, error = outcome
+        return SyncResult(not exit_code, duration_s, (error or f"exit code {exit_code}") if exit_code else None)
+
+    async def _run(self, source: str, dest: str, allocation: Allocation, mbit: float) -> tuple[int, str] | None:
+        """Run rsync and return its exit code and errors; None if it was stopped because `mbit` became too much."""
+        limit = [f"--bwlimit={max(1, int(mbit * KIB_PER_MBIT))}"] if mbit else []
+        process = await asyncio.create_subprocess_exec(
+            self._rsync, "--archive", "--partial", *limit, "--", source, dest,
+            stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
+        )  # fmt: skip
+        output = asyncio.ensure_future(process.communicate())
+        try:
+            while not (await asyncio.wait({output}, timeout=LOOK_S))[0]:
+                if self._manager.limit_mbit(allocation) < mbit:
+                    return None
+        finally:
+            if process.returncode is None:
+                process.terminate()
+            await asyncio.wait({output})
+        return await process.wait(), output.result()[1].decode("utf-8", "replace").strip()[-TAIL_CHARS:]
 
 
 @cache

@@ -1,14 +1,18 @@
 """get_daemon_adapter, as the RingRift documents name it: keeps a daemon of the node running."""
 
 import asyncio
+import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import ClassVar
 
 from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, LEADER, RENTER
 from p2p.client.daemons import UP, DaemonType, get_daemon_manager
-from ringrift_core.errors import RulesError
+from p2p.net.node_errors import NodeUnreachable
 
 CHECK_S = 30.0
+
+logger = logging.getLogger(__name__)
 
 ROLES: Mapping[str, str] = {  # by daemon; the node takes them itself
     DaemonType.DISTILLATION: DISTILLATION_LEADER,
@@ -20,16 +24,20 @@ ROLES: Mapping[str, str] = {  # by daemon; the node takes them itself
 
 @dataclass(frozen=True, slots=True)
 class DaemonAdapter:
-    """A daemon that works on one node of the cluster at a time: on the one that holds `role`."""
+    """A daemon of the node; with a `role`, it works only on the node that holds it."""
 
     daemon: str
     role: str
 
     async def run(self) -> None:
         """Start the daemon whenever it is down, until this is cancelled; RulesError if the node has no such daemon."""
+        await self.check()
         while True:
-            await self.check()
             await asyncio.sleep(CHECK_S)
+            try:
+                await self.check()
+            except NodeUnreachable as error:  # the node may be restarting
+                logger.warning("cannot check %s: %s", self.daemon, error)
 
     async def check(self) -> bool:
         """Start the daemon if it is down; returns whether it was running."""
@@ -40,8 +48,76 @@ class DaemonAdapter:
         return status.state in UP
 
 
+class _NamedAdapter(DaemonAdapter):
+    DAEMON: ClassVar[str]
+
+    def __init__(self) -> None:
+        super().__init__(self.DAEMON, ROLES.get(self.DAEMON, ""))
+
+
+class DistillationDaemonAdapter(_NamedAdapter):
+    """Trains small nets of `training.distilled_size`."""
+
+    DAEMON = DaemonType.DISTILLATION
+
+
+class PromotionDaemonAdapter(_NamedAdapter):
+    """Promotes the candidates that pass their gauntlet."""
+
+    DAEMON = DaemonType.AUTO_PROMOTION
+
+
+class ExternalDriveSyncAdapter(_NamedAdapter):
+    """Backs the node up to `exchange.backup_folder`."""
+
+    DAEMON = DaemonType.EXTERNAL_SYNC
+
+
+class VastCpuPipelineAdapter(_NamedAdapter):
+    """Rents machines within the budget, for all kinds of jobs."""
+
+    DAEMON = DaemonType.RENTER
+
+
+class UnifiedDistributionDaemon(_NamedAdapter):
+    """Installs champions."""
+
+    DAEMON = DaemonType.MODEL_DISTRIBUTION
+
+
+class UnifiedReplicationDaemon(_NamedAdapter):
+    """Copies shards between nodes."""
+
+    DAEMON = DaemonType.AUTO_SYNC
+
+
+class UnifiedQueuePopulator(_NamedAdapter):
+    """Fills free cores with selfplay."""
+
+    DAEMON = DaemonType.QUEUE_POPULATOR
+
+
+class UnifiedIdleShutdownDaemon(_NamedAdapter):
+    """Returns idle rented machines."""
+
+    DAEMON = "IDLE_SHUTDOWN"
+
+
+class AutoEvaluationDaemon(_NamedAdapter):
+    """Queues the gauntlets of new candidates."""
+
+    DAEMON = DaemonType.FEEDBACK_LOOP
+
+
+class CurriculumIntegration(_NamedAdapter):
+    """Publishes changes of the curriculum weights."""
+
+    DAEMON = DaemonType.CURRICULUM
+
+
+ADAPTERS = {adapter.DAEMON: adapter for adapter in _NamedAdapter.__subclasses__()}
+
+
 def get_daemon_adapter(daemon: str) -> DaemonAdapter:
-    """The adapter of a daemon; RulesError for one that works on all nodes."""
-    if daemon not in ROLES:
-        raise RulesError(f"{str(daemon)[:100]!r} runs on all nodes: start it with get_daemon_manager().start()")
-    return DaemonAdapter(daemon, ROLES[daemon])
+    """The adapter of any daemon."""
+    return ADAPTERS[daemon]() if daemon in ADAPTERS else DaemonAdapter(daemon, "")

@@ -42,6 +42,12 @@ class DaemonType(StrEnum):
 
 
 OTHER_NAMES: Mapping[str, str] = {DaemonType.AUTO_SYNC: "SHARD_SYNC"}
+NEEDS_PROVIDER_KEY = "start the node with VAST_API_KEY or RUNPOD_API_KEY, then set a budget"
+ABSENCE_REASONS: Mapping[str, str] = {  # by daemon or loop
+    "EXTERNAL_SYNC": "start the node with the setting exchange.backup_folder",
+    "EloSyncLoop": "ratings are part of the replicated state, so every node has them",
+    **dict.fromkeys(("RENTER", "AUTO_SCALING", "IDLE_SHUTDOWN", "AutoScalingLoop"), NEEDS_PROVIDER_KEY),
+}
 
 
 class DaemonManager:
@@ -71,6 +77,7 @@ class DaemonManager:
         """The status of a daemon; RulesError for an unknown one."""
         name, found = _known(daemon), self.get_all_daemon_status()
         if name not in found:
+            _explain_absence(name)
             raise RulesError(f"unknown daemon {name[:100]!r}; choose one of {', '.join(sorted(found))}")
         return found[name]
 
@@ -90,6 +97,7 @@ class LoopManager:
         """The status of a loop, such as JobReaperLoop; RulesError for one that the node does not have."""
         loops = self.get_all_loop_status()
         if loop not in loops:
+            _explain_absence(loop)
             raise RulesError(f"unknown loop {loop[:100]!r}; choose one of {', '.join(sorted(loops)) or 'none'}")
         return loops[loop]
 
@@ -113,11 +121,18 @@ def _known(daemon: str) -> str:
     return OTHER_NAMES.get(daemon, str(daemon))
 
 
+def _explain_absence(name: str) -> None:
+    """Raise RulesError with the reason why a node lacks a daemon or loop, if the name is a known one."""
+    if name in ABSENCE_REASONS:
+        raise RulesError(f"this node does not run {name}: {ABSENCE_REASONS[name]}")
+
+
 def _order(daemon: str, action: str) -> None:
     """Start, stop or restart a daemon; RulesError for an unknown one."""
     try:
         node_http().post(f"/admin/daemons/{segment(_known(daemon))}/{action}", DaemonAnswer, {})
     except NodeRefusal as refusal:
         if refusal.status == 404:
+            _explain_absence(daemon)
             raise RulesError(str(refusal)) from refusal
         raise

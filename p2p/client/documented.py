@@ -10,8 +10,10 @@ CLIENT = "p2p.client"
 LOOP = "`ringrift loop`"
 PROMOTE = "`ringrift promote`"
 EVENTS = "p2p.client.events"
+ORCHESTRATOR = "p2p.client.orchestrator"
+ADAPTERS = "p2p.client.daemon_adapters"
 SYNC = "`ringrift sync`"
-ROUTER = "`managers.events.event_router.EventRouter`: one router for all events"
+ROUTER = "calling it gives the node's router, which carries all events"
 SAME = "unchanged, in a RingRift checkout"
 SERVICE = "the service with the same name, installed by `deploy/install-services.sh`"
 IDLE_SHUTDOWN = "the daemon IDLE_SHUTDOWN, on a node that rents machines"
@@ -84,7 +86,7 @@ IMPORTS = (
     ),
     Documented(
         "app.distributed.data_events.DataEventType",
-        "names of [events](../reference/events.md)",
+        "any new name is an event type of your own; names of [events](../reference/events.md)",
         "managers.events.event:DataEventType",
     ),
     Documented(
@@ -96,8 +98,8 @@ IMPORTS = (
     Documented(
         "app.training.rollback_manager.RollbackManager",
         "`RollbackManager(registry, thresholds=...)`: `.should_rollback`, `.rollback_model`, "
-        "`.get_rollback_history`, `.set_baseline`; `thresholds` that differ from the node's (`rollback` "
-        "settings) are rejected",
+        "`.get_rollback_history`, `.set_baseline`; `thresholds` apply to its `should_rollback`, and a baseline "
+        "counts on every node",
         "p2p.client.rollback:RollbackManager",
     ),
     Documented(
@@ -199,9 +201,11 @@ IMPORTS = (
         "`await trigger_data_sync(board_type, num_players)`: `.success`, `.duration_seconds`, `.error`",
         "p2p.client.pipeline_actions:trigger_data_sync",
     ),
-    later(
+    Documented(
         "app.coordination.pipeline_actions.trigger_npz_export",
-        "training reads shards directly; `ringrift shards ls` lists them",
+        "`await trigger_npz_export(board_type, num_players)` collects the replay window from all nodes as NPZ shards "
+        "in `.result.output_path`; training does not need it",
+        "p2p.client.pipeline_actions:trigger_npz_export",
     ),
     Documented(
         "app.coordination.pipeline_actions.trigger_training",
@@ -246,6 +250,118 @@ IMPORTS = (
         "`.generate_sync_plan()`: what the node will fetch from others; `await .execute_sync_plan()` has it do so now",
         "p2p.client.sync_facade:SyncPlanner",
     ),
+    Documented(
+        "scripts.p2p.managers.P2POrchestrator",
+        "has `.job_manager`, `.selfplay_scheduler`, `.training_coordinator`, `.sync_planner`, `.node_selector` and"
+        " `.state_manager`",
+        f"{ORCHESTRATOR}:P2POrchestrator",
+    ),
+    Documented(
+        "scripts.p2p.managers.JobManager",
+        "`.run_gpu_selfplay_job(node, config)`, `.run_training(node, config)`, `.cleanup_completed_jobs()`",
+        f"{ORCHESTRATOR}:JobManager",
+    ),
+    Documented(
+        "scripts.p2p.managers.SelfplayScheduler",
+        "`.pick_weighted_config(node)`, `.get_hybrid_job_targets(node)`",
+        f"{ORCHESTRATOR}:SelfplayScheduler",
+    ),
+    Documented(
+        "scripts.p2p.managers.TrainingCoordinator",
+        "`.dispatch_training_job(config_key, node)`, `.handle_training_completion(job)`",
+        f"{ORCHESTRATOR}:TrainingCoordinator",
+    ),
+    Documented(
+        "scripts.p2p.managers.StateManager",
+        "`.get_cluster_epoch()`, `.load_state()`; `.save_state(path)` writes a copy",
+        f"{ORCHESTRATOR}:StateManager",
+    ),
+    Documented(
+        "scripts.p2p.managers.unretire",
+        "`unretire(node)` or `ringrift-p2p nodes unretire` ends a drain or pause; a machine that was offline "
+        "rejoins automatically",
+        f"{ORCHESTRATOR}:unretire",
+    ),
+    Documented(
+        "app.coordination.daemon_adapters.DistillationDaemonAdapter",
+        "the adapter of DISTILLATION, with the setting `training.distilled_size`",
+        f"{ADAPTERS}:DistillationDaemonAdapter",
+    ),
+    Documented(
+        "app.coordination.daemon_adapters.PromotionDaemonAdapter",
+        "the adapter of AUTO_PROMOTION; PROMOTION_LEADER is the role LEADER",
+        f"{ADAPTERS}:PromotionDaemonAdapter",
+    ),
+    Documented(
+        "app.coordination.daemon_adapters.ExternalDriveSyncAdapter",
+        "the adapter of EXTERNAL_SYNC, on a node with `exchange.backup_folder`",
+        f"{ADAPTERS}:ExternalDriveSyncAdapter",
+    ),
+    Documented(
+        "app.coordination.daemon_adapters.VastCpuPipelineAdapter",
+        "the adapter of RENTER, on a node with a provider's API key; VAST_PIPELINE_LEADER is the role RENTER",
+        f"{ADAPTERS}:VastCpuPipelineAdapter",
+    ),
+    Documented(
+        "app.coordination.daemon_adapters.UnifiedReplicationDaemon",
+        "the adapter of SHARD_SYNC",
+        f"{ADAPTERS}:UnifiedReplicationDaemon",
+    ),
+    Documented(
+        "app.coordination.daemon_adapters.UnifiedQueuePopulator",
+        "the adapter of QUEUE_POPULATOR",
+        f"{ADAPTERS}:UnifiedQueuePopulator",
+    ),
+    Documented(
+        "app.coordination.daemon_adapters.UnifiedIdleShutdownDaemon",
+        "the adapter of IDLE_SHUTDOWN, on a node with a provider's API key",
+        f"{ADAPTERS}:UnifiedIdleShutdownDaemon",
+    ),
+    Documented(
+        "app.coordination.daemon_adapters.AutoEvaluationDaemon",
+        "the adapter of FEEDBACK_LOOP",
+        f"{ADAPTERS}:AutoEvaluationDaemon",
+    ),
+    Documented(
+        "app.coordination.daemon_adapters.CurriculumIntegration",
+        "the adapter of CURRICULUM",
+        f"{ADAPTERS}:CurriculumIntegration",
+    ),
+    Documented(
+        "app.coordination.unified_distribution_daemon.UnifiedDistributionDaemon",
+        "the adapter of MODEL_DISTRIBUTION",
+        f"{ADAPTERS}:UnifiedDistributionDaemon",
+    ),
+    Documented(
+        "app.coordination.feedback_loop_controller.FeedbackLoopController",
+        "the adapter of FEEDBACK_LOOP",
+        f"{ADAPTERS}:AutoEvaluationDaemon",
+    ),
+    Documented(
+        "app.coordination.health_check_orchestrator.HealthCheckOrchestrator",
+        "the class of `get_health_check_orchestrator()`",
+        "p2p.client.health:HealthCheckOrchestrator",
+    ),
+    Documented(
+        "app.coordination.sync_facade.SyncCoordinator", "the same as `SyncFacade`", "p2p.client.sync_facade:SyncFacade"
+    ),
+    Documented(
+        "app.coordination.sync_facade.DistributedSyncCoordinator",
+        "the same as `SyncFacade`",
+        "p2p.client.sync_facade:SyncFacade",
+    ),
+    Documented(
+        "app.coordination.sync_bandwidth.BandwidthManager",
+        "`BandwidthManager(total_mbit)`: the limits of its transfers stay within the total",
+        "p2p.client.bandwidth:BandwidthManager",
+    ),
+    Documented("app.core.event_bus.EventBus", ROUTER, f"{EVENTS}:UnifiedEventCoordinator"),
+    Documented("app.distributed.data_events.DataEventBus", ROUTER, f"{EVENTS}:UnifiedEventCoordinator"),
+    Documented("app.distributed.stage_events.StageEventBus", ROUTER, f"{EVENTS}:UnifiedEventCoordinator"),
+    Documented(
+        "app.distributed.cross_process_events.CrossProcessEventQueue", ROUTER, f"{EVENTS}:UnifiedEventCoordinator"
+    ),
+    Documented("app.coordination.event_router.UnifiedEventRouter", ROUTER, f"{EVENTS}:UnifiedEventCoordinator"),
 )
 
 MODULES = (
@@ -331,61 +447,13 @@ DEPRECATED = (  # by the documents themselves
 )
 
 CLASSES = (  # which the documents describe, but do not import; loops, services and files too
-    Documented(
-        "scripts.p2p.managers.StateManager",
-        "`managers.runtime.state_manager.StateManager`: `.save_state()`, `.load_state()`, `.get_cluster_epoch()`",
-    ),
-    Documented(
-        "scripts.p2p.managers.JobManager",
-        "`managers.jobs.job_manager.JobManager`: `.run_gpu_selfplay_job()`, `.run_training()`, "
-        "`.cleanup_completed_jobs()`. The first two take an `Enqueue` command and no node, because the leader "
-        "chooses the node and moves the job if it fails",
-    ),
-    Documented(
-        "scripts.p2p.managers.SelfplayScheduler",
-        "`managers.deciders.selfplay_scheduler.SelfplayScheduler`: `.pick_weighted_config()`, "
-        "`.get_hybrid_job_targets()`. The first takes the state, because all nodes share one balance of games; "
-        "the second takes a member",
-    ),
-    Documented(
-        "scripts.p2p.managers.TrainingCoordinator",
-        "`managers.deciders.training_coordinator.TrainingCoordinator`: `.dispatch_training_job()`. It takes "
-        "the state and a configuration, and returns the command; `trigger_training` trains a net now",
-    ),
-    Documented("FeedbackLoopController", "`managers.deciders.feedback_loop_controller.FeedbackLoopController`"),
-    Documented("HealthCheckOrchestrator", f"`{CLIENT}.get_health_check_orchestrator()`"),
-    Documented("UnifiedDistributionDaemon", "the daemons MODEL_SYNC and MODEL_DISTRIBUTION"),
-    Documented("UnifiedReplicationDaemon", "the daemon SHARD_SYNC"),
-    Documented("UnifiedQueuePopulator", "the daemon QUEUE_POPULATOR"),
-    Documented("AutoEvaluationDaemon", "the daemon FEEDBACK_LOOP"),
-    Documented("CurriculumIntegration", "the daemon CURRICULUM"),
-    Documented(
-        "DistillationDaemonAdapter",
-        "the daemon DISTILLATION, with the setting `training.distilled_size`; its role is DISTILLATION_LEADER",
-    ),
-    Documented("PromotionDaemonAdapter", "the daemon AUTO_PROMOTION; PROMOTION_LEADER is the role LEADER"),
-    Documented(
-        "ExternalDriveSyncAdapter",
-        "the daemon EXTERNAL_SYNC, with the setting `exchange.backup_folder`; its role is EXTERNAL_SYNC_LEADER",
-    ),
-    Documented(
-        "VastCpuPipelineAdapter",
-        "the daemon RENTER, which rents machines for all kinds of jobs; VAST_PIPELINE_LEADER is the role RENTER",
-    ),
-    Documented("PipelineOrchestrator", "`managers/pipeline.py`"),
-    Documented("EventBus", ROUTER),
-    Documented("DataEventBus", ROUTER),
-    Documented("StageEventBus", ROUTER),
-    Documented("CrossProcessEventQueue", f"`{CLIENT}`: publishing and subscribing over HTTP"),
-    Documented("UnifiedEventRouter", ROUTER),
-    Documented("SyncCoordinator", f"`{CLIENT}.SyncFacade`"),
-    Documented("DistributedSyncCoordinator", f"`{CLIENT}.SyncFacade`"),
-    Documented("SyncRouter", "`p2p/exchange/replicas.py` chooses the nodes that keep a shard"),
+    later("PipelineOrchestrator", f"{LOOP} runs the pipeline; the `trigger_*` functions run its stages by hand"),
+    later("SyncRouter", "`SyncPlanner().generate_sync_plan()` shows which nodes each file will come from"),
     Documented("JobReaperLoop", "the daemon JOB_REAPER"),
     Documented("QueuePopulatorLoop", "the daemon QUEUE_POPULATOR"),
     Documented("IdleDetectionLoop", "the daemon DISPATCHER; for rented machines IDLE_SHUTDOWN"),
     Documented("ValidationLoop", "the daemon FEEDBACK_LOOP"),
-    Documented("EloSyncLoop", "not needed: ratings are part of the replicated state"),
+    later("EloSyncLoop", "not needed: ratings are part of the replicated state"),
     Documented("unified-ai-loop", SERVICE),
     Documented("model-promoter", SERVICE),
     Documented("shadow-tournament", SERVICE),
@@ -398,12 +466,7 @@ CLASSES = (  # which the documents describe, but do not import; loops, services 
     Documented("EPHEMERAL", "`exchange.strategy: ephemeral`: games are copied and transfers rerouted within 5 s"),
     Documented("BROADCAST", "`exchange.strategy: broadcast`: the leader sends nets to every node"),
     Documented("AUTO", "`exchange.strategy: auto`: ephemeral on spot machines, hybrid on the others"),
-    Documented(
-        "unretire",
-        "not needed: a machine that comes back rejoins automatically; `ringrift-p2p nodes resume` ends a drain",
-    ),
     Documented("AutoScalingLoop", "the daemon AUTO_SCALING, on a node that rents machines"),
-    Documented("UnifiedIdleShutdownDaemon", IDLE_SHUTDOWN),
     Documented("DATA_SYNC_COMPLETED", "the event with the same name"),
 )
 
@@ -415,4 +478,5 @@ EXPORTS = {row.name: row.target for row in IMPORTS if row.target} | {
     "NodeRefusal": "p2p.net.node_errors:NodeRefusal",
     "NotYetAvailable": "p2p.client.not_yet:NotYetAvailable",
 }
-MEANWHILE = {row.name: row.replacement for row in IMPORTS if not row.available}  # what to use instead of missing names
+# What to use instead of missing names
+MEANWHILE = {row.name: row.replacement for row in (*IMPORTS, *CLASSES) if not row.available}

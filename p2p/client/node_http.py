@@ -178,7 +178,7 @@ class OwnNode(NodeHttp):
         here = attached()
         if here is None:
             raise NodeUnreachable("the node in this process has stopped")
-        return here.ask(method, path, body)
+        return here.ask(method, path, body, self.timeout_s)
 
 
 def node_http() -> NodeHttp:

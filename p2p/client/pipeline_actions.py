@@ -1,14 +1,14 @@
 """Pipeline steps that users start by hand, as the RingRift documents name them; the loop runs them automatically.
 
 Each call waits until its step is done. An exception means that the step could not start; a result without `success`
-means that it failed.
+means that it failed. `iteration` is accepted and ignored, because the loop does not run in iterations.
 """
 
 import asyncio
 import sys
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
 from pydantic import ValidationError
@@ -16,8 +16,10 @@ from pydantic import ValidationError
 from managers.promotion.promotion_result import PromotionResult
 from managers.state.jobs import JobStatus
 from p2p.api.answers import JobAnswer, QueuedAnswer, SyncAnswer
+from p2p.api.scheduling_records import ExportResponse
 from p2p.client.attached import attached
-from p2p.client.node_http import node_http, segment
+from p2p.client.node_http import node_http
+from p2p.client.orchestrator import fetch_job
 from p2p.client.promotion import PromotionController
 from p2p.client.sync_facade import SyncFacade
 from ringrift_core.errors import RingriftError
@@ -25,9 +27,10 @@ from ringrift_core.game.config_key import ConfigKey
 
 RINGRIFT = (sys.executable, "-P", "-c", "from p2p.cli.main import main; main()")
 PROMOTE = (*RINGRIFT, "promote", "--dry-run", "--json")
+EXPORT_S = 1900.0  # longer than a node tries to fetch a replay window
 ASK_S = 2.0  # between two questions whether a job has ended
 
-Found = TypeVar("Found", PromotionResult, SyncAnswer, JobAnswer)
+Found = TypeVar("Found", PromotionResult, SyncAnswer, JobAnswer, ExportResponse)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +46,7 @@ class ActionResult(Generic[Found]):
 async def trigger_data_sync(
     board_type: str, num_players: int, iteration: int = 0, *, monotonic: Callable[[], float] = time.monotonic
 ) -> ActionResult[SyncAnswer]:
-    """Fetch the games that this node lacks from other nodes; `iteration` has no meaning here."""
+    """Fetch the games that this node lacks from other nodes."""
     del iteration
     began = monotonic()
     found = await SyncFacade().sync_games(str(ConfigKey(board_type, num_players)))
@@ -51,15 +54,31 @@ async def trigger_data_sync(
     return ActionResult(found.success, monotonic() - began, error, found)
 
 
+async def trigger_npz_export(
+    board_type: str, num_players: int, iteration: int = 0, *, monotonic: Callable[[], float] = time.monotonic
+) -> ActionResult[ExportResponse]:
+    """Collect the replay window from all nodes as NPZ shards in `result.output_path`, a folder on the node.
+
+    It replaces the previous export. `ringrift train` reads such a folder; the cluster's own training needs none.
+    Games of the last few seconds, which the cluster has not counted yet, may be missing.
+    """
+    del iteration
+    began, http = monotonic(), replace(node_http(), timeout_s=EXPORT_S)
+    body = {"board_type": board_type, "num_players": num_players}
+    export = await asyncio.to_thread(http.post, "/admin/export", ExportResponse, body)
+    return ActionResult(not export.problems, monotonic() - began, "; ".join(export.problems) or None, export)
+
+
 async def trigger_training(
-    board_type: str, num_players: int, *, monotonic: Callable[[], float] = time.monotonic
+    board_type: str, num_players: int, iteration: int = 0, *, monotonic: Callable[[], float] = time.monotonic
 ) -> ActionResult[JobAnswer]:
     """Train a net now, whether or not enough new games have arrived; NodeRefusal if a training run is under way."""
+    del iteration
     began = monotonic()
     form = {"board_type": board_type, "num_players": num_players}
     queued = await asyncio.to_thread(node_http().post, "/admin/train", QueuedAnswer, form)
     while True:
-        job = await asyncio.to_thread(node_http().get, f"/jobs/{segment(queued.job)}", JobAnswer)
+        job = await asyncio.to_thread(fetch_job, queued.job)
         if job.ended_at is not None:
             break
         await asyncio.sleep(ASK_S)
@@ -73,12 +92,14 @@ async def trigger_evaluation(
     num_players: int,
     gauntlet_games: int | None = None,
     *,
+    iteration: int = 0,
     monotonic: Callable[[], float] = time.monotonic,
 ) -> ActionResult[PromotionResult]:
     """Play the gauntlet that a net would have to pass now, in a separate process, and promote nothing.
 
     Runs `ringrift promote --dry-run` for the node in this folder, or in this process. RingriftError if it cannot play.
     """
+    del iteration
     began, node = monotonic(), attached()
     words = ["--model", model_path, "--board-type", board_type, "--num-players", str(num_players)]
     words += [] if gauntlet_games is None else ["--games", str(gauntlet_games)]
@@ -106,9 +127,11 @@ async def trigger_promotion(
     num_players: int,
     gauntlet_games: int | None = None,
     *,
+    iteration: int = 0,
     monotonic: Callable[[], float] = time.monotonic,
 ) -> ActionResult[PromotionResult]:
     """Evaluate a net and promote it if it passes; errors as `PromotionController.evaluate_and_promote`."""
+    del iteration
     began = monotonic()
     result = await PromotionController().evaluate_and_promote(model_path, board_type, num_players, gauntlet_games)
     return ActionResult(result.promoted, monotonic() - began, result.failure_reason, result)

@@ -7,7 +7,7 @@ On the thread of a node, call all methods except `should_rollback` with asyncio.
 """
 
 from collections.abc import Mapping
-from dataclasses import fields
+from dataclasses import asdict
 
 from config.sections import RollbackSettings
 from managers.promotion.manual_rollback import RollbackResult
@@ -27,10 +27,9 @@ class RollbackManager:
     """Rolls champions back. A model id is a configuration, such as square8_2p."""
 
     def __init__(self, registry: ModelRegistry | None = None, thresholds: RollbackThresholds | None = None) -> None:
-        """Both arguments exist because the documents have them: the node uses its own registry and thresholds.
+        """`thresholds` apply to this object's `should_rollback`; automatic rollbacks follow the `rollback` settings.
 
-        `registry` is ignored. If `thresholds` differ from the node's (settings `rollback`), `should_rollback` raises
-        RulesError.
+        `registry` is ignored, because the node uses its own.
         """
         self._registry = registry
         self._thresholds = thresholds
@@ -38,11 +37,13 @@ class RollbackManager:
     def should_rollback(self, model_id: str) -> tuple[bool, str]:
         """Whether the champion should be rolled back, and why or why not."""
         key = str(ConfigKey.parse(model_id))
-        self._check_thresholds()
         if (pipeline := node_on_this_thread()) is not None:
-            return pipeline.rollback.should_rollback(key)
-        found = node_http().get(f"{ROUTE}/{key}", ShouldAnswer)
-        return found.should_rollback, found.reason
+            return pipeline.rollback.should_rollback(key, self._thresholds)
+        query = {} if self._thresholds is None else asdict(self._thresholds)
+        response = node_http().get(f"{ROUTE}/{key}", ShouldAnswer, query)
+        if query and response.thresholds is None:
+            _require_same_thresholds(query)
+        return response.should_rollback, response.reason
 
     def rollback_model(
         self, model_id: str, to_version: int | None = None, reason: str = BY_HAND, to_sha256: str | None = None
@@ -69,23 +70,18 @@ class RollbackManager:
         return tuple(event for event in found if key in {None, event.model_id})[:limit]
 
     def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
-        """Record metrics of the production net at the time of its promotion; they are stored with its version."""
+        """Record metrics of the production net at the time of its promotion; `elo` counts on every node."""
         key = str(ConfigKey.parse(model_id))
         node_http().post(f"{ROUTE}/{key}/baseline", BaselineAnswer, {"metrics": dict(metrics)})
 
-    def _check_thresholds(self) -> None:
-        """RulesError if the node has other thresholds."""
-        if self._thresholds is None:
-            return
-        if (pipeline := node_on_this_thread()) is not None:
-            theirs = pipeline.node.settings.rollback
-        else:
-            given = node_http().get("/config", ConfigAnswer).settings["rollback"]
-            theirs = RollbackSettings.model_validate(given, extra="ignore")
-        for field in fields(RollbackThresholds):
-            mine, node = getattr(self._thresholds, field.name), getattr(theirs, field.name)
-            if node != mine:
-                raise RulesError(
-                    f"the threshold {field.name} is {mine:g}, but the node uses {node:g}; set "
-                    f"rollback.{field.name} on the node, or use its value"
-                )
+
+def _require_same_thresholds(thresholds: Mapping[str, float]) -> None:
+    """Nodes of earlier releases apply their own thresholds; RulesError if those differ."""
+    section = node_http().get("/config", ConfigAnswer).settings["rollback"]
+    settings = RollbackSettings.model_validate(section, extra="ignore")
+    for name, value in thresholds.items():
+        if (configured := getattr(settings, name)) != value:
+            raise RulesError(
+                f"the threshold {name} is {value:g}, but the node uses {configured:g}; set "
+                f"rollback.{name} on the node, or upgrade it"
+            )

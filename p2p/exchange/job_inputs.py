@@ -66,7 +66,7 @@ class ExchangeInputs:
                     if await self._continues(job):
                         return
                     if not is_alone:
-                        await self._choose_shards(task, await self._find_holders(job))
+                        await self._choose_shards(task, await self._find_holders(job.game, job.id))
                     await self._require_games(job, task)
         except TimeoutError:
             raise LaunchError(f"{job.id}: its input files did not arrive within {READY_S:g} s") from None
@@ -100,7 +100,7 @@ class ExchangeInputs:
         except StorageError as error:
             missing, lost = [], [str(error)]
         if missing:
-            lost = await self._fetch_shards(job.game, missing, await self._find_holders(job))
+            lost = await self._fetch_shards(job.game, missing, await self._find_holders(job.game, job.id))
         if lost:
             logger.warning(
                 "%s is starting over, because the games in its training window can no longer be read: %s",
@@ -118,7 +118,7 @@ class ExchangeInputs:
         await self._refresh([host])
         places: Holders = self._files.peers.holders_by_digest("shard", job.game, among={host})
         if not places.keys() >= {*missing}:
-            places = {**await self._find_holders(job), **places}
+            places = {**await self._find_holders(job.game, job.id), **places}
         if errors := await self._fetch_shards(job.game, missing, places):
             raise FetchError(errors[0])
 
@@ -127,28 +127,36 @@ class ExchangeInputs:
         named = dict.fromkeys(it for path in run.rglob(WINDOW) for it in window_shards(path.parent))
         return [it for it in named if local_path(self._node.folder, it, "shard", game) is None] if named else None
 
-    async def _find_holders(self, job: Job) -> Holders:
+    async def _find_holders(self, game: str, job_id: str = "") -> Holders:
         """Return the shards of other nodes that a training may read, by digest."""
         await self._files.policy.poll_leader()
         alive = self._files.alive()
         await self._refresh(others := alive.nodes - alive.audited - {alive.me})
-        listed = self._files.peers.holders_by_digest("shard", job.game, among=others)
+        listed = self._files.peers.holders_by_digest("shard", game, among=others)
         # Those that only unaudited guests hold have not been read yet.
         read = {sha256: found for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
         read = {sha256: found for sha256, found in read.items() if found[0][1].guest not in self._files.withdrawn}
-        if job.id.startswith(DISTILLATION):  # it runs on an own node, and would download the whole window
+        if job_id.startswith(DISTILLATION):  # it runs on an own node, and would download the whole window
             return read
-        return read | await self._guest_shards.list_window(job.game)  # from the players rather than from the archive
+        return read | await self._guest_shards.list_window(game)  # from the players rather than from the archive
 
     async def _choose_shards(self, task: TrainingTask, places: Holders) -> None:
         """Fetch the shards that a new training will choose and that are not here."""
-        mine = {ref.sha256: ref for ref in await self._files.delete_withdrawn() if ref.game == task.game}
+        _, errors = await self._fetch_choice(task.game, ShardChoice.of(task), places)
+        for error in errors:
+            logger.warning("skipping a shard and continuing training: %s", error)
+
+    async def fetch_window(self, game: str) -> tuple[list[Ref], list[str]]:
+        """Fetch a configuration's whole replay window; return its shards, and the errors of those that did not come."""
+        places = await self._find_holders(game) if self._files.others() else {}
+        return await self._fetch_choice(game, ShardChoice(self._node.state.learner(game).total.rows), places)
+
+    async def _fetch_choice(self, game: str, choice: ShardChoice, places: Holders) -> tuple[list[Ref], list[str]]:
+        mine = {ref.sha256: ref for ref in await self._files.delete_withdrawn() if ref.game == game}
         known = {**{sha256: found[0][1] for sha256, found in places.items()}, **mine}
-        choice = ShardChoice.of(task)
         chosen = await asyncio.to_thread(lambda: choice.choose(choice.in_order(known.values())))  # of 100,000 or more
         wanted = [it.sha256 for it in chosen if it.sha256 not in mine]
-        for lack in await self._fetch_shards(task.game, wanted, places):
-            logger.warning("skipping a shard and continuing training: %s", lack)
+        return chosen, await self._fetch_shards(game, wanted, places)
 
     async def _require_games(self, job: Job, task: TrainingTask) -> None:
         """Raise GamesLostError if too few of the games that a new run was queued for are here."""

@@ -2,7 +2,7 @@
 
 A node may send commands about itself and about jobs that it was given, under client names that begin with its own name.
 Audited guests count their own games, up to a plausible rate; those of others are counted by the nodes that read them.
-Trusted members may change the cluster-wide settings with which they restart, if the result is valid.
+Trusted members may set baselines, and change the cluster-wide settings with which they restart, if those are valid.
 The node that rents machines may also invite, drain and remove guests. Commands with an epoch are decisions of the
 leader and are refused, as are implausible values (managers/state/bounds.py). These limits also hold
 for a voter that proposes through another voter.
@@ -38,6 +38,11 @@ def _about_itself(body: asked.YieldRole | asked.RevokeAdminToken, node: str, _: 
 def _about_itself_unless_guest(body: asked.ReportNetwork, node: str, state: ClusterState) -> bool:
     """A guest's private address belongs to another network, even if it lies in the trusted range."""
     return body.node == node and not state.is_guest(node)
+
+
+def _is_trusted(_: asked.SetBaseline, node: str, state: ClusterState) -> bool:
+    """A baseline changes advice and alerts only, never the champion."""
+    return not state.is_guest(node)
 
 
 def _made_there(body: asked.CountData, node: str, state: ClusterState) -> bool:
@@ -119,6 +124,7 @@ def _about_its_job_or_helper(body: asked.Fail, node: str, state: ClusterState) -
 RIGHTS: Mapping[type, Right] = {
     asked.Join: _joins_itself,
     asked.ReportNetwork: _about_itself_unless_guest,
+    asked.SetBaseline: _is_trusted,
     asked.Invite: _is_renting,
     asked.ConfirmRentals: _is_latest_renter,
     asked.RevokeAdminToken: _about_itself,

@@ -32,6 +32,7 @@ from p2p.api.distribution_api import distribution_handlers
 from p2p.api.elsewhere import Elsewhere
 from p2p.api.event_stream import EventStreams
 from p2p.api.events_api import event_handlers
+from p2p.api.export_api import export_handlers
 from p2p.api.forwarding import Forwarder, forwarded
 from p2p.api.games_api import Games
 from p2p.api.gossip_api import gossip_handlers
@@ -56,6 +57,7 @@ from p2p.api.relay_api import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.run_copies_api import run_copies_handlers
 from p2p.api.run_helper_api import group_handlers, run_helper_handlers
+from p2p.api.scheduling_api import scheduling_handlers
 from p2p.api.server import ServerParts, listening
 from p2p.api.session_api import session_handlers
 from p2p.api.settings_api import SettingsApi, settings_translations
@@ -194,6 +196,8 @@ class NodeServer:
             **promotion_handlers(facade),
             **distribution_handlers(facade),
             **training_handlers(facade),
+            **scheduling_handlers(facade),
+            **export_handlers(facade, node.exchange.inputs),
             **SettingsApi(facade, node.settings_sync).handlers,
             **notify_handlers(self.incidents.notifier),
             **token_handlers(facade),

@@ -37,7 +37,8 @@ ORDERS: tuple[tuple[str, object], ...] = (
     ("/admin/rollback", {"model_id": "hex8_2p"}), ("/admin/rollback/hex8_2p/baseline", {"metrics": {"elo": 1500}}),
     ("/admin/promote", {"model_path": "models/candidate.pth", "board_type": "hex8", "num_players": 2}),
     ("/admin/distribute-model", {"model_path": "models/candidate.pth", "board_type": "hex8", "num_players": 2}),
-    ("/admin/daemons/JOB_REAPER/restart", {}),
+    ("/admin/daemons/JOB_REAPER/restart", {}), ("/admin/jobs/cleanup", {}),
+    ("/admin/export", {"board_type": "hex8", "num_players": 2}),
 )  # fmt: skip
 
 

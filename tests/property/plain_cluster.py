@@ -91,7 +91,10 @@ class PlainCluster:
             learner["canaries"] += 1
             learner["canary_at"] = self.now
         need("run" not in plain(body.task) or self.has_parent(plain(body.task), "queued"))
-        return self.queue(plain(body.task), body.priority, body.cores, body.attempts_max)
+        name = self.queue(plain(body.task), body.priority, body.cores, body.attempts_max)
+        if body.pinned_node:
+            self.active[name]["pinned_node"] = body.pinned_node
+        return name
 
     def has_parent(self, task: Plain, status: str) -> bool:
         run = self.active.get(task["run"]) or self.finished.get(task["run"])
@@ -487,6 +490,11 @@ class PlainCluster:
         for key in body.unset:
             self.settings.pop(key, None)
         self.settings.update(body.values)
+
+    def set_baseline(self, body: asked.SetBaseline) -> None:
+        learner = self.learners[body.game]
+        need(body.sha256 in learner["nets"])
+        self.net(learner, body.sha256, user_baseline={"elo": body.baseline.elo})
 
     def hold_rollbacks(self, body: asked.HoldRollbacks) -> None:
         learner = self.learners[body.game]

@@ -332,7 +332,11 @@ class Commands(RuleBasedStateMachine):
         if self.state.schema_version < HelperTask.SINCE:
             return
         task = commanded.training(dice.one(list(GAMES))).model_copy(update={"size": "nano"})
-        self.ask(asked.Enqueue(task=task.model_copy(update={"rival_size": dice.one((None, "micro"))}), priority=5))
+        self.ask(
+            asked.Enqueue(
+                task=task.model_copy(update={"rival_size": dice.one((None, "micro"))}), priority=5, pinned_node=NODES[0]
+            )
+        )
         node = self.ready()
         for run in self.state.jobs.of_game(task.game, "training"):
             self.ask(asked.Assign(job=run.id, node=node, session=self.session(node)))
@@ -459,6 +463,8 @@ class Commands(RuleBasedStateMachine):
             asked.HoldRollbacks(game=game, reason=dice.one(("", "two in a day", "three in a day"))),
         )
         self.ask(dice.one(bodies))
+        if self.state.schema_version >= asked.SetBaseline.SINCE:
+            self.ask(asked.SetBaseline(game=game, sha256=net, baseline={"elo": number or None}))
 
     @rule(seed=seeds)
     def change_settings(self, seed: int) -> None:

@@ -26,6 +26,9 @@ Every event has these fields:
 As JSON an event has `type`, `timestamp`, `source`, `event_id`, `seq` and `payload`. Unknown values are left out of the
 payload.
 
+Your own event types need no registration: use `custom.YOUR_EVENT`, in Python also `DataEventType.YOUR_EVENT`. Their
+payload is any JSON object of up to 4 KiB and 8 levels. Nodes of releases before 0.4.0 do not receive them.
+
 | event | when | payload (`?`: optional) |
 |---|---|---|
 """

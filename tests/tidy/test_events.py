@@ -1,5 +1,6 @@
 """The table of events is total, and the page about them is generated from it."""
 
+from managers.events.custom_event import CustomEvent
 from managers.events.event import DataEventType, Event, GameEvent
 from managers.events.events import EVENTS
 from tests.tidy import ROOT
@@ -13,7 +14,7 @@ def kinds(base: type[Event]) -> set[type[Event]]:
 def test_every_public_name_has_one_class_and_every_class_a_name():
     assert set(EVENTS) == set(DataEventType)
     named = {kind for kind in kinds(Event) if "type" in vars(kind)}
-    assert named == set(EVENTS.values())
+    assert named == {*EVENTS.values(), CustomEvent}
     assert len(set(EVENTS.values())) == len(EVENTS)
 
 

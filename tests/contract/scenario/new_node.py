@@ -27,6 +27,10 @@ def routes(user):
     user.get("/openapi.json", values="openapi", types=False)
     user.get("/admin/daemons", values="daemons.JOB_REAPER.state")
     user.post("/admin/daemons/JOB_REAPER/restart", values="name")
+    if user.has("0.4.0"):
+        user.get("/admin/scheduling", values="nodes[].next_config")
+        user.post("/admin/jobs/cleanup", values="removed")
+        user.post("/admin/export", HEX8, values="games")
     user.post("/admin/halt", {"reason": "the fan is loud"}, values="changed")
     user.get("/health", until=lambda body: body["status"] != "ok", values="status", note="halted")
     user.post("/admin/resume", values="changed")
@@ -73,6 +77,9 @@ def bad_requests(user):
         user.post("/admin/jobs/none/cancel")
         user.post("/admin/nodes/none/drain")
         user.get("/games/none")
+    if user.has("0.4.0"):
+        user.post("/admin/selfplay", {**HEX8, "node": "none"})
+        user.run(f"ringrift-p2p nodes unretire none {NODE}")
 
 
 def published_events(user):

@@ -18,13 +18,13 @@ from managers.report.status import Sight, status_of
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
-from managers.state.commands import Promote
+from managers.state.commands import Finalize, Promote
 from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
 from managers.state.tasks import AgentRating
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.registry import ModelRegistry, Trigger
+from ringrift_core.registry import ModelRegistry, RollbackThresholds, Trigger
 from ringrift_core.registry.model_files import digest_of
 from tests.commanded import GAME, KEY, START, added
 from tests.unit.registry.nets import NOW, SavedNet, family
@@ -184,6 +184,26 @@ def test_a_champion_surely_below_the_baseline_that_was_set_should_be_rolled_back
         return rollback.should_rollback(GAME)[0]
 
     assert asked(tmp_path, nets[:2], ask) is should
+
+
+def test_a_baseline_counts_on_other_nodes_and_callers_choose_their_thresholds(tmp_path, nets, monkeypatch):
+    rating = AgentRating(sha256=nets[1].sha256, sims=64, elo=1500, margin=30)
+    monkeypatch.setattr(Learner, "rating", lambda _learner, _sha256: rating)
+
+    async def ask(rollback: ManualRollback) -> None:
+        settings = LiveSettings(Settings())
+        installer = ModelInstaller(settings, NodeFolder(tmp_path / "other"))
+        other = ManualRollback(settings, rollback._consensus, rollback._proposer, installer, rollback._clock)
+        await rollback._proposer.propose(Finalize(schema_version=2))
+        await rollback.set_baseline(GAME, {"elo": 1600})
+        assert other.should_rollback(GAME)[0]
+        is_due, reason = other.should_rollback(GAME, RollbackThresholds(80, min_games_for_evaluation=7))
+        assert not is_due
+        assert reason.endswith("7 are needed")
+        await rollback.set_baseline(GAME, {"win_rate": 0.6})
+        assert other.baseline_elo(GAME) is None
+
+    asked(tmp_path, nets[:2], ask)
 
 
 def test_a_rollback_that_cannot_be_written_is_given_up_and_not_carried_out_later(tmp_path, nets, monkeypatch):

@@ -297,6 +297,8 @@ def test_all_orders_but_those_about_one_node_are_handed_on():
     kept = [it.pattern for it in orders if not it.forwarded]
     assert kept == [
         "/admin/rollback/{game}/baseline",
+        "/admin/jobs/cleanup",
+        "/admin/export",
         "/admin/sync",
         "/admin/notify/test",
         "/admin/budget",

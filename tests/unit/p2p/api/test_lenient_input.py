@@ -135,7 +135,7 @@ def test_a_node_accepts_ordinary_queries(tmp_path: Path):
     async def run() -> None:
         async with games_node(tmp_path, as_admin=True) as node:
             for route in (route for route in USER_ROUTES if route.queries and "{" not in route.pattern):
-                for query in route.queries:
+                for query in () if route.forwarded else route.queries:  # this node has no leader
                     word = "Net" if (route.pattern, query.name) == ("/manifest", "kind") else words.get(query.name, "")
                     await node.ask("GET", f"{route.pattern}?{query.name}={'1.0' if query.number else word}")
                     if route.pattern not in {"/curves", "/play/players"}:  # these require a game

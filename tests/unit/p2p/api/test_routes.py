@@ -44,7 +44,7 @@ PLAYERS = (
 )
 WATCHERS = (
     "/admin/promote", "/admin/promote/3", "/admin/rollback", "/admin/rollback/hex8_2p", "/admin/daemons",
-    "/admin/tokens", "/admin/sync", "/admin/state",
+    "/admin/tokens", "/admin/sync", "/admin/state", "/admin/scheduling",
 )  # fmt: skip
 ADMINS = (
     "/admin/config", "/admin/config/undo", "/admin/config/games", "/admin/notify/test",
@@ -52,6 +52,7 @@ ADMINS = (
     "/admin/daemons/sync/restart", "/events", "/admin/rollback/hex8_2p/baseline", "/admin/tokens",
     "/admin/nodes/n/drain", "/admin/nodes/n/pause", "/admin/nodes/n/resume", "/admin/nodes/n/remove",
     "/admin/jobs/17/cancel", "/admin/train", "/admin/budget", "/admin/upgrade/finalize",
+    "/admin/selfplay", "/admin/jobs/cleanup", "/admin/export",
 )  # fmt: skip
 FETCHERS = ("/manifest", f"/blobs/{'a' * 64}", f"/blobs/{'a' * 64}/chunks")
 PATHS = (

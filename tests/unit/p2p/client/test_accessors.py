@@ -206,7 +206,7 @@ def test_whether_to_roll_back_and_baselines_are_matters_of_the_node(node: Record
     assert node.asked[-1].body == {"metrics": {"elo": 1850}}
 
 
-def test_thresholds_that_the_node_does_not_decide_by_are_refused_with_the_setting(node: RecordedNode):
+def test_thresholds_that_an_older_node_would_ignore_are_refused_with_the_setting(node: RecordedNode):
     theirs = {
         "enabled": True, "settling_seconds": 120, "elo_drop_threshold": 50, "elo_drop_window_hours": 24,
         "win_rate_drop_threshold": 0.1, "error_rate_threshold": 0.05, "min_games_for_evaluation": 50,
@@ -271,10 +271,11 @@ def test_an_adapter_starts_its_daemon_when_it_is_down(node: RecordedNode):
     assert adapter.role == "DISTILLATION_LEADER"
     assert [asyncio.run(adapter.check()) for _ in states] == [True, False]
     assert [it.path for it in node.asked] == ["/status", "/status", "/admin/daemons/DISTILLATION/start"]
-    with pytest.raises(RulesError, match="unknown daemon 'EXTERNAL_SYNC'"):
+    with pytest.raises(RulesError, match=r"exchange\.backup_folder"):
         asyncio.run(get_daemon_adapter(DaemonType.EXTERNAL_SYNC).run())
-    with pytest.raises(RulesError, match="runs on all nodes"):
-        get_daemon_adapter(DaemonType.AUTO_SYNC)
+    with pytest.raises(RulesError, match="VAST_API_KEY"):
+        asyncio.run(get_daemon_adapter(DaemonType.RENTER).run())
+    assert get_daemon_adapter(DaemonType.JOB_REAPER).role == ""
     assert {"running", "backoff"} <= UP
     assert not {"stopped", "failed", "done", "abandoned"} & UP
 
@@ -284,7 +285,7 @@ def test_loops_are_asked_for_by_the_documents_names(node: RecordedNode):
     node.answers = {"GET /status": {**STATUS, "loops": {"JobReaperLoop": reaper}}}
     assert get_loop_manager().get_loop_status("JobReaperLoop").interval_s == 60
     with pytest.raises(RulesError, match="choose one of JobReaperLoop"):
-        get_loop_manager().get_loop_status("EloSyncLoop")
+        get_loop_manager().get_loop_status("NoSuchLoop")
 
 
 @pytest.mark.parametrize(

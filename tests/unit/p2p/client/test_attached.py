@@ -72,10 +72,8 @@ def test_coroutines_ask_the_node_from_whatever_loop(tmp_path: Path):
 def test_reads_that_need_no_request_work_on_the_thread_of_the_node(tmp_path: Path):
     def read() -> tuple[object, ...]:
         daemons = get_daemon_manager()
-        with pytest.raises(RulesError, match="elo_drop_threshold is 7"):
-            RollbackManager(thresholds=RollbackThresholds(elo_drop_threshold=7)).should_rollback("hex8_2p")
         return (
-            RollbackManager(thresholds=RollbackThresholds()).should_rollback("hex8_2p"),
+            RollbackManager(thresholds=RollbackThresholds(elo_drop_threshold=7)).should_rollback("hex8_2p"),
             p2p.client.PromotionController().last_evaluation,
             daemons.get_daemon_status("JOB_REAPER").restarts,
             "STATUS_BOARD" in daemons.get_all_daemon_status(),

@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 from contextlib import AsyncExitStack
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from p2p.client import BandwidthCoordinatedRsync, TransferPriority, get_bandwidth_manager
 from p2p.client.bandwidth import EXPIRY_S, PER_HOST_MAX, TRANSFERS_MAX, BandwidthManager
 from ringrift_core.errors import RulesError
+from tests.waiting import wait_until
 
 
 class Clock:
@@ -38,8 +40,8 @@ def test_the_more_important_transfer_goes_first_and_gets_the_larger_share():
             waiting = manager.get_status()["waiting"]
             assert waiting == [{"host": "old", "priority": "LOW"}, {"host": "champion", "priority": "CRITICAL"}]
         await asyncio.gather(*tasks)
-        async with manager.allocate("a"), manager.allocate("b", TransferPriority.HIGH) as place:
-            assert place.mbit == pytest.approx(100 * 4 / 6)
+        async with manager.allocate("a") as normal, manager.allocate("b", TransferPriority.HIGH) as high:
+            assert (normal.mbit, high.mbit) == (25, 37.5)
         assert manager.get_status()["active"] == []
         return order
 
@@ -95,3 +97,43 @@ def test_without_rsync_it_says_what_to_install():
     with pytest.raises(RulesError, match="apt-get install rsync"):
         asyncio.run(BandwidthCoordinatedRsync(rsync="no-such-program").sync("a", "b", "here"))
     assert get_bandwidth_manager() is get_bandwidth_manager()
+
+
+def test_shares_stay_within_the_total_as_transfers_come_and_go():
+    async def run() -> None:
+        for priorities in product(TransferPriority, repeat=TRANSFERS_MAX + 1):
+            manager, active = BandwidthManager(100.0), []
+            async with AsyncExitStack() as stack:
+                for number, priority in enumerate(priorities):
+                    if len(active) == TRANSFERS_MAX:
+                        await active.pop(0)[0].aclose()
+                    transfer = await stack.enter_async_context(AsyncExitStack())
+                    active.append(
+                        (transfer, await transfer.enter_async_context(manager.allocate(str(number), priority)))
+                    )
+                    limits = [manager.limit_mbit(allocation) for _, allocation in active]
+                    assert 0 < min(limits) <= sum(limits) <= 100.001
+
+    asyncio.run(run())
+
+
+@pytest.mark.skipif(shutil.which("rsync") is None, reason="rsync is not installed")
+def test_a_lone_rsync_uses_the_total_and_resumes_at_its_share_when_another_starts(tmp_path: Path):
+    source, target, log, wrapper = (tmp_path / name for name in ("from", "to", "limits", "rsync"))
+    source.write_bytes(bytes(range(256)) * 2000)
+    # The first run is slowed down, so that it cannot finish before the other transfer starts.
+    wrapper.write_text(
+        f'#!/bin/sh\n[ -e {log} ] && limit=$3\necho $3 >> {log}\nexec rsync $1 $2 ${{limit:---bwlimit=1}} "$5" "$6"\n'
+    )
+    wrapper.chmod(0o700)
+
+    async def run() -> None:
+        manager = BandwidthManager(100.0)
+        copy = asyncio.create_task(BandwidthCoordinatedRsync(manager, str(wrapper)).sync(str(source), str(target), "a"))
+        await asyncio.to_thread(wait_until, lambda: log.exists() and bool(log.read_text()), "rsync")
+        async with manager.allocate("b"):
+            assert (await copy).success
+
+    asyncio.run(run())
+    assert log.read_text().split() == ["--bwlimit=12207", "--bwlimit=3051"]
+    assert target.read_bytes() == source.read_bytes()

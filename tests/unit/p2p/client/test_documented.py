@@ -1,11 +1,13 @@
 """The table of documented names."""
 
+import re
 import subprocess
 import sys
 
 import pytest
 
 import p2p.client
+from managers.report.status import LOOPS
 from p2p.client import NotYetAvailable
 from p2p.client.documented import CLASSES, DEPRECATED, EXPORTS, IMPORTS, MEANWHILE, MODULES, SCRIPTS
 
@@ -57,3 +59,8 @@ def test_importing_the_client_loads_nothing_else():
     heavy = "{'torch', 'numba', 'scipy', 'numpy', 'aiohttp', 'pydantic'}"
     code = f"import p2p.client, sys; found = {heavy} & set(sys.modules); assert not found, found"
     subprocess.run([sys.executable, "-c", code], check=True, timeout=60)
+
+
+def test_every_class_that_is_listed_as_available_is_exported_or_is_a_loop():
+    classes = {row.name for row in CLASSES if row.available and re.fullmatch("([A-Z][a-z]+)+", row.name)}
+    assert classes <= {*EXPORTS, *LOOPS}

@@ -50,7 +50,7 @@ def test_a_deprecated_module_warns_at_the_line_that_imports_it():
     ("statement", "message"),
     [
         ("import app.core.ssh", "no equivalent in this version: nodes call each other over HTTP"),
-        ("from app.coordination import CurriculumIntegration", "its replacement: .*CURRICULUM"),
+        ("from app.coordination import JobReaperLoop", "its replacement: .*JOB_REAPER"),
         ("from app.coordination.event_router import get_ruoter", "cannot import name 'get_ruoter'"),
         ("import app.coordination.event_ruoter", "No module named 'app.coordination.event_ruoter'"),
     ],

@@ -1,0 +1,64 @@
+"""Handler of `POST /admin/export`: copies a replay window to a folder whose shards the node never merges or deletes."""
+
+import asyncio
+from collections.abc import Sequence
+
+from aiohttp import web
+
+from managers.files.ref import Ref
+from managers.files.shard_table import remove_shard, shard_path
+from managers.runtime.node_folder import NodeFolder
+from p2p.api.node_facade import NodeFacade
+from p2p.api.scheduling_records import ExportRequest, ExportResponse
+from p2p.exchange.job_inputs import READY_S, ExchangeInputs
+from p2p.net.errors import body_of
+from p2p.net.json_answer import Handlers, json_answer
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM_DIGITS
+from ringrift_core.storage import copy_whole, exists, make_folder, sync_folder
+
+PROBLEMS_MAX = 10  # in a response
+SHARD_PATTERN = "[0-9a-f]" * STEM_DIGITS + ARRAYS
+
+
+def export_handlers(node: NodeFacade, inputs: ExchangeInputs) -> Handlers:
+    """The handler, by route."""
+    lock = asyncio.Lock()
+
+    async def export(request: web.Request) -> web.Response:
+        body = await body_of(request, ExportRequest)
+        game = str(ConfigKey(body.board_type, body.num_players))
+        async with asyncio.timeout(READY_S), lock:
+            window, problems = await inputs.fetch_window(game)
+            shards = await asyncio.to_thread(_replace_export, node.folder, game, window)
+        if not window:
+            problems.append(f"the cluster has counted no games of {game} yet")
+        elif len(shards) < len(window):
+            problems.insert(0, f"{len(window) - len(shards)} of {len(window)} shards are missing; try again")
+        return json_answer(
+            ExportResponse(
+                output_path=str(node.folder.exports(game)),
+                shards=len(shards),
+                games=sum(shard.games for shard in shards),
+                samples=sum(shard.rows for shard in shards),
+                problems=tuple(problems[:PROBLEMS_MAX]),
+            )
+        )
+
+    return {"POST /admin/export": export}
+
+
+def _replace_export(folder: NodeFolder, game: str, window: Sequence[Ref]) -> list[Ref]:
+    """Copy the shards that are on this node and return them. They replace the previous export, if there are any."""
+    target, exported = folder.exports(game), dict[str, Ref]()
+    make_folder(target)
+    for shard in window:
+        arrays = shard_path(folder, game, shard.stem)
+        files = (arrays, arrays.with_suffix(MANIFEST))  # the manifest last, because it marks a shard as complete
+        if all(exists(target / path.name) or copy_whole(path, target / path.name) for path in files):
+            exported[shard.stem] = shard
+    for path in target.glob(SHARD_PATTERN):
+        if exported and path.stem not in exported:
+            remove_shard(path)
+    sync_folder(target)
+    return list(exported.values())

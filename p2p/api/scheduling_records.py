@@ -1,0 +1,57 @@
+"""Request and response bodies of the jobs and pipeline steps that users start by hand."""
+
+from typing import Annotated
+
+from pydantic import Field
+
+from managers.state.record import Name, StateRecord
+
+
+class SelfplayRequest(StateRecord):
+    """The body of `POST /admin/selfplay`."""
+
+    board_type: str
+    num_players: int
+    num_games: Annotated[int, Field(ge=1, le=1_000_000)] = 100
+    node: Name | None = None
+
+
+class NodeSchedule(StateRecord):
+    """A node's score for a job, and the selfplay that the scheduler plans for it."""
+
+    node_id: str
+    score: float
+    parts: dict[str, float]  # of the score, unweighted
+    unfit: str  # why it cannot take the job; "" if it can
+    next_config: str | None  # None: all games are paused
+    gpu_jobs: int
+    cpu_jobs: int
+
+
+class SchedulingResponse(StateRecord):
+    """All members, the best first."""
+
+    nodes: tuple[NodeSchedule, ...]
+
+
+class CleanupResponse(StateRecord):
+    """The job folders that were deleted."""
+
+    removed: tuple[str, ...]
+
+
+class ExportRequest(StateRecord):
+    """The body of `POST /admin/export`."""
+
+    board_type: str
+    num_players: int
+
+
+class ExportResponse(StateRecord):
+    """The exported shards."""
+
+    output_path: str  # a folder on the node
+    shards: int
+    games: int
+    samples: int
+    problems: tuple[str, ...]  # why shards of the window are missing

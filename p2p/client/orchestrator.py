@@ -1,0 +1,211 @@
+"""P2POrchestrator and its managers, as the RingRift documents name them: they start and inspect a cluster's jobs.
+
+    orchestrator = P2POrchestrator()
+    config = orchestrator.selfplay_scheduler.pick_weighted_config("gpu-1")
+    job = orchestrator.job_manager.run_gpu_selfplay_job("gpu-1", config)
+
+A `node` is a node id, or an object or mapping with `node_id`; with None the leader chooses. A `config` is a key such as
+"hex8_2p", or a mapping with `config_key` (or `board_type` and `num_players`) and options. All methods block.
+"""
+
+import asyncio
+import json
+import time
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from managers.deciders.selfplay_scheduler import JobTargets
+from managers.events.events import TrainingCompleted
+from managers.promotion.net_intake import version_path
+from managers.promotion.promotion_result import PromotionResult
+from managers.promotion.promotion_ticket import Ticket, number_of
+from managers.report.status_records import Status
+from p2p.api.answers import JobAnswer, QueuedAnswer
+from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse
+from p2p.client.node_http import node_http, segment
+from p2p.client.promotion import PromotionController
+from p2p.client.promotion_client import GATE
+from p2p.client.sync_facade import SyncPlanner
+from p2p.membership.member_orders import MemberAnswer
+from p2p.net.node_errors import NodeRefusal
+from ringrift_core.errors import RulesError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.storage import write_whole
+
+POLL_S = 0.5
+REPLICATION_S = 10.0  # for a follower to learn of a job that the leader has queued
+
+Config = str | ConfigKey | Mapping[str, object]
+
+
+class JobManager:
+    """Starts jobs. NodeRefusal says why a node cannot run one."""
+
+    def run_gpu_selfplay_job(self, node: object, config: Config) -> str:
+        """Queue `num_games` games (default 100) on a node, on its GPU if it has one; returns the job id."""
+        return _enqueue("/admin/selfplay", node, config)
+
+    def run_training(self, node: object, config: Config) -> str:
+        """Queue a training run on a node; returns the job id. RulesError if there are too few games.
+
+        With the option `size` the net grows to that size.
+        """
+        return _enqueue("/admin/train", node, config)
+
+    def wait_for_job(self, job: str, timeout: float | None = None) -> JobAnswer:
+        """Wait until a job has ended, and return it; TimeoutError after `timeout` seconds."""
+        began = time.monotonic()
+        while (details := fetch_job(job)).ended_at is None:
+            if timeout is not None and time.monotonic() - began >= timeout:
+                raise TimeoutError(f"{job} has not ended after {timeout:g} s: {details.why}")
+            time.sleep(POLL_S)
+        return details
+
+    def cleanup_completed_jobs(self) -> tuple[str, ...]:
+        """Delete the node's folders of finished jobs, except the latest ones; returns their names."""
+        return node_http().post("/admin/jobs/cleanup", CleanupResponse, {}).removed
+
+
+class SelfplayScheduler:
+    """Shows the selfplay that the leader plans for a node."""
+
+    def pick_weighted_config(self, node: object = None) -> str | None:
+        """The configuration that a node should play next; None if all games are paused."""
+        return _fetch_schedule(node).next_config
+
+    def get_hybrid_job_targets(self, node: object = None) -> JobTargets:
+        """How many selfplay jobs a node should run on its GPUs and on its other cores."""
+        schedule = _fetch_schedule(node)
+        return JobTargets(gpu=schedule.gpu_jobs, cpu=schedule.cpu_jobs)
+
+
+class TrainingCoordinator:
+    """Starts training runs and promotes their nets."""
+
+    def dispatch_training_job(self, config_key: Config, node: object = None) -> str:
+        """The same as `JobManager.run_training`."""
+        return JobManager().run_training(node, config_key)
+
+    def handle_training_completion(self, job: str | JobAnswer | TrainingCompleted) -> PromotionResult:
+        """Wait for a training run, have its net play the gauntlet, and promote it if it passes.
+
+        A net that already has a verdict is not tested again. RulesError if the job ends without a net.
+        """
+        job_id = job if isinstance(job, str) else job.id if isinstance(job, JobAnswer) else job.job_id
+        if job_id is None:
+            raise RulesError("the event has no job_id; for a net that was trained elsewhere, use trigger_promotion")
+        if fetch_job(job_id).kind != "training":
+            raise RulesError(f"{job_id} is not a training job")
+        run = JobManager().wait_for_job(job_id)
+        if run.outcome is None:
+            raise RulesError(f"{job_id} ended without a net: {run.why}")
+        candidate = str(run.outcome["candidate"])
+        return _fetch_verdict(candidate) or _evaluate_and_promote(candidate, ConfigKey.parse(run.game))
+
+
+class RemoteNodeSelector:
+    """Shows how the leader ranks the nodes for a `selfplay` or `training` job; default: of the first game."""
+
+    def rank_nodes(self, kind: str = "selfplay", config_key: str | None = None) -> tuple[NodeSchedule, ...]:
+        """All nodes, the best first."""
+        query = {"kind": kind} | ({} if config_key is None else {"game": config_key})
+        return node_http().get("/admin/scheduling", SchedulingResponse, query).nodes
+
+    def select_best_node(self, kind: str = "selfplay", config_key: str | None = None) -> str | None:
+        """The id of the best node; None if no node can take the job."""
+        return next((node.node_id for node in self.rank_nodes(kind, config_key) if not node.unfit), None)
+
+
+class StateManager:
+    """Reads the replicated state. The cluster itself stores every change before it takes effect."""
+
+    def get_cluster_epoch(self) -> int:
+        """A number that grows with every new leader."""
+        return node_http().get("/status", Status).epoch
+
+    def load_state(self) -> dict[str, object]:
+        """The current state, for inspection: its fields may change between releases."""
+        state: dict[str, object] = json.loads(node_http().ask("GET", "/admin/state"))
+        return state
+
+    def save_state(self, path: str | Path = "cluster_state.json") -> Path:
+        """Write a copy of the current state to a file, and return its path."""
+        write_whole(Path(path), node_http().ask("GET", "/admin/state"))
+        return Path(path)
+
+
+class P2POrchestrator:
+    """The six managers of the node in this process, or of the one at RINGRIFT_P2P_URL."""
+
+    def __init__(self) -> None:
+        self.job_manager = JobManager()
+        self.selfplay_scheduler = SelfplayScheduler()
+        self.training_coordinator = TrainingCoordinator()
+        self.sync_planner = SyncPlanner()
+        self.node_selector = RemoteNodeSelector()
+        self.state_manager = StateManager()
+
+
+def unretire(node: object) -> MemberAnswer:
+    """Let a drained or paused node accept jobs again; one that was only offline does so by itself."""
+    return node_http().post(f"/admin/nodes/{segment(_parse_node(node))}/resume", MemberAnswer, {})
+
+
+def fetch_job(job: str) -> JobAnswer:
+    """A job in detail, also one that was queued a moment ago."""
+    deadline = time.monotonic() + REPLICATION_S
+    while True:
+        try:
+            return node_http().get(f"/jobs/{segment(job)}", JobAnswer)
+        except NodeRefusal as refusal:
+            if refusal.status != 404 or time.monotonic() >= deadline:
+                raise
+        time.sleep(POLL_S)
+
+
+def _parse_node(node: object) -> str:
+    node_id = node.get("node_id") if isinstance(node, Mapping) else getattr(node, "node_id", node)
+    if not isinstance(node_id, str) or not node_id:
+        raise RulesError(f"{node!r:.100} is not a node; pass a node id, or an object with `node_id`")
+    return node_id
+
+
+def _enqueue(path: str, node: object, config: Config) -> str:
+    body: dict[str, object] = dict(config) if isinstance(config, Mapping) else {"config_key": config}
+    if "config_key" in body:
+        key = ConfigKey.parse_typed(str(body.pop("config_key")))
+        body |= {"board_type": key.board_type, "num_players": key.players}
+    if node is not None:
+        body["node"] = _parse_node(node)
+    return node_http().post(path, QueuedAnswer, body).job
+
+
+def _fetch_schedule(node: object) -> NodeSchedule:
+    node_id = None if node is None else _parse_node(node)
+    for schedule in RemoteNodeSelector().rank_nodes():
+        if node_id in {None, schedule.node_id}:
+            return schedule
+    raise RulesError(f"unknown node {node_id}; `ringrift-p2p nodes` lists them")
+
+
+def _fetch_verdict(candidate: str) -> PromotionResult | None:
+    try:
+        result = node_http().get(f"{GATE}/{number_of(candidate)}", Ticket).result
+    except NodeRefusal as refusal:
+        if refusal.status != 404:
+            raise
+        return None
+    return result if result is not None and (result.promoted or result.win_rates) else None
+
+
+def _evaluate_and_promote(candidate: str, key: ConfigKey) -> PromotionResult:
+    promotion = PromotionController().evaluate_and_promote(version_path(candidate), key.board_type, key.players)
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        pass
+    else:
+        with ThreadPoolExecutor(1) as executor:  # event loops cannot be nested
+            return executor.submit(asyncio.run, promotion).result()
+    return asyncio.run(promotion)
