@@ -4,7 +4,8 @@
 
 The served players play from the empty board with alternating seats, under the caller's restrictions: online, the game
 takes the first line, region and payment itself. The expert's net is the champion. One process plays the games in
-batches, and `--results` keeps each finished batch for the next run. Prints JSON, and exits with 1 below 65 %.
+batches, and `--results` keeps each finished batch for the next run; delete that file when the code changes.
+Prints JSON, and exits with 1 below 65 %.
 """
 
 import argparse

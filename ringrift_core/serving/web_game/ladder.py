@@ -10,6 +10,7 @@ class Tier:
     temperature: float | None  # of the noise on the policy, which also varies the games of searches; None: random moves
     sims: int
     think_time_ms: int  # the game's figure for this difficulty; a busy server stops the search then
+    considered: int = 1  # decisions at the root; with too many, a short search sees only one ply ahead
     uses_champion: bool = False  # otherwise the expert's net, so that the strength does not change with a promotion
 
     @property
@@ -23,13 +24,13 @@ class Tier:
 LADDER = {
     1: Tier(None, 0, 150),
     2: Tier(4.0, 0, 200),
-    3: Tier(1.8, 0, 1800),
-    4: Tier(1.2, 0, 2800),
-    5: Tier(0.7, 0, 4000),
-    6: Tier(0.3, 0, 5500),
-    7: Tier(0.3, 16, 7500),
-    8: Tier(0.3, 28, 9600),
-    9: Tier(0.3, 64, 12_600),
-    10: Tier(0.3, 160, 16_000, uses_champion=True),
+    3: Tier(1.55, 0, 1800),
+    4: Tier(1.3, 0, 2800),
+    5: Tier(0.68, 0, 4000),
+    6: Tier(0.5, 0, 5500),
+    7: Tier(0.3, 6, 7500, considered=2),
+    8: Tier(0.3, 10, 9600, considered=3),
+    9: Tier(0.3, 40, 12_600, considered=4),
+    10: Tier(0.3, 96, 16_000, considered=8, uses_champion=True),
 }
 EVALUATION = Tier(0.0, 16, 1000, uses_champion=True)  # the game may request one after every move

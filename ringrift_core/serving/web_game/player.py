@@ -9,18 +9,18 @@ from typing import NamedTuple
 import numpy as np
 
 from ringrift_core.game import Game
+from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import Variant
 from ringrift_core.players.level_player import PLAUSIBLE
 from ringrift_core.players.roster import NamedEvaluator
-from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.serving.searches import Question, SearchResult
 from ringrift_core.serving.web_game.candidates import HangDetector
 from ringrift_core.serving.web_game.ladder import Tier
 from ringrift_core.serving.web_game.messages import Caller
 
-CONSIDERED = SearchSettings().considered
+SQUARE8_CENTRE = range(2, 6)
 IMPLAUSIBLE_PENALTY = 1000.0  # in logits: such decisions are played only if all others hang the game
 
 
@@ -44,12 +44,14 @@ class TierPlayer:
         self, position: Position, accepted: list[int], caller: Caller, rng: np.random.Generator
     ) -> Generator[Question, SearchResult | None, Choice]:
         """Choose one of the accepted decisions; one that hangs the game only if all do."""
+        if self.tier.temperature is not None and (openings := _list_openings(position, accepted)):
+            accepted = [int(rng.choice(openings))]
         if len(accepted) == 1:
             return Choice(accepted[0], (yield from self.evaluate(position, sims=0)))
         game = _build_game(position)
         policy = yield from self._run_net(game)
         scores = self._score(policy, accepted, rng)
-        ranking, count = sorted(scores, key=scores.__getitem__, reverse=True), CONSIDERED if self.tier.sims else 1
+        ranking, count = sorted(scores, key=scores.__getitem__, reverse=True), self.tier.considered
         candidates = list(islice(filter(HangDetector(position, caller).is_safe, ranking), count)) or ranking[:count]
         if len(candidates) > 1:
             root_logits = {decision: scores[decision] for decision in candidates}
@@ -80,6 +82,26 @@ class TierPlayer:
             if not self.tier.sims:
                 scores[priors < PLAUSIBLE * priors.max()] -= IMPLAUSIBLE_PENALTY
         return dict(zip(accepted, scores.tolist(), strict=True))
+
+
+def _list_openings(position: Position, accepted: list[int]) -> list[int]:
+    """The tallest central placements on the empty board of square8_2p; none in any other position.
+
+    There the expert's own choice starts a forced race of eliminations at a corner, which it loses in turn 36, beyond
+    the reach of any search.
+    """
+    board = position.board
+    if (board.board_type, position.read[at.SEATS], position.read[at.PHASE]) != ("square8", 2, at.PLACEMENT):
+        return []
+    if position.row[at.CODE : at.CODE + board.cell_count].any():
+        return []
+    rings = {
+        decision: action.number
+        for decision in accepted
+        if (action := board.decode(decision)).kind is ActionKind.PLACE
+        and all(coordinate in SQUARE8_CENTRE for coordinate in board.cells[action.cell])
+    }
+    return [decision for decision in rings if rings[decision] == max(rings.values())]
 
 
 def _build_game(position: Position) -> Game:

@@ -64,7 +64,7 @@ def test_territory_wins_only_with_more_than_half_of_the_board(judges: Judges, ce
     state = {"s": {"7,7": "1"}, "c": territory, "h": [17, 18, 18], "e": [0] * 3, "t": [0, 0, cells]}
     web_game = WebGame(Game.from_state("square8_3p", state))
     web_game.play("SP")
-    (result,) = choose(judges, [web_game.build_request(7)])
+    (result,) = choose(judges, [web_game.build_request(8)])
     assert result.move.type == "move_stack"
     assert (result.chances[2] == 1) == is_won
 
@@ -90,6 +90,13 @@ def test_a_seed_repeats_a_move_and_other_seeds_vary_it(judges: Judges, difficult
     moves = [result.move for result in choose(judges, bodies * 2)]
     assert moves[:8] == moves[8:]
     assert len(set(moves)) > 1
+
+
+@pytest.mark.parametrize(("caller", "count"), [(Caller.SERVER, 3), (Caller.SANDBOX, None)])
+def test_square8_opens_in_the_centre(judges: Judges, caller: Caller, count: int | None):
+    (result,) = choose(judges, [WebGame(Game.start("square8_2p", swap=False)).build_request(10, caller)])
+    assert {result.move.to.x, result.move.to.y} <= {2, 3, 4, 5}
+    assert result.move.placement_count == count
 
 
 def test_a_request_past_its_deadline_gets_a_move_without_a_search(judges: Judges):
