@@ -11,7 +11,7 @@ AUTO_PROMOTION reads the gauntlets; both wait for what is not here.
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import chain
@@ -79,10 +79,21 @@ class ModelKeeper:
         self._complete: ClusterState | None = None  # the state of which every file is here
         self._failures: dict[str, FailedFetches] = {}  # by net
         self._served_at: dict[str, float] = {}  # when a net of each configuration was last requested
+        self.wake_installer: Callable[[], None] = lambda: None
         self.passes = PassTracker()
         self.service = periodic(
             "MODEL_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S, wake=self.passes.wake, min_interval_s=0.2
         )
+
+    def on_state_change(self, before: ClusterState, after: ClusterState) -> None:
+        """Fetch a new champion without waiting for the next pass, if its strategy is ephemeral."""
+        if before.learners is not after.learners:
+            promoted = champions_of(after).items() - champions_of(before).items()
+            if any(self._is_ephemeral(game, sha256) for game, sha256 in promoted):
+                self.passes.wake.set()
+
+    def _is_ephemeral(self, game: str, sha256: str) -> bool:
+        return self._files.choose_strategy(game, sha256) == "ephemeral"
 
     async def fetch_missing(self) -> int:
         """Fetch what is missing; return how many files came."""
@@ -156,8 +167,7 @@ class ModelKeeper:
             else:
                 await self._result(file, others)
         except (FetchError, StorageError) as error:
-            is_ephemeral = self._files.choose_strategy(file.game, file.name) == "ephemeral"
-            self._paused[file] = EPHEMERAL_PAUSE_PASSES if is_ephemeral else PAUSE_PASSES
+            self._paused[file] = EPHEMERAL_PAUSE_PASSES if self._is_ephemeral(file.game, file.name) else PAUSE_PASSES
             self._problems[file] = str(error)
             if file.kind == "net" and isinstance(error, FetchError):  # else the fault is this node's
                 self._note_failure(file.name)
@@ -175,6 +185,8 @@ class ModelKeeper:
             # A fleet's lists would fill the leader's link; `fetch_net` tries the players among them anyway.
             await self._files.peers.refresh(alive.without_audited.nodes - {alive.me})
         await self._files.fetch_net(file.game, file.name)
+        if self._is_ephemeral(file.game, file.name):
+            self.wake_installer()
 
     async def _result(self, file: MissingFile, others: frozenset[str]) -> None:
         """Fetch a gauntlet or a match."""

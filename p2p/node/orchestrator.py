@@ -254,6 +254,8 @@ class Node:
         link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
         consensus.on_applied(lambda _before, after, _result: local.observe_time(after.now))
         consensus.on_snapshot(lambda _version, _before, after: local.observe_time(after.now))
+        consensus.on_applied(lambda before, after, _result: exchange.models.on_state_change(before, after))
+        exchange.models.wake_installer = pipeline.wake_controllers
         self._report.wakes(self._heartbeat.wake)
         local.report_listeners += [exchange.runs.on_report, exchange.shared_runs.on_report, exchange.helper.on_report]
         local.report_listeners.append(exchange.new_shards.on_report)

@@ -90,6 +90,19 @@ def test_a_failed_broadcast_falls_back_with_a_warning(tmp_path: Path, monkeypatc
     assert "falling back to hybrid" in caplog.text
 
 
+@pytest.mark.parametrize("strategy", ["hybrid", "ephemeral"])
+def test_an_ephemeral_champion_waits_for_no_poll(tmp_path: Path, strategy):
+    async def test(world: World) -> None:
+        before, models, installer = world.mesh.state, world["n2"].exchange.models, asyncio.Event()
+        models.wake_installer = installer.set
+        publish(world)
+        models.on_state_change(before, world.mesh.state)
+        assert await models.fetch_missing() == 1
+        assert models.passes.wake.is_set() == installer.is_set() == (strategy == "ephemeral")
+
+    run(tmp_path, test, strategy=strategy)
+
+
 def test_neighbours_request_a_receipt_once(tmp_path: Path):
     async def test(world: World) -> None:
         sha256 = publish(world)

@@ -21,7 +21,7 @@ from dataclasses import asdict, dataclass
 from itertools import count
 from pathlib import Path
 from statistics import median
-from time import monotonic, sleep
+from time import monotonic, sleep, time
 
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.byte_planes import encode_frame
@@ -136,17 +136,17 @@ def deliver(cluster: Servers, label: str, *, restart: bool = False, **fields: st
     response = cluster.ask(leader, "POST", ROUTE, request)
     assert "number" in response, response
     before = read_sent_bytes(cluster)
-    wait_for(lambda: is_installed(cluster, leader, content), 0.02)
-    began = monotonic()
     victim = cut_power(cluster, leader, sha256) if restart else ""
     for name in cluster.processes:
         wait_for(lambda name=name: is_installed(cluster, name, content))
-    seconds = round(monotonic() - began, 1)
+    installed_at = time()
     if victim:
         hosts(cluster.net, "heal")
         start(cluster, victim)
         wait_for(lambda: is_installed(cluster, victim, content))
     after = read_sent_bytes(cluster)
+    statuses = cluster.until(lambda statuses: sha256 in statuses[0]["model_distribution"])
+    seconds = round(installed_at - statuses[0]["champions"][GAME]["since"], 1)
     copies = {name: round((after[name] - before[name]) / wire_bytes, 2) for name in NAMES}
     delivery = Delivery(sha256, wire_bytes, leader, victim, seconds, copies)
     print(json.dumps({"round": label, **asdict(delivery), "sha256": sha256[:8]}), flush=True)
