@@ -74,6 +74,7 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.soak.rented_cluster $(OUT)/rented
 	$(BIN)/python -m tests.soak.node_soak --minutes 20
 	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/e2e/test_serve.py -k guide
+	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/conformance/test_documents.py
 	RINGRIFT_TEST_SCALE=25 $(BIN)/python -m pytest tests/e2e/test_faulty_nodes.py tests/e2e/test_removed_voter.py
 	$(BIN)/ringrift warmup
 	rm -rf $(OUT)/killed-loop

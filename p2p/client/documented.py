@@ -424,6 +424,7 @@ SCRIPTS = (
 DEPRECATED = (  # by the documents themselves
     Documented("scripts/continuous_improvement_daemon.py", LOOP),
     Documented("scripts/improvement_cycle_manager.py", LOOP),
+    Documented("ringrift-improvement.service", "the service `unified-ai-loop`"),
     Documented("scripts/pipeline_orchestrator.py", f"{LOOP}; `ringrift gate` to run only a check"),
     Documented("scripts/auto_promote_best_models.py", PROMOTE),
     Documented("scripts/auto_promote_weights.py", PROMOTE),

@@ -1,11 +1,16 @@
-"""The fenced commands and Python of Markdown pages."""
+"""The commands and Python snippets of the original service's five documents.
+
+The folder `documents` has unchanged copies, named .txt so that formatters and the link check leave them alone.
+"""
 
 import re
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
+DOCUMENTS = tuple(path.read_text("utf-8") for path in sorted(Path(__file__).with_name("documents").glob("*.txt")))
 BLOCK = re.compile(r"^```(bash|python)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
@@ -13,21 +18,26 @@ BLOCK = re.compile(r"^```(bash|python)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 class Snippet:
     """A whole Python block, or one command of a bash block."""
 
-    page: str
     language: str
     text: str
 
-    @property
-    def head(self) -> str:
-        """Where it is and how it begins, for people."""
-        return f"{self.page}: {self.text.splitlines()[0][:70]}"
+
+@cache
+def read_snippets() -> frozenset[Snippet]:
+    """The distinct snippets of all documents."""
+    return frozenset(
+        Snippet(language, text.strip("\n"))
+        for document in DOCUMENTS
+        for language, body in BLOCK.findall(document)
+        for text in (commands(body) if language == "bash" else [body])
+    )
 
 
-def snippets(page: Path) -> Iterator[Snippet]:
-    """Those of one page, in its order."""
-    for language, body in BLOCK.findall(page.read_text(encoding="utf-8")):
-        for text in commands(body) if language == "bash" else [body]:
-            yield Snippet(page.stem, language, text.strip("\n"))
+def find_snippet(fragment: str) -> Snippet:
+    """The only snippet that contains `fragment`."""
+    matches = [snippet for snippet in read_snippets() if fragment in snippet.text]
+    assert len(matches) == 1, (fragment, matches)
+    return matches[0]
 
 
 def commands(block: str) -> Iterator[str]:
