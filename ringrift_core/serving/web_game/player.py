@@ -2,19 +2,20 @@
 
 from collections.abc import Generator
 from dataclasses import dataclass
-from itertools import islice
+from itertools import compress, islice
 from math import inf
 from typing import NamedTuple
 
 import numpy as np
 
-from ringrift_core.game import Game
+from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import Variant
 from ringrift_core.players.level_player import PLAUSIBLE
 from ringrift_core.players.roster import NamedEvaluator
+from ringrift_core.search.winning_turn import can_find_wins, winning_decisions
 from ringrift_core.serving.searches import Question, SearchResult
 from ringrift_core.serving.web_game.candidates import HangDetector
 from ringrift_core.serving.web_game.ladder import Tier
@@ -52,7 +53,10 @@ class TierPlayer:
         policy = yield from self._run_net(game)
         scores = self._score(policy, accepted, rng)
         ranking, count = sorted(scores, key=scores.__getitem__, reverse=True), self.tier.considered
-        candidates = list(islice(filter(HangDetector(position, caller).is_safe, ranking), count)) or ranking[:count]
+        is_safe = HangDetector(position, caller).is_safe
+        if self.tier.finds_wins and (wins := _find_wins(game)):
+            ranking = [decision for decision in ranking if decision in wins and is_safe(decision)] or ranking
+        candidates = list(islice(filter(is_safe, ranking), count)) or ranking[:count]
         if len(candidates) > 1:
             root_logits = {decision: scores[decision] for decision in candidates}
             if result := (yield Question(game, self.net, self.tier.sims, self.deadline, root_logits)):
@@ -82,6 +86,13 @@ class TierPlayer:
             if not self.tier.sims:
                 scores[priors < PLAUSIBLE * priors.max()] -= IMPLAUSIBLE_PENALTY
         return dict(zip(accepted, scores.tolist(), strict=True))
+
+
+def _find_wins(game: Game) -> set[int]:
+    """The decisions that win in this turn. With more players, the web game does not award all of our wins."""
+    if game.variant.players != 2 or not can_find_wins(game.config_key):
+        return set()
+    return set(compress(game.legal_decisions(), winning_decisions(GameBatch.of(game), np.array([0]))))
 
 
 def _list_openings(position: Position, accepted: list[int]) -> list[int]:

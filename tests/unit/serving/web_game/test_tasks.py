@@ -16,6 +16,7 @@ from ringrift_core.serving.web_game.candidates import HangDetector, list_accepte
 from ringrift_core.serving.web_game.ladder import LADDER
 from ringrift_core.serving.web_game.messages import Caller, MoveRequest, Point
 from ringrift_core.serving.web_game.orders import ChooseMove, OrderResult
+from ringrift_core.serving.web_game.player import TierPlayer
 from ringrift_core.serving.web_game.positions import build_position
 from ringrift_core.serving.web_game.tasks import run_order
 
@@ -97,6 +98,20 @@ def test_square8_opens_in_the_centre(judges: Judges, caller: Caller, count: int 
     (result,) = choose(judges, [WebGame(Game.start("square8_2p", swap=False)).build_request(10, caller)])
     assert {result.move.to.x, result.move.to.y} <= {2, 3, 4, 5}
     assert result.move.placement_count == count
+
+
+def test_difficulty_9_finds_a_win_that_its_evaluator_does_not_expect(judges: Judges):
+    game = Game.start("square8_2p", swap=False)
+    for ply in ("P 7,1 1", "M 7,1>6,0", "NL", "NT", "P 3,4 1", "M 3,4>3,5", "NL", "NT"):
+        game.play(ply)
+    player = TierPlayer(LADDER[9], judges.get(game.config_key, "random"), 1e18)
+    while game.turn == 3 and not game.over:
+        position = Position(game.board, game.row)
+        (choice,) = run_concurrently(
+            [player.choose(position, position.legal(), Caller.SERVER, np.random.default_rng(1))]
+        )
+        game.decide(choice.decision)
+    assert game.outcome.winner == 1
 
 
 def test_a_request_past_its_deadline_gets_a_move_without_a_search(judges: Judges):
