@@ -31,7 +31,7 @@ LADDER = {
     6: Tier(0.5, 0, 5500),
     7: Tier(0.3, 6, 7500, considered=2),
     8: Tier(0.3, 10, 9600, considered=3),
-    9: Tier(0.3, 40, 12_600, considered=4, finds_wins=True),
+    9: Tier(0.3, 64, 12_600, considered=8, finds_wins=True),
     10: Tier(0.3, 96, 16_000, considered=8, finds_wins=True, uses_champion=True),
 }
 EVALUATION = Tier(0.0, 16, 1000, uses_champion=True)  # the game may request one after every move
