@@ -36,6 +36,7 @@ from ringrift_core.storage import write_whole
 BATCH_GAMES = 100
 STEP = 2
 SHARE_MIN = 0.65
+FIRST_SEED = 100_000  # the difficulties are tuned on the seeds from 0, which would flatter them
 
 Result = TypeVar("Result")
 
@@ -93,7 +94,7 @@ def measure_pair(
     upper, lower = (TierPlayer(LADDER[level], net, inf) for level in (difficulty, difficulty - STEP))
     stored = json.loads(results.read_text("utf-8")) if results and results.exists() else {}
     for first in range(0, games, BATCH_GAMES):
-        numbers = range(first, min(games, first + BATCH_GAMES))
+        numbers = range(FIRST_SEED + first, FIRST_SEED + min(games, first + BATCH_GAMES))
         name = f"{key} {caller} {net.sha256} {upper.tier} {lower.tier} {numbers}"
         if name not in stored:
             stored[name] = run_concurrently([play_game(key, upper, lower, caller, number) for number in numbers])
