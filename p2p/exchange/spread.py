@@ -13,7 +13,7 @@ ORDINARY_MBIT = 100  # speed assumed of nodes that do not know how fast they can
 
 
 class Spread:
-    """The nodes that fetch one file, those that send faster first."""
+    """The nodes that fetch one file, with slow senders last."""
 
     def __init__(self, chunks: int) -> None:
         """`chunks` is the number of chunks of the file."""
@@ -44,7 +44,9 @@ class Spread:
         if mbit == 0:
             self._others.append(node)
             return
-        speed = mbit.bit_length()
+        # Socket buffers inflate the speed of a node that forwards, so only low speeds are reliable. Each node that
+        # overtakes others costs its parent a second copy, because their downloads have already begun.
+        speed = min(mbit, ORDINARY_MBIT).bit_length()
         at = sum(self._speeds[it] >= speed for it in self._senders)
         self._senders.insert(at, node)
         self._speeds[node] = speed

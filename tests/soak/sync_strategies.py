@@ -170,7 +170,7 @@ def check_traffic(strategy: str, delivery: Delivery) -> Iterator[str]:
     """Headers add a tenth. A node that enters a chain at its head, being faster or restarted, adds a copy."""
     copies = dict(delivery.copies_sent)
     from_leader, expected = copies.pop(delivery.leader), {"broadcast": 8, "auto": 2}.get(strategy, 1)
-    if not expected <= from_leader <= 1.15 * (expected + 3):
+    if not expected <= from_leader <= 1.15 * (expected + 1):
         yield f"{strategy}: the leader has sent {from_leader} copies instead of about {expected}"
     forwarders = sum(sent > 0.7 for sent in copies.values())
     if forwarders > 0 if strategy == "broadcast" else forwarders < 4:

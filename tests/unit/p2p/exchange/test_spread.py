@@ -78,3 +78,8 @@ def test_slow_nodes_come_last_and_those_that_cannot_send_have_nobody_behind_them
 def test_where_nobody_can_send_all_ask_the_source():
     spread = Spread(CHUNKS)
     assert [spread.parent(node, [SOURCE], mbit=0) for node in "ab"] == [SOURCE, SOURCE]
+
+
+def test_overestimated_speeds_do_not_split_the_chain():
+    spread, speeds = Spread(CHUNKS), {"a": 80, "b": 236, "c": 308, "d": 866}  # as reported on equal links
+    assert [spread.parent(node, [SOURCE], mbit=mbit) for node, mbit in speeds.items()] == [SOURCE, "a", "b", "c"]
