@@ -21,6 +21,7 @@ HOSTS = "hosts"
 GROUPS = (HOSTS, "standard_hosts", "vast_hosts")
 READY = "ready"
 RENAMED = {"tailscale_ip": "address", "host": "ssh_host", "port": "ssh_port", "user": "ssh_user"}
+ORIGINAL_FIELDS = frozenset({*RENAMED, "role"})  # mark a file of the original service, whose `active` means ready
 
 
 class SshHost(Section):
@@ -65,6 +66,7 @@ def read_hosts(path: Path) -> HostsFile:
             "each machine"
         )
     mapped = {group: HOSTS for group in top if group in GROUPS and group != HOSTS}
+    is_original = bool(mapped) or any(ORIGINAL_FIELDS.intersection(entry.below or ()) for _, entry in listed)
     ignored = [name for name in top if name not in GROUPS]
     unread = [f"{top[name].source}: {for_message(name)}" for name in ignored]
     hosts, errors, fields_by_host = [], [], dict[str, dict[str, Plain]]()
@@ -72,7 +74,7 @@ def read_hosts(path: Path) -> HostsFile:
         if name in fields_by_host:
             errors.append(f"{entry.source}: {for_message(name)} is listed twice; keep one of them")
         entries = entry.below or {}
-        fields, migration = _translate_fields(entries)
+        fields, migration = _translate_fields(entries, is_original=is_original)
         mapped |= migration.mapped
         ignored += [f"{HOSTS}.*.{key}" for key in migration.ignored]
         unread += [f"{entries[key].source}: {for_message(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored]
@@ -90,7 +92,7 @@ def read_hosts(path: Path) -> HostsFile:
     return HostsFile(tuple(hosts), tuple(unread), fields_by_host, migration)
 
 
-def _translate_fields(entries: dict[str, Entry]) -> tuple[dict[str, Entry], Migration]:
+def _translate_fields(entries: dict[str, Entry], *, is_original: bool) -> tuple[dict[str, Entry], Migration]:
     """The fields of one machine under our names, which take precedence over those of the original service."""
     entries = {key: entry for key, entry in entries.items() if entry.value is not None}
     fields = {key: entry for key, entry in entries.items() if key in SshHost.model_fields and key != "name"}
@@ -103,7 +105,7 @@ def _translate_fields(entries: dict[str, Entry]) -> tuple[dict[str, Entry], Migr
         user, _, address = host.value.rpartition("@")
         fields |= {"ssh_host": Entry(address, host.source), "ssh_user": Entry(user, host.source)}
         mapped["USER@ in ssh_host"] = "ssh_user"
-    if status is not None and str(status.value).lower() == "active":
+    if is_original and status is not None and str(status.value).lower() == "active":
         fields["status"], mapped["status active"] = Entry(READY, status.source), READY
     ignored = (key for key, entry in entries.items() if key not in fields | mapped and entry.value != "")
     return fields, Migration(mapped=mapped, ignored=tuple(ignored))

@@ -224,3 +224,9 @@ def test_each_mapped_name_has_a_target_and_is_in_the_guide():
     for old, new in (older_settings.TARGETS | older_variables.RENAMED).items():
         assert new in {*catalog(), *VARIABLES}
         assert any(f"`{old}" in row and f"`{new}" in row for row in guide.splitlines()), old
+
+
+def test_our_own_hosts_files_still_leave_out_every_status_but_ready(tmp_path):
+    path = tmp_path / "hosts.yaml"
+    path.write_text("hosts: {a: {ssh_host: 127.0.0.2}, b: {ssh_host: 127.0.0.3, status: active, note: in use}}")
+    assert [host.name for host in read_hosts(path).hosts] == ["a"]
