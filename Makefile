@@ -13,7 +13,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-fast check kernels tools bench learn soak settings-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
+.PHONY: demo test test-fast check kernels tools javascript-tools system-packages bench learn soak settings-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -27,24 +27,29 @@ test-fast: $(VENV)/dev.stamp kernels  ## lint, and the unit tests of settings, r
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile $(addprefix tests/unit/,config game managers p2p) \
 	    --ignore=tests/unit/p2p/api/test_games_api.py
 
-check: $(VENV)/dev.stamp  ## formatting, lint, types, floors
+check: $(VENV)/dev.stamp javascript-tools  ## formatting, lint, types, import layers
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+	$(BIN)/python -m tests.tidy.javascript
 
 kernels: $(VENV)/run.stamp  ## compile the rules, unless that was done
 	$(BIN)/ringrift warmup
 
-tools: $(BIN)/python  ## programs that some tests need, where they can be installed
+tools: javascript-tools $(if $(filter true,$(CI)),system-packages)  ## programs that some tests need, into .venv
 	@sh tests/get_promtool.sh $(BIN)
-	@sh tests/get_network_tools.sh
-	@sh tests/get_chromium.sh
 	@sh tests/get_axe.sh $(BIN)
-	@sh tests/get_typescript.sh $(BIN)
-	@sh tests/get_slurm.sh
 	@sh tests/get_web_servers.sh $(VENV)/web
 	@sh tests/get_container_tools.sh $(VENV)/containers
+
+javascript-tools: $(BIN)/python
+	@sh tests/get_typescript.sh $(BIN)
+
+system-packages:  ## as root: installs Chromium, Slurm and network tools with apt-get, for the tests that need them
+	@sh tests/get_network_tools.sh
+	@sh tests/get_chromium.sh
+	@sh tests/get_slurm.sh
 
 bench: $(VENV)/run.stamp  ## engine, shards, search, selfplay, training and the node with their bounds, as JSON
 	$(BIN)/python benchmarks/engine.py
@@ -129,6 +134,7 @@ settings-soak: $(VENV)/dev.stamp  ## five nodes with different local settings, 2
 	$(BIN)/python -m tests.soak.settings_elections $(OUT)/settings
 
 hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small internet of their own; some hours
+	@sh tests/get_network_tools.sh
 	$(BIN)/ringrift warmup
 	rm -rf $(OUT)/hosts
 	$(BIN)/python -m tests.soak.servers $(OUT)/hosts/servers
@@ -147,6 +153,7 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	$(BIN)/python -m tests.killer cluster $(OUT)/hosts/killed --hosts --kills 100
 
 containers: $(VENV)/dev.stamp kernels tools  ## as root: the Compose and Kubernetes files in namespaces, with late names and new addresses
+	@sh tests/get_network_tools.sh
 	@{ command -v bwrap && command -v tini; } >/dev/null || { apt-get -q update && apt-get install -q -y --no-install-recommends bubblewrap tini; }
 	rm -rf $(OUT)/containers
 	$(BIN)/python -m tests.soak.containers $(OUT)/containers

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import settings
 
 from config.environment import let_waiting_threads_sleep
+from tests.skips import summarize_skips
 
 TESTS = Path(__file__).parent
 WAITING = ("contract/", "e2e/", "deploy/", "browser/", "conformance/test_documents.py")  # mostly for real processes
@@ -66,3 +67,10 @@ def pytest_runtest_makereport():
     report = yield
     report.sections = [(name, text.encode(errors="backslashreplace").decode()) for name, text in report.sections]
     return report
+
+
+def pytest_terminal_summary(terminalreporter):
+    if skipped := terminalreporter.stats.get("skipped"):
+        terminalreporter.section("skipped tests")
+        for line in summarize_skips(skipped):
+            terminalreporter.write_line(line)

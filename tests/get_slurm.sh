@@ -1,9 +1,8 @@
 #!/bin/sh
-# Installs Slurm on Debian and Ubuntu for the tests of jobs that run through it, as root and where CI=true: elsewhere it
-# would leave services on a machine of somebody's own. None is started.
+# Installs Slurm on Debian and Ubuntu for the tests of jobs that run through it, as root. No service is started.
 command -v slurmctld >/dev/null 2>&1 && command -v slurmd >/dev/null 2>&1 && [ -e /usr/lib/python3/dist-packages/fusepy.py ] && exit 0
 without="no Slurm, so the tests of it skip (apt-get install slurmctld slurmd slurm-client munge python3-fusepy, as root)"
-[ "$CI" = true ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null 2>&1 || { echo "$without"; exit 0; }
+[ "$(id -u)" = 0 ] && command -v apt-get >/dev/null 2>&1 || { echo "$without"; exit 0; }
 echo "installing Slurm"
 log=$(mktemp) || exit 0
 policy=/usr/sbin/policy-rc.d # says whether the installation may start services

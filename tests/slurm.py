@@ -13,6 +13,8 @@ from typing import Self
 import psutil
 import pytest
 
+from tests.skips import NEEDS_ROOT, skip_missing
+
 TOOLS = ("slurmctld", "slurmd", "munged", "sbatch", "runuser")
 START_S = 60.0
 CONFIGURATION = """
@@ -49,9 +51,10 @@ class SlurmCluster:
     def __init__(self, folder: Path) -> None:
         """`folder` must not exist."""
         missing = [name for name in TOOLS if shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin") is None]
-        if missing or os.geteuid() != 0:
-            why = f"SKIPPED LOUDLY: this test needs root and {', '.join(missing) or 'nothing else'}"
-            (pytest.fail if os.environ.get("CI") == "true" and os.geteuid() == 0 else pytest.skip)(why)
+        if os.geteuid() != 0:
+            pytest.skip(NEEDS_ROOT)
+        if missing:
+            skip_missing("Slurm")
         for name in ("run", "state", "spool", "log"):
             (folder / name).mkdir(parents=True)
         for each in (folder, *folder.parents):  # munged refuses a socket that others cannot reach
@@ -77,7 +80,7 @@ class SlurmCluster:
             call("timeout", str(START_S), "sbatch", "--wait", "--output=/dev/null", "--wrap=true")
         except AssertionError as error:
             self.__exit__()
-            pytest.skip(f"SKIPPED LOUDLY: no job of Slurm runs on this machine: {error}")
+            pytest.skip(f"no job of Slurm runs on this machine: {error}")
         return self
 
     def __exit__(self, *_: object) -> None:

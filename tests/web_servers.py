@@ -11,9 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from time import monotonic, sleep
 
-import pytest
-
 from tests.certificates import write_certificate
+from tests.skips import DEBIAN_TOOLS, skip_missing
 from tests.tidy import ROOT
 
 UNPACKED = Path(sys.prefix) / "web"  # by tests/get_web_servers.sh
@@ -76,8 +75,7 @@ def guide_block(name: str, *, tls: bool, node_certificate: Path | None = None) -
 def web_server(name: str, block: str, folder: Path, port: int, node_port: int) -> Iterator[None]:
     """Run a server on `port` until the block ends; without it the test fails in CI, and is skipped elsewhere."""
     if (path := program(name)) is None:
-        why = f"SKIPPED LOUDLY: {name} is not here (make test fetches it on Debian and Ubuntu)"
-        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(why)
+        skip_missing(name, DEBIAN_TOOLS)
     folder.mkdir()
     cert, key = write_certificate(folder, HOST)
     (folder / f"{HOST}.both").write_bytes(cert.read_bytes() + key.read_bytes())

@@ -30,9 +30,9 @@ function listIncidents(events) {
   const rows = [];
   for (const { type, payload, timestamp, text } of events) {
     const kind = `${type} ${payload.condition}`;
-    const isSimilar = payload.condition && rows.at(-1)?.kind === kind && timestamp - rows.at(-1).at < GROUP_S;
-    if (isSimilar) rows.at(-1).similar += 1;
-    else rows.push({ kind, at: timestamp, text, similar: 0 });
+    const last = rows.at(-1);
+    if (payload.condition && last?.kind === kind && timestamp - last.at < GROUP_S) last.similar += 1;
+    else rows.push({ kind, at: timestamp, text, similar: 0, isPartial: false });
   }
   if (events.length === EVENTS_MAX) rows[0].isPartial = true;
   return rows.slice(-INCIDENTS_SHOWN);

@@ -1,14 +1,12 @@
 """axe-core finds no serious barrier in any view, light or dark."""
 
-import os
 import sys
 from pathlib import Path
-
-import pytest
 
 from tests.browser.chromium import Page
 from tests.browser.server import Prepared
 from tests.browser.test_dashboard import ONE_BOARD, browse, go
+from tests.skips import NPM_TOOLS, skip_missing
 
 AXE = Path(sys.executable).parent / "axe.min.js"  # tests/get_axe.sh puts it there
 FOUND = """axe.run(document, { resultTypes: ['violations'], runOnly: RULES }).then(({ violations }) => violations
@@ -19,7 +17,7 @@ COLOURS = "['color-contrast']"  # the theme changes nothing else
 
 def test_no_view_has_a_serious_barrier():
     if not AXE.exists():
-        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)("SKIPPED LOUDLY: axe-core is not here")
+        skip_missing("axe-core", NPM_TOOLS)
 
     async def use(page: Page, prepared: Prepared) -> None:
         await page.look(1280)

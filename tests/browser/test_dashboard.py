@@ -1,18 +1,17 @@
 """The dashboard as people use it: in a real browser, mostly by keyboard, with prepared answers."""
 
 import asyncio
-import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import pytest
 from pydantic import BaseModel
 
 from tests.browser.chromium import Page, chromium, program
 from tests.browser.playing import PLY, play_by_keys
 from tests.browser.prepared import Cluster
 from tests.browser.server import Prepared, prepared_server
+from tests.skips import skip_missing
 
 WIDTHS = (390, 768, 1280, 1920)
 PLACES = (
@@ -57,7 +56,7 @@ TOO_FAINT = """(() => {  // texts with less than 4.5:1 against what is behind th
 def browse(use: Callable[[Page, Prepared], Awaitable[None]]) -> None:
     """Run a test with a browser and a server; nothing may be an error on the page's console."""
     if program() is None:
-        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)("SKIPPED LOUDLY: Chromium is not installed")
+        skip_missing("Chromium")
 
     async def run() -> None:
         with TemporaryDirectory(ignore_cleanup_errors=True) as folder:

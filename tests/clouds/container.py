@@ -17,6 +17,7 @@ import pytest
 
 from managers.rental.provider import MachineOrder
 from tests.clouds.provider_server import own_key
+from tests.skips import NEEDS_ROOT
 
 ENTER = """
 set -e
@@ -42,7 +43,7 @@ class Container:
     def __init__(self, folder: Path, provider: str, machine_id: str, order: MachineOrder, path: str = PROGRAMS) -> None:
         """`order` as the provider has received it; `path`: of the image."""
         if os.geteuid() != 0 or sys.platform != "linux":
-            pytest.skip("SKIPPED LOUDLY: this test runs as root on Linux")
+            pytest.skip(NEEDS_ROOT)
         self.provider = provider
         self.machine_id = machine_id
         self.order = order

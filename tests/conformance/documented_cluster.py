@@ -16,7 +16,6 @@ from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
-import pytest
 import yaml
 
 from config.loading import load
@@ -26,6 +25,7 @@ from ringrift_core.game.config_key import ConfigKey
 from tests.conformance.snippets import Snippet, find_snippet
 from tests.mesh_cluster import Cluster, agreed
 from tests.ports import free_ports
+from tests.skips import skip_missing
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
 from tests.waiting import wait_until
@@ -185,4 +185,4 @@ def require_tools(text: str) -> None:
     """Skip a test whose snippet needs a missing program; in CI, fail."""
     for tool in re.findall(r"\b(?:curl|jq|rsync)\b", text):
         if shutil.which(tool) is None:
-            (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"{tool} is not installed")
+            skip_missing(tool)

@@ -37,7 +37,7 @@ from tests.conformance.documented_cluster import (
 from tests.conformance.offered import MIGRATION_GUIDE
 from tests.conformance.snippets import DOCUMENTS, Snippet, commands, find_snippet, read_snippets
 from tests.deploy.fake_grafana import TOKEN, FakeGrafana
-from tests.property import SCALE
+from tests.skips import slow
 from tests.soak.debian import LOOP, NODE, SERVICES
 from tests.tidy import ROOT
 from tests.training_shards import shard
@@ -53,7 +53,7 @@ COVERED = [START_LOOP, START_PEER]  # `covers` adds the others
 TEXT = "\n".join(DOCUMENTS)
 MODEL = "models/my_model.pth"
 
-soak_only = pytest.mark.skipif(SCALE == 1, reason="plays 50 games or trains a net; `make soak` runs it")
+soak_only = slow("plays 50 games or trains a net", scale=2)
 
 
 def covers(*fragments: str):

@@ -252,6 +252,6 @@ def test_the_scenario_vectors_hold():
     """They are not part of this repository: RINGRIFT_VECTORS names their folder."""
     folder = os.environ.get("RINGRIFT_VECTORS")
     if not folder:
-        pytest.skip("RINGRIFT_VECTORS is not set: the reference's scenario vectors are NOT checked")
+        pytest.skip("needs the reference's scenario vectors. To enable: RINGRIFT_VECTORS=FOLDER make test")
     lines: list[str] = []
     assert verify_vectors([Path(folder)], lines.append) == 0, "\n".join(lines)

@@ -8,9 +8,9 @@ import sys
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-import pytest
 import yaml
 
+from tests.skips import CONDA_TOOLS, skip_missing
 from tests.tidy import ROOT
 
 TOOLS = Path(os.environ.get("CONTAINER_TOOLS", Path(sys.prefix) / "containers")) / "bin"
@@ -52,8 +52,7 @@ class ContainerSpec:
 def find_tool(name):
     """A program from tests/get_container_tools.sh; without it the test fails in CI, and is skipped elsewhere."""
     if not (TOOLS / name).exists():
-        message = f"SKIPPED LOUDLY: {name} is not installed (make test installs it with micromamba)"
-        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(message)
+        skip_missing(name, CONDA_TOOLS)
     return TOOLS / name
 
 

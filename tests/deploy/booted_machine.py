@@ -16,6 +16,7 @@ from typing import Self
 import psutil
 import pytest
 
+from tests.skips import NEEDS_ROOT, skip_missing
 from tests.tidy import ROOT
 
 BOOT = """
@@ -40,11 +41,9 @@ class BootedMachine:
     def __init__(self, folder: Path, name: str = "machine", network: str = "", system: Path = Path("/")) -> None:
         """`network`: the path of a network namespace; `system`: the root folder to copy, with the checkout in it."""
         if os.geteuid() != 0 or sys.platform != "linux":
-            pytest.skip("SKIPPED LOUDLY: this test runs as root on Linux")
+            pytest.skip(NEEDS_ROOT)
         if shutil.which("systemd-nspawn") is None:
-            (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(
-                "SKIPPED LOUDLY: systemd-nspawn is missing"
-            )
+            skip_missing("systemd-nspawn")
         folder.mkdir(parents=True, exist_ok=True)
         own = [f"--network-namespace-path={network}"] if network else ["--private-network"]
         words = [
@@ -72,7 +71,7 @@ class BootedMachine:
         while not self._init or self.run("systemctl is-system-running") not in {"running", "degraded"}:
             if self._process.poll() is not None or monotonic() > until:
                 self.__exit__()
-                pytest.skip(f"SKIPPED LOUDLY: no copy of this system boots: {self._log.read_text()[-300:]}")
+                pytest.skip(f"no copy of this system boots: {self._log.read_text()[-300:]}")
             children = psutil.Process(self._process.pid).children()
             self._init = next((it.pid for it in children if "systemd" in it.name()), 0)
             sleep(0.2)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.skips import NEEDS_ROOT
 from tests.tidy import ROOT
 
 ENTER = """
@@ -31,13 +32,13 @@ find . ! -type d | while read -r path; do cmp -s "$path" "/$path" || echo "$path
 def run_in_copy(folder: Path, script: str, timeout_s: float = 120.0) -> tuple[str, set[str]]:
     """Run a shell script in the checkout; returns its output, and the files that differ from the real ones then."""
     if os.geteuid() != 0 or sys.platform != "linux":
-        pytest.skip("SKIPPED LOUDLY: this test runs as root on Linux")
+        pytest.skip(NEEDS_ROOT)
     where = f"cd '{ROOT}'\nexport SYSTEMD_OFFLINE=1\n"
     words = ["unshare", "--mount", "--net", "--pid", "--fork", "sh", "-c", ENTER, "sh", str(folder)]
     done = subprocess.run(
         words, input=where + script, capture_output=True, text=True, timeout=timeout_s, check=False, cwd="/"
     )
     if "CHANGED\n" not in done.stdout:
-        pytest.skip(f"SKIPPED LOUDLY: there can be no copy of this system: {done.stdout[-300:]}{done.stderr[-300:]}")
+        pytest.skip(f"there can be no copy of this system: {done.stdout[-300:]}{done.stderr[-300:]}")
     said, _, changed = done.stdout.partition("CHANGED\n")
     return said, set(changed.split())

@@ -1,18 +1,15 @@
 """The services for systemd: their units, the script that installs and removes them, and what they run."""
 
-import os
 import shlex
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from config.environment import VARIABLES
 from tests.deploy.copy_of_system import run_in_copy
 from tests.driver_files import driver, write
-from tests.property import SCALE
+from tests.skips import skip_missing, slow
 from tests.tidy import ROOT
 
 UNITS = sorted((ROOT / "deploy/systemd").glob("*.service"))
@@ -68,7 +65,7 @@ def complaints(*units: Path) -> str:
 
 def test_systemd_finds_nothing_wrong(tmp_path: Path):
     if shutil.which("systemd-analyze") is None:
-        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)("SKIPPED LOUDLY: systemd-analyze is missing")
+        skip_missing("systemd-analyze")
     for path in UNITS:
         text = path.read_text().replace("/opt/ringrift/bin/", f"{sys.prefix}/bin/")
         (tmp_path / path.name).write_text(text)
@@ -234,7 +231,7 @@ def command_of(name: str, seconds: int = 20) -> str:
     return f"runuser -u ringrift -- env -i PATH=/usr/bin:/bin {variables} timeout -s TERM {seconds} {words}"
 
 
-@pytest.mark.skipif(SCALE < 10, reason="every service runs for half a minute")
+@slow("every service runs for half a minute")
 def test_each_service_runs_as_its_user(tmp_path: Path):
     opened = " ".join(f"'{it}'" for it in (ROOT, *ROOT.parents, Path(sys.base_prefix), *Path(sys.base_prefix).parents))
     said, _ = run_in_copy(

@@ -109,7 +109,7 @@ def test_a_node_that_listens_everywhere_learns_where_it_is_reached_from_members_
     tmp_path: Path, everywhere: str, here: str, tries: bool
 ):
     if everywhere == "::" and not has_ipv6():
-        pytest.skip("SKIPPED LOUDLY: this system has no IPv6 on loopback")
+        pytest.skip("this system has no IPv6 on loopback")
 
     async def run() -> None:
         async with AsyncExitStack() as stack:

@@ -5,13 +5,12 @@ import pytest
 from ringrift_core.jobs.spec import read_spec
 from tests.ddp_runs import compare_with_one_process, record_steps
 from tests.soak.ddp_nodes import SMALL, await_success, join_helper, trusted_cluster
-from tests.soak.servers import hindered
+from tests.soak.servers import require_hosts
 
 
 @pytest.mark.timeout(900)  # on a busy machine
 def test_two_nodes_make_the_steps_of_one_process_and_the_run_outlives_its_helper(tmp_path):
-    if why := hindered():
-        pytest.skip(f"SKIPPED LOUDLY: {why}")
+    require_hosts()
     with trusted_cluster(tmp_path, SMALL, "ab") as cluster:
         run = join_helper(cluster)
         later = record_steps(run, tmp_path / "copy")

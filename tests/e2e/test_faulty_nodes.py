@@ -24,9 +24,9 @@ from p2p.consensus.store import RaftStore
 from tests.e2e.full_raft import FULL_DISK, HUNG_DISK
 from tests.exchange_files import GAME, content_of, put_shard
 from tests.mesh_cluster import SETTINGS, Answer, Cluster, agreed
-from tests.property import SCALE
+from tests.skips import slow
 
-pytestmark = pytest.mark.skipif(SCALE < 10, reason="clusters of real nodes, one after the other")
+pytestmark = slow("clusters of real nodes, one after the other")
 
 COMPUTES = "node.disable_local_tasks=false"
 ODD = ("-m", "tests.e2e.odd_node")

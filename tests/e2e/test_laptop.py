@@ -1,6 +1,5 @@
 """A laptop behind NAT, which nobody can dial, works like the other nodes of its cluster."""
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,8 +9,8 @@ from managers.runtime.node_folder import NodeFolder
 from ringrift_core.registry.model_files import digest_of
 from tests.killer.cluster import learning_settings
 from tests.mesh_cluster import Answer
-from tests.property import SCALE
-from tests.soak.servers import GAME, Servers, crown, hindered, servers, voting
+from tests.skips import slow
+from tests.soak.servers import GAME, Servers, crown, require_hosts, servers, voting
 
 COMPUTES = ("node.disable_local_tasks=false", "node.cores=1")
 
@@ -19,10 +18,7 @@ COMPUTES = ("node.disable_local_tasks=false", "node.cores=1")
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Servers]:
     """Three servers that compute nothing, and the laptop `l`, which has played games that count."""
-    if why := hindered():
-        if os.environ.get("CI") == "true" and "missing" in why:
-            pytest.fail(why)
-        pytest.skip(f"SKIPPED LOUDLY: {why}")
+    require_hosts()
     with servers(tmp_path, {**dict.fromkeys("abc", "public"), "l": "nat"}) as made:
         made.settings = [*learning_settings(), "node.disable_local_tasks=true"]
         made.module = ("-m", "tests.soak.cluster_node")
@@ -49,7 +45,7 @@ def test_a_laptop_behind_nat_plays_and_gets_champions(cluster: Servers):
 
 
 @pytest.mark.timeout(600)  # on a busy machine
-@pytest.mark.skipif(SCALE < 10, reason="a laptop trains for minutes")
+@slow("a laptop trains for minutes")
 def test_a_laptop_behind_nat_trains_a_champion_for_all_and_nothing_is_lost_with_it(cluster: Servers):
     cluster.until(lambda found: bool(champion(found[0])))
     sha256 = champion(cluster.ask("a"))

@@ -4,10 +4,8 @@ import os
 import subprocess
 import sys
 
-import pytest
-
 from tests.soak.lossy_path import MTU, drop_large_packets
-from tests.soak.servers import HOSTS, hindered, hosts
+from tests.soak.servers import HOSTS, hosts, require_hosts
 
 SERVER = """
 from aiohttp import web
@@ -33,8 +31,7 @@ asyncio.run(main())
 
 
 def test_the_direction_and_the_mtu_are_named_and_requests_get_through():
-    if why := hindered():
-        (pytest.fail if os.environ.get("CI") == "true" and "missing" in why else pytest.skip)(f"SKIPPED LOUDLY: {why}")
+    require_hosts()
     net = f"lossy-{os.getpid()}"
     options = {"env": {**os.environ, "HOSTS_NET": net}, "stdout": subprocess.PIPE, "text": True}
     hosts(net, "up", "a/public", "b/public")

@@ -10,9 +10,9 @@ import pytest
 
 from managers.deciders.voter_policy import PATIENCE_S
 from tests.mesh_cluster import WAIT_S, Cluster, agreed
-from tests.property import SCALE
+from tests.skips import slow
 
-pytestmark = pytest.mark.skipif(SCALE < 10, reason="it waits until a voter's place is given away")
+pytestmark = slow("it waits until a voter's place is given away")
 
 
 @pytest.fixture

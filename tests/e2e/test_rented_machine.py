@@ -15,7 +15,7 @@ import pytest
 
 from p2p.rental.order import PORT, machine_order
 from tests.clouds.container import Container
-from tests.soak.servers import HOSTS, Servers, hindered, hosts, servers
+from tests.soak.servers import HOSTS, Servers, hosts, require_hosts, servers
 from tests.tidy import ROOT
 
 SOURCE_PORT = 9000
@@ -25,8 +25,7 @@ OPTIONS = ("--set", "node.disable_local_tasks=true", "--set", "node.disk_floor_g
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Servers]:
     """A node on a host of its own, which also offers the source, and a host `r` whose router maps ports."""
-    if why := hindered():
-        (pytest.fail if os.environ.get("CI") == "true" and "missing" in why else pytest.skip)(f"SKIPPED LOUDLY: {why}")
+    require_hosts()
     (tmp_path / "source").mkdir()
     with tarfile.open(tmp_path / "source/ringrift.tar", "w") as archive:
         for name in ("deploy", "p2p/rental/own_machine.py"):

@@ -132,7 +132,7 @@ def test_workers_end_when_their_parent_is_killed(tmp_path: Path):
     with endless(out) as run:
         children = Path(f"/proc/{run.pid}/task/{run.pid}/children")
         if not children.exists():
-            pytest.skip("SKIPPED LOUDLY: this system does not list a process's children under /proc")
+            pytest.skip("this system does not list a process's children under /proc")
         (worker,) = (Path(f"/proc/{number}") for number in children.read_text().split())
         run.kill()
         run.wait()

@@ -5,7 +5,6 @@ import functools
 import hashlib
 import http.client
 import http.server
-import os
 import re
 import shutil
 import subprocess
@@ -29,6 +28,7 @@ from ringrift_core.serving import records
 from tests.browser.chromium import chromium, program
 from tests.deploy.test_services import HARDENED, complaints
 from tests.property import SCALE
+from tests.skips import NPM_TOOLS, skip_missing
 from tests.tidy import ROOT
 
 GUIDE = (ROOT / "docs/guide/serve.md").read_text()
@@ -38,10 +38,6 @@ GAMES = list(map(str, CONFIG_KEYS)) if SCALE > 1 else ["square8_2p", "hex8_4p"]
 TOKEN = "a-token-of-a-test-0001"
 KNOWN = {"Authorization": f"Bearer {TOKEN}"}
 MOVE = {"game": "hex8_2p", "sims": 2}
-
-
-def missing(what: str) -> None:
-    (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"SKIPPED LOUDLY: {what} is not installed")
 
 
 def printed(language: str) -> str:
@@ -65,7 +61,7 @@ def server(folder: Path) -> Iterator[ServeProcess]:
 def compiled(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with the client, the page and the guide's program, compiled with all checks."""
     if not TSC.exists() or shutil.which("node") is None:
-        missing("Node.js or TypeScript (make test fetches it)")
+        skip_missing("TypeScript", NPM_TOOLS)
     folder = shutil.copytree(CLIENT, tmp_path_factory.mktemp("client"), dirs_exist_ok=True)
     (folder / "bot.mts").write_text(printed("typescript"))
     (folder / "package.json").write_text('{"type": "module"}')
@@ -123,7 +119,7 @@ def test_the_typescript_types_have_the_fields_of_the_server():
 
 def test_a_person_plays_a_turn_on_the_page(server: ServeProcess, compiled: Path, tmp_path: Path):
     if program() is None:
-        missing("Chromium")
+        skip_missing("Chromium")
 
     async def play(port: int) -> None:
         async with chromium(tmp_path) as page:
@@ -238,7 +234,7 @@ def test_tokens_limits_and_an_end_that_answers_the_open_request(tmp_path: Path):
 
 def test_the_unit_is_valid_and_hardened_like_that_of_a_node(tmp_path: Path):
     if shutil.which("systemd-analyze") is None:
-        missing("systemd-analyze")
+        skip_missing("systemd-analyze")
     unit, node = (
         (ROOT / f"deploy/{it}.service").read_text() for it in ("serve/ringrift-serve", "systemd/ringrift-p2p")
     )

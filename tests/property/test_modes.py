@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 from ringrift_core.game import Game, GameBatch
-from tests.property import SCALE
 from tests.property.elsewhere import run_elsewhere
 from tests.property.random_games import KEYS, fingerprints, random_batch
+from tests.skips import slow
 
 
 @pytest.fixture(scope="module")
@@ -26,7 +26,7 @@ def test_uncompiled_kernels_play_the_same_games(compiled):
     assert other["hashes"] == compiled
 
 
-@pytest.mark.skipif(SCALE == 1, reason="compiles for minutes what the guarded run covers: make soak")
+@slow("compiles for minutes what the guarded run covers", scale=2)
 def test_compiled_kernels_stay_within_bounds(compiled):
     other = run_elsewhere("random_games", NUMBA_BOUNDSCHECK="1")
     assert other["compiled"]

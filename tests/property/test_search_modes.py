@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from tests.property import SCALE
 from tests.property.elsewhere import run_elsewhere
 from tests.property.search_results import results
+from tests.skips import slow
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +21,7 @@ def compiled() -> dict[str, Any]:
         pytest.param(
             [],
             {"NUMBA_BOUNDSCHECK": "1"},
-            marks=pytest.mark.skipif(SCALE == 1, reason="compiles for minutes what the guarded run covers: make soak"),
+            marks=slow("compiles for minutes what the guarded run covers", scale=2),
         ),
     ],
 )

@@ -21,10 +21,13 @@ from itertools import permutations
 from pathlib import Path
 from time import monotonic, sleep
 
+import pytest
+
 from managers.runtime.node_folder import NodeFolder
 from p2p.net.node_socket import read_record
 from ringrift_core.registry.model_files import digest_of
 from tests.mesh_cluster import SETTINGS, Answer, Cluster, agreed
+from tests.skips import NEEDS_ROOT, skip_missing
 from tests.unit.registry.nets import saved_net
 
 HOSTS = Path(__file__).parents[1] / "hosts"
@@ -129,6 +132,15 @@ def hindered() -> str:
         return "only root may make network namespaces"
     allowed = subprocess.run(["unshare", "--net", "true"], capture_output=True, check=False, timeout=60.0)
     return "" if allowed.returncode == 0 else "this system allows no network namespaces"
+
+
+def require_hosts() -> None:
+    """Skip the test unless this machine can have hosts in network namespaces."""
+    for name in TOOLS:
+        if shutil.which(name) is None:
+            skip_missing(name)
+    if reason := hindered():
+        pytest.skip(NEEDS_ROOT if os.geteuid() else reason)
 
 
 @contextmanager

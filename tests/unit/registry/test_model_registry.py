@@ -453,7 +453,7 @@ def test_a_disk_that_changes_what_is_written_is_noticed_before_the_file_takes_it
     assert filled.check() == ()
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="SKIPPED LOUDLY: root may write into every folder")
+@pytest.mark.skipif(os.geteuid() == 0, reason="root may write into every folder")
 def test_a_folder_that_is_read_only_is_a_storage_error(filled, nets):
     for folder in (filled.files.root, filled.files.versions):
         folder.chmod(0o555)

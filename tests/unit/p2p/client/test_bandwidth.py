@@ -11,6 +11,7 @@ import pytest
 from p2p.client import BandwidthCoordinatedRsync, TransferPriority, get_bandwidth_manager
 from p2p.client.bandwidth import EXPIRY_S, PER_HOST_MAX, TRANSFERS_MAX, BandwidthManager
 from ringrift_core.errors import RulesError
+from tests.skips import SYSTEM_PACKAGES
 from tests.waiting import wait_until
 
 
@@ -77,7 +78,7 @@ def test_a_transfer_that_never_ends_loses_its_place():
     asyncio.run(run())
 
 
-@pytest.mark.skipif(shutil.which("rsync") is None, reason="rsync is not installed")
+@pytest.mark.skipif(shutil.which("rsync") is None, reason=f"needs rsync. To enable: {SYSTEM_PACKAGES}")
 def test_rsync_copies_and_says_why_it_cannot(tmp_path: Path):
     (tmp_path / "from").mkdir()
     (tmp_path / "from/a file").write_text("x")
@@ -117,7 +118,7 @@ def test_shares_stay_within_the_total_as_transfers_come_and_go():
     asyncio.run(run())
 
 
-@pytest.mark.skipif(shutil.which("rsync") is None, reason="rsync is not installed")
+@pytest.mark.skipif(shutil.which("rsync") is None, reason=f"needs rsync. To enable: {SYSTEM_PACKAGES}")
 def test_a_lone_rsync_uses_the_total_and_resumes_at_its_share_when_another_starts(tmp_path: Path):
     source, target, log, wrapper = (tmp_path / name for name in ("from", "to", "limits", "rsync"))
     source.write_bytes(bytes(range(256)) * 2000)
