@@ -7,19 +7,18 @@ own files.
 """
 
 import re
-from typing import Annotated, Literal, Self, get_args
+from typing import Annotated, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
 from config.auto_number import Nominal
 from config.hyperparameters import Hyperparameters
+from config.net_sizes import NetSize
 from config.networks import parse_private_network
 from config.paths import Folder
 from config.section_base import DAY_S, Section
 
-NetSize = Literal["nano", "micro", "small", "base", "large", "huge"]
-NET_SIZES: tuple[str, ...] = get_args(NetSize)  # the smallest first
 MACHINES_MAX = 8  # that share a training run; all weights pass through the link of one of them
 GPU_SLOTS_MAX = 64  # jobs that share a GPU
 GpuSlots = Annotated[int, Field(ge=1, le=GPU_SLOTS_MAX)]

@@ -6,16 +6,18 @@ machines. Where several machines may train, there is also such a contest each ti
 larger net that has lost is trained beside the loop until the next one.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
 from math import ceil
 from typing import NamedTuple
 
+from config.net_sizes import NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
 from config.schema import Settings
-from config.sections import NET_SIZES
 from managers.deciders.training_machines import concurrent_runs, trainers_max
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
+from managers.state.schema import require_schema
 from managers.state.tasks import RivalTask, is_contest
 from ringrift_core.errors import RulesError
 from ringrift_core.nn.net_size import cost_of
@@ -43,9 +45,9 @@ class NetSizes(NamedTuple):
 
 def next_size(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
     """The size in which a net is trained further, or two that compete. A net never shrinks."""
-    (present, *larger), asked = _sizes_from(net), settings.training.size
+    present, larger, asked = net.arch, list_larger_sizes(net.arch), settings.training.size
     if asked != "auto":
-        return NetSizes(asked if asked in larger else None)
+        return NetSizes(asked if can_grow(present, asked) else None)
     learner = state.learner(game)
     is_due = _has_stalled(learner, net) or (_has_doubled(learner, net) and trainers_max(state, settings) > 1)
     if not larger or not is_due:
@@ -108,16 +110,18 @@ def _latest_contest(state: ClusterState, game: str) -> Job | None:
 
 def larger_size(game: str, net: NetRecord, wanted: str) -> str:
     """The size that a person wants for a net; RulesError when it is not a larger one."""
-    present, *larger = _sizes_from(net)
-    if wanted not in larger:
-        into = f"can grow to {', '.join(larger)}" if larger else "has the largest size"
-        raise RulesError(f"cannot grow to that size; the net of {game} is {present}: it {into}")
-    return wanted
+    with suppress(ValueError):
+        if can_grow(net.arch, wanted):
+            return normalize_size(wanted)
+    larger = list_larger_sizes(net.arch)
+    into = f"can grow to {', '.join(larger)}" if larger else "has the largest size of those with a name"
+    raise RulesError(f"cannot grow to that size; the net of {game} is {net.arch}: it {into}")
 
 
-def _sizes_from(net: NetRecord) -> tuple[str, ...]:
-    """The size of a net, and all larger ones."""
-    return NET_SIZES[NET_SIZES.index(net.arch) :]
+def require_known_size(state: ClusterState, size: str | None) -> None:
+    """NotFinalizedError for a size that nodes of an earlier release, which may still be members, cannot read."""
+    if size is not None and size not in NAMED_SIZES:
+        require_schema(state, 2, f"a net of size {size}")
 
 
 def run_cost(game: str, net: NetRecord, size: str | None, rival_size: str | None = None) -> float:

@@ -11,7 +11,15 @@ from config.schema import Settings
 from managers.deciders.decision import Decision, failure_streak, pause_after_failures, waiting
 from managers.deciders.gauntlet_pace import ALWAYS
 from managers.deciders.learning_pace import BATCH_LEAST, LearningPace, RunSize
-from managers.deciders.net_growth import FIRST_SIZE, NetSizes, larger_size, next_size, rival_beside, run_cost
+from managers.deciders.net_growth import (
+    FIRST_SIZE,
+    NetSizes,
+    larger_size,
+    next_size,
+    require_known_size,
+    rival_beside,
+    run_cost,
+)
 from managers.deciders.training_device import decide_without_gpu
 from managers.deciders.training_machines import concurrent_runs, exclude_silent, gpu_trainers
 from managers.runtime.condition import Condition
@@ -20,6 +28,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
+from managers.state.schema import NotFinalizedError
 from managers.state.tasks import GateForm, RivalTask, TrainingTask
 from ringrift_core.errors import RulesError
 from ringrift_core.training.budget import steps_of_run
@@ -109,6 +118,7 @@ class TrainingCoordinator:
             else:
                 sizes = NetSizes(larger_size(game, parent, grown))
             run = self._pace.run_size(state, game, run_cost(game, parent, *sizes), has_gpu=has_gpu)
+        require_known_size(state, sizes.size)
         seed = seed_of(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_form(self._settings) if self._judges_each else None
         task = self._task(learner, parent, sizes.size, run, seed)
@@ -186,7 +196,7 @@ class TrainingCoordinator:
             )
         try:
             self.training_task(state, game)
-        except RulesError as error:
+        except (RulesError, NotFinalizedError) as error:
             return str(error)
         return None
 

@@ -7,7 +7,6 @@ that is not in the state: no decision of the loop depends on this net.
 import asyncio
 import logging
 
-from config.sections import NET_SIZES
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.jobs.job_manager import OWN
 from managers.jobs.job_outcome import outcome_of
@@ -21,6 +20,7 @@ from managers.state.proposer import Clock
 from managers.state.tasks import TrainingOutcome
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.net_size import cost_of
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_whole
 
@@ -79,7 +79,7 @@ class Distillation:
             return None
         state, now, path = self._source.state, self._clock(), self._folder.distilled(game)
         learner, champion = state.learner(game), self._registry.production(ConfigKey.parse(game))
-        if champion is None or not learner.reigns or not _is_larger(champion.arch, size):
+        if champion is None or not learner.reigns or cost_of(game, champion.arch) <= cost_of(game, size):
             return None
         made_at = path.stat().st_mtime if path.exists() else 0.0
         if now - made_at < DAY_S or learner.reigns[-1].at < made_at or now - self._failed_at.get(game, 0.0) < FAILED_S:
@@ -109,7 +109,3 @@ class Distillation:
         if not await asyncio.to_thread(copy_whole, self._folder.net(outcome.candidate), result):
             raise StorageError(f"the net {outcome.candidate[:16]} is not in the registry")
         logger.info("%s: %s is new", job.id, result)
-
-
-def _is_larger(arch: str, size: str) -> bool:
-    return arch in NET_SIZES and NET_SIZES.index(arch) > NET_SIZES.index(size)

@@ -2,9 +2,10 @@
 
 from managers.deciders.gpu_slots import devices_of
 from managers.state.tasks import TrainingTask
+from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.arch import ARCHS
+from ringrift_core.nn.arch import Arch
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 
 GIB = 1 << 30
@@ -23,10 +24,12 @@ def needed_bytes(kind: str) -> int:
 def training_bytes(task: TrainingTask, parent_size: str | None, gpus: int) -> int:
     """Memory on each GPU with which a run need not split its batches, on a node with this many GPUs."""
     size = task.rival_size or task.size or parent_size or ""
-    if size not in ARCHS:
+    try:
+        arch = Arch.parse(size)
+    except RulesError:
         return TRAINING_BYTES_MIN
     cells = len(geometry.cells_of(geometry.SHAPES[ConfigKey.parse(task.game).board_type]))
     samples = task.batch // max(1, min(gpus, devices_of(task)))
-    activations = ACTIVATION_BYTES * samples * cells * ARCHS[size].channels * (ARCHS[size].blocks + OUTER_BLOCKS)
+    activations = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
     weights = WEIGHT_COPIES * WEIGHT_BYTES * weights_of(task.game, size)
     return max(TRAINING_BYTES_MIN, PROCESS_BYTES + weights + activations)

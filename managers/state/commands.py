@@ -8,7 +8,8 @@ from typing import Annotated, Literal
 
 from pydantic import Field, TypeAdapter
 
-from config.sections import NetSize, SyncStrategyName
+from config.net_sizes import NetSize
+from config.sections import SyncStrategyName
 from managers.state.jobs import ReportedCause, TrainingPace
 from managers.state.learners import DataCount, UserBaseline
 from managers.state.members import MEMBERS_MAX, Origin

@@ -8,7 +8,7 @@ from typing import Annotated, Literal, TypeGuard
 from pydantic import Field
 
 from config.hyperparameters import Hyperparameters
-from config.sections import NetSize
+from config.net_sizes import NetSize
 from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, StateRecord, Stem, Text
 from managers.state.schema import since
 

@@ -4,7 +4,8 @@ from typing import Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from config.sections import NetSize, SyncStrategyName
+from config.net_sizes import NetSize
+from config.sections import SyncStrategyName
 from managers.events.event import Reason
 from managers.promotion.promotion_ticket import ModelPath
 from managers.state.record import Name, StateRecord, Text

@@ -78,7 +78,7 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
     import time
 
     from config.environment import ConfigError, visible_gpus
-    from config.sections import NET_SIZES
+    from config.net_sizes import normalize_size
     from managers.runtime.condition import Severity
     from managers.runtime.gpu_probe import GpuProbe
     from p2p.doctor.finding import render_result
@@ -89,8 +89,10 @@ def measure_gpus(settings: "Settings", sources: "SettingsFacts", game: str, size
 
     if sources.trouble:
         raise ConfigError(sources.trouble)
-    if size not in NET_SIZES:
-        raise typer.BadParameter(f"unknown net size {size!r}; choose from {', '.join(NET_SIZES)}")
+    try:
+        size = normalize_size(size)
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from None
     if count := running_jobs():
         raise RulesError(
             f"RingRift is running {count} job{'' if count == 1 else 's'} on this machine, which would distort the "

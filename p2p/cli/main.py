@@ -31,7 +31,7 @@ from p2p.cli.sync import sync
 from p2p.cli.tournament import tournament
 from ringrift_core.nn.arch import ARCHS
 
-SIZES = ", ".join(ARCHS)
+SIZES = f"{', '.join(ARCHS)} or BLOCKSxCHANNELS"
 
 app = typer.Typer(
     name="ringrift",

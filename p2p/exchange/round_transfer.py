@@ -6,7 +6,8 @@ from typing import Annotated
 
 from pydantic import Field
 
-from config.sections import MACHINES_MAX, NetSize
+from config.net_sizes import NetSize
+from config.sections import MACHINES_MAX
 from managers.files.ref import PeerMessage
 from managers.state.record import Count, Digest, Name
 from p2p.exchange.node_files import NodeFiles

@@ -1,6 +1,10 @@
 """The sizes of nets; in a separate file, so that they are available without torch."""
 
 from dataclasses import dataclass
+from typing import Self
+
+from config.net_sizes import NAMED_SIZES, normalize_size, parse_size
+from ringrift_core.errors import RulesError
 
 POOL_EVERY = 3  # blocks 2, 5, 8, ... have a global pooling branch
 RAY_WIDTH = 16  # length of the source and destination vectors, whose product gives the logit of a RAY id
@@ -14,17 +18,15 @@ class Arch:
 
     name: str
     blocks: int
-    channels: int  # a multiple of 32: the int8 kernels compute so many at once, and check no bounds
+    channels: int
+
+    @classmethod
+    def parse(cls, size: str) -> Self:
+        """The architecture with a named size or BLOCKSxCHANNELS; RulesError for any other text."""
+        try:
+            return cls(normalize_size(size), *parse_size(size))
+        except ValueError as error:
+            raise RulesError(str(error)) from None
 
 
-ARCHS = {
-    arch.name: arch
-    for arch in (
-        Arch("nano", 4, 32),
-        Arch("micro", 6, 64),
-        Arch("small", 10, 128),
-        Arch("base", 15, 192),
-        Arch("large", 20, 256),
-        Arch("huge", 40, 256),
-    )
-}
+ARCHS = {name: Arch.parse(name) for name in NAMED_SIZES}

@@ -44,10 +44,12 @@ from ringrift_core.nn.file_kind import (
     parse_safetensors_header,
 )
 from ringrift_core.nn.net import Net
+from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from ringrift_core.older_data import CHECKPOINT, describe_older_data, is_older_checkpoint, refuse_older_data
 from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
 
 SIZE_MAX = 1 << 30
+MISSING_BYTES_MAX = 1 << 28  # a small file must not make its reader allocate the largest net
 UNKNOWN_TIME = "1970-01-01T00:00:00+00:00"  # exports do not record when the net was trained
 ALLOCATION_FAILURES = ("can't allocate memory", "bad_alloc")  # in torch's RuntimeError
 NAMES_MAX = 2  # of weights in a message
@@ -125,6 +127,8 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
         if header is None:
             _refuse_other_comment(path, form, content)
         _refuse_weights(path, form)
+        if WEIGHT_BYTES * weights_of(str(description.key), description.arch) > len(content) + MISSING_BYTES_MAX:
+            raise StorageError(f"{path}: its weights are invalid: too few for a net of size {description.arch}")
         with torch.random.fork_rng(devices=[]):  # the new net draws random weights; the caller's generator is unchanged
             net = Net(description.key, description.arch)
         _load_weights(path, net, form["state_dict"])

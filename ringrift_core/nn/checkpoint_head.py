@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from config.net_sizes import SIZE_CHOICES, normalize_size
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.nn.arch import ARCHS
 from ringrift_core.nn.encoder_digest import ENCODER
 
 FORMAT = "ringrift.checkpoint/1"
@@ -81,7 +81,7 @@ def describe(path: Path, form: Mapping[str, Any], key: ConfigKey | None = None) 
             raise StorageError(f"{path}: {name!r} is of the wrong type or contains something other than plain values")
     _refuse_foreign(path, form, key)
     head = CheckpointHead(**{name: form[name] for name in HEAD_FIELDS})
-    return NetDescription(ConfigKey.parse(form["config_key"]), form["arch"], head)
+    return NetDescription(ConfigKey.parse(form["config_key"]), normalize_size(form["arch"]), head)
 
 
 def with_comment(content: bytes, form: Mapping[str, Any]) -> bytes:
@@ -129,10 +129,12 @@ def _refuse_foreign(path: Path, form: Mapping[str, Any], key: ConfigKey | None) 
     for name, value in expected.items():
         if form[name] != value:
             raise StorageError(f"{path}: incompatible net: its {name} is {form[name]!r}, but it must be {value!r}")
-    if not isinstance(form["arch"], str) or form["arch"] not in ARCHS:
+    try:
+        normalize_size(form["arch"])
+    except (ValueError, TypeError):
         raise StorageError(
-            f"{path}: unknown net size: its arch is {form['arch']!r}; the known sizes are {', '.join(ARCHS)}"
-        )
+            f"{path}: unknown net size: its arch is {form['arch']!r}; the known sizes are {SIZE_CHOICES}"
+        ) from None
     try:
         ConfigKey.parse(form["config_key"])
     except (RulesError, TypeError):

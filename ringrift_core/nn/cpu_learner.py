@@ -20,8 +20,11 @@ from ringrift_core.nn.kernel_weights import (
     add_blocks,
     aligned_zeros,
     cell_table,
+    kernel_width,
+    pad_channels,
     seen_arrays,
     seen_by_cells,
+    trim_channels,
     trunk_arrays,
     work_arrays,
 )
@@ -46,8 +49,9 @@ class CpuLearner(nn.Module):
         vector = net.stem.vector(inputs.globals)
         _, biases = add_blocks(net, matrices)
         weights = cell_table(net), torch.cat(matrices.parts), biases
-        cells, pooled = Trunk.apply(self._plan, inputs.cells.flatten(1), net.stem.globals(vector), *weights)  # type: ignore[no-untyped-call]
-        return net.heads(cells, pooled, vector, inputs, auxiliary=auxiliary)
+        shift = pad_channels(net, net.stem.globals(vector), 1)
+        cells, pooled = Trunk.apply(self._plan, inputs.cells.flatten(1), shift, *weights)  # type: ignore[no-untyped-call]
+        return net.heads(trim_channels(net, cells), trim_channels(net, pooled), vector, inputs, auxiliary=auxiliary)
 
 
 class Plan:
@@ -68,7 +72,7 @@ class Plan:
     @property
     def matrices(self) -> list[tuple[slice, int, int]]:
         """Place, inputs and taps of each matrix of the blocks; all have as many outputs as the net has channels."""
-        channels = self.net.arch.channels
+        channels = kernel_width(self.net)
         kinds = (
             (layers.FIRST, channels, layers.TAPS),
             (layers.SECOND, channels, layers.TAPS),
@@ -103,13 +107,13 @@ class Plan:
 
     def memory(self, groups: int) -> Array:
         """An array for what a gradient needs of the forward pass."""
-        shape = (groups, 2 * len(self.blocks) + 1, self.net.grid.cells, self.net.arch.channels * LANES)
+        shape = (groups, 2 * len(self.blocks) + 1, self.net.grid.cells, kernel_width(self.net) * LANES)
         spare = self.spare.pop() if self.spare else np.empty(0)
         return spare if spare.shape == shape else aligned_zeros(*shape)
 
     def slopes(self) -> learning.Slopes:
         """Scratch memory of a gradient."""
-        cells, channels = self.net.grid.cells, self.net.arch.channels
+        cells, channels = self.net.grid.cells, kernel_width(self.net)
         rows = {
             "x": cells,
             "active": cells,
@@ -134,7 +138,7 @@ class Trunk(torch.autograd.Function):
         table, matrices, biases = weights
         trunk: Any = trunk_arrays(plan.net, table, matrices, plan.blocks, biases, plan.seen)
         kept = plan.memory(-(-len(cells) // LANES))
-        seen, channels = cells.numpy(), plan.net.arch.channels
+        seen, channels = cells.numpy(), kernel_width(plan.net)
         moved = shift.detach().numpy()
         out, pooled = (np.empty((len(cells), rows * channels), np.float32) for rows in (plan.net.grid.cells, 2))
 
@@ -154,7 +158,7 @@ class Trunk(torch.autograd.Function):
         cells, table, matrices, biases = context.saved_tensors
         trunk: Any = trunk_arrays(plan.net, table, plan.exchanged(matrices.detach()), plan.blocks, biases, plan.seeing)
         given: list[Any] = [it.contiguous().flatten(1).numpy() for it in (cells, out, pooled)]
-        shift: Any = np.zeros((len(cells), plan.net.arch.channels), np.float32)
+        shift: Any = np.zeros((len(cells), kernel_width(plan.net)), np.float32)
         found: list[tuple[Array, ...]] = []
 
         def work(groups: slice, rows: slice) -> None:

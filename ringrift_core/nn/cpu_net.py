@@ -17,9 +17,12 @@ from ringrift_core.nn.kernel_weights import (
     Matrices,
     add_blocks,
     cell_table,
+    kernel_width,
+    pad_channels,
     rounded_arrays,
     seen_arrays,
     seen_by_cells,
+    trim_channels,
     trunk_arrays,
     work_arrays,
 )
@@ -39,7 +42,7 @@ class CpuNet:
         self._net = net  # for the few numbers that a position has besides its cells
         board, matrices = Board.of(net.key.board_type), Matrices()
         blocks, biases = add_blocks(net, matrices)
-        self._policy = policy_arrays(net.policy, board, matrices)
+        self._policy = policy_arrays(net, board, matrices)
         weights = torch.cat(matrices.parts)
         pairs = seen_by_cells(board)
         self._trunk = trunk_arrays(net, cell_table(net), weights, blocks, biases, seen_arrays(pairs, net))
@@ -53,22 +56,23 @@ class CpuNet:
         offsets = np.zeros(count + 1, np.int64)
         np.cumsum(inputs.counts.numpy(), out=offsets[1:])
         logits = np.zeros(len(inputs.ids), np.float32)
-        pooled = np.zeros((count, 2 * net.arch.channels), np.float32)
+        pooled = np.zeros((count, 2 * kernel_width(net)), np.float32)
         arrays = (
             inputs.cells.flatten(1).numpy(),
-            net.stem.globals(vector).numpy(),
+            pad_channels(net, net.stem.globals(vector), 1).numpy(),
             offsets,
             *(it.numpy() for it in (inputs.ids, inputs.member_of, inputs.member_cell)),
             logits,
             pooled,
         )
         forward.run_net(self._trunk, self._rounded, self._policy, self._work, *map(jit.for_kernel, arrays))
-        win = net.win(net.summary(torch.from_numpy(pooled), vector))
+        win = net.win(net.summary(trim_channels(net, torch.from_numpy(pooled)), vector))
         return Outputs(torch.from_numpy(logits), win, None, None)
 
 
-def policy_arrays(policy: PolicyHead, board: Board, matrices: Matrices) -> layers.Policy:
+def policy_arrays(net: Net, board: Board, matrices: Matrices) -> layers.Policy:
     """The arrays of a policy head; its matrices go to `matrices`."""
+    policy = net.policy
     arrays = {
         "planes_bias": in_lanes(policy.out.bias),
         "special_bias": in_lanes(policy.special.bias),
@@ -76,8 +80,8 @@ def policy_arrays(policy: PolicyHead, board: Board, matrices: Matrices) -> layer
         "ids": places_of_logits(policy, board),
     }
     return layers.Policy(
-        planes=matrices.add(policy.out.weight),
-        special=matrices.add(policy.special.weight),
+        planes=matrices.add(pad_channels(net, policy.out.weight, 1)),
+        special=matrices.add(pad_channels(net, policy.special.weight, 1)),
         **{name: jit.for_kernel(array) for name, array in arrays.items()},
     )
 

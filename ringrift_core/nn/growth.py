@@ -8,8 +8,9 @@ all cells of all positions would never learn, since its ReLU passes no gradient;
 import torch
 from torch import Tensor
 
+from config.net_sizes import can_grow, list_larger_sizes
 from ringrift_core.errors import RulesError
-from ringrift_core.nn.arch import ARCHS, Arch
+from ringrift_core.nn.arch import Arch
 from ringrift_core.nn.net import Net, ResidualBlock
 
 CELL_BIAS = 0.15  # more than an empty cell can subtract: new channels are positive there
@@ -18,24 +19,22 @@ CELL_BIAS = 0.15  # more than an empty cell can subtract: new channels are posit
 @torch.no_grad()
 def grown(net: Net, arch: str) -> Net:
     """A net of a larger size that plays like this one; RulesError for a smaller size. The same size: this net."""
-    old = net.arch
-    if arch == old.name:
+    old, size = net.arch, Arch.parse(arch).name
+    if size == old.name:
         return net
-    larger = Net(net.key, arch)
-    if not fits(old, larger.arch):
-        choices = ", ".join(name for name, it in ARCHS.items() if fits(old, it))
-        raise RulesError(f"cannot grow a {old.name} net into a {arch} net, which is smaller; choose {choices}")
+    if not can_grow(old.name, size):
+        raise RulesError(
+            f"cannot grow a {old.name} net into a {size} net, which is smaller; choose "
+            f"{', '.join([old.name, *list_larger_sizes(old.name)])} or another size with at least {old.blocks} blocks "
+            f"and {old.channels} channels"
+        )
+    larger = Net(net.key, size)
     _make_active(larger, old)
     known = net.state_dict()
     for name, weight in larger.state_dict().items():
         if name in known:
             _copy(known[name], weight, old.channels, larger.arch.channels)
     return larger
-
-
-def fits(old: Arch, new: Arch) -> bool:
-    """True if a net of the old size can become one of the new size."""
-    return old.blocks <= new.blocks and old.channels <= new.channels
 
 
 def _make_active(larger: Net, old: Arch) -> None:

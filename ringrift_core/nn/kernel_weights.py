@@ -41,6 +41,27 @@ def aligned_zeros(*shape: int) -> Array:
     return torch.zeros(shape).numpy()
 
 
+def kernel_width(net: Net) -> int:
+    """The channels that the kernels compute: they work on whole registers, and check no bounds."""
+    return net.arch.channels + -net.arch.channels % LANES
+
+
+def pad_channels(net: Net, tensor: Tensor, *axes: int) -> Tensor:
+    """Pad each set of channels along the axes with zeros to `kernel_width`; pooled features are two such sets."""
+    missing = kernel_width(net) - net.arch.channels
+    for axis in axes if missing else ():
+        sets = torch.unflatten(tensor.movedim(axis, -1), -1, (-1, net.arch.channels))
+        tensor = F.pad(sets, (0, missing)).flatten(-2).movedim(-1, axis).contiguous()
+    return tensor
+
+
+def trim_channels(net: Net, tensor: Tensor) -> Tensor:
+    """Undo `pad_channels` on the last axis."""
+    if kernel_width(net) == net.arch.channels:
+        return tensor
+    return torch.unflatten(tensor, -1, (-1, kernel_width(net)))[..., : net.arch.channels].flatten(-2)
+
+
 def add_blocks(net: Net, matrices: Matrices) -> tuple[Array, Tensor]:
     """Keep the matrices of the residual blocks; returns where they begin, and the biases [2 * blocks, channels]."""
     places: list[list[int]] = []
@@ -49,15 +70,17 @@ def add_blocks(net: Net, matrices: Matrices) -> tuple[Array, Tensor]:
         assert isinstance(block, ResidualBlock)
         pool, bias = block.pool, block.first.bias
         assert bias is not None and block.second.bias is not None  # noqa: PT018 - for the type checker
-        first, second = matrices.add(block.first.weight), matrices.add(block.second.weight)
-        places.append([first, second, layers.NONE if pool is None else matrices.add(pool.weight)])
+        first, second = (matrices.add(pad_channels(net, conv.weight, 0, 1)) for conv in (block.first, block.second))
+        places.append(
+            [first, second, layers.NONE if pool is None else matrices.add(pad_channels(net, pool.weight, 0, 1))]
+        )
         biases += [bias if pool is None else bias + pool.bias, block.second.bias]
-    return np.array(places, np.int64), torch.stack(biases)
+    return np.array(places, np.int64), pad_channels(net, torch.stack(biases), 1)
 
 
 def cell_table(net: Net) -> Tensor:
     """What each value of each cell field adds to a cell, [values, channels]."""
-    return net.stem.planes @ net.stem.cells.weight.t()
+    return pad_channels(net, net.stem.planes @ net.stem.cells.weight.t(), 1)
 
 
 def trunk_arrays(
@@ -79,7 +102,7 @@ def trunk_arrays(
 
 def work_arrays(net: Net, planes: int = 0) -> layers.Work:
     """Scratch memory of a forward pass, with that many numbers for the planes of a cell."""
-    cells, size = net.grid.cells, net.arch.channels * LANES
+    cells, size = net.grid.cells, kernel_width(net) * LANES
     shapes: dict[str, tuple[int, ...]] = {
         "x": (cells, size),
         "active": (cells, size),
@@ -94,12 +117,13 @@ def work_arrays(net: Net, planes: int = 0) -> layers.Work:
 
 def rounded_arrays(net: Net, pairs: Pairs, *, used: bool) -> layers.Rounded:
     """The blocks of a net in int8, given what its cells see; without matrices unless they are `used`."""
-    channels, cells, taps = net.arch.channels, len(pairs), sorted({tap for it in pairs for _, tap in it})
+    channels, cells, taps = kernel_width(net), len(pairs), sorted({tap for it in pairs for _, tap in it})
     blocks = net.blocks if used else net.blocks[:1]  # unused arrays need only the right types
     weights = torch.stack([it.weight for it in blocks.modules() if isinstance(it, nn.Conv2d)]).flatten(3)[..., taps]
-    whole, scales, input_scales = rounded_weights(weights)
+    whole, scales, input_scales = rounded_weights(pad_channels(net, weights, 1, 2))
     parts = whole.reshape(-1, CHANNELS, channels // QUAD, QUAD, len(taps)).permute(0, 4, 2, 1, 3).flatten(1)
-    pools = [getattr(it.pool, "weight", torch.zeros(channels, 2 * channels)).t() for it in blocks]
+    no_pool = torch.zeros(net.arch.channels, 2 * net.arch.channels)
+    pools = [pad_channels(net, getattr(block.pool, "weight", no_pool), 0, 1).t() for block in blocks]
     around = torch.full((cells + -cells % CELLS, len(taps)), cells)
     around[:cells] = torch.tensor([[{tap: cell for cell, tap in it}.get(tap, cells) for tap in taps] for it in pairs])
     tensors = {  # of torch, for the same reason as `aligned_zeros`
@@ -146,6 +170,6 @@ def seen_by_cells(board: Board) -> Pairs:
 
 def seen_arrays(pairs: Pairs, net: Net) -> tuple[Array, Array]:
     """`seen` and `first` of a trunk."""
-    size = net.arch.channels * LANES
+    size = kernel_width(net) * LANES
     seen = [(cell * size, tap) for cells in pairs for cell, tap in cells]
     return np.array(seen, np.int64), np.cumsum([0, *map(len, pairs)])

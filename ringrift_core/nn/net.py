@@ -15,13 +15,12 @@ import torch
 import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch import Tensor, nn
 
-from ringrift_core.errors import RulesError
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.nn import features
-from ringrift_core.nn.arch import ARCHS, DISTANCES, HIDDEN, POOL_EVERY, RAY_WIDTH
+from ringrift_core.nn.arch import DISTANCES, HIDDEN, POOL_EVERY, RAY_WIDTH, Arch
 
 Trunk = Callable[[Tensor], tuple[Tensor, Tensor]]  # as `Net.trunk`
 
@@ -266,10 +265,8 @@ class Net(nn.Module):
 
     def __init__(self, key: ConfigKey, arch: str) -> None:
         super().__init__()
-        if arch not in ARCHS:
-            raise RulesError(f"unknown net size {arch!r}; choose from {', '.join(ARCHS)}")
         self.key = key
-        self.arch = ARCHS[arch]
+        self.arch = Arch.parse(arch)
         board = Board.of(key.board_type)
         channels, players = self.arch.channels, key.players
         rings = board.shape.rings_per_player

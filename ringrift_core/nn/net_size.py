@@ -4,12 +4,12 @@
 """
 
 from dataclasses import dataclass
-from functools import cache
+from functools import lru_cache
 
 from ringrift_core.game import geometry as geo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
-from ringrift_core.nn.arch import ARCHS, DISTANCES, HIDDEN, POOL_EVERY, RAY_WIDTH
+from ringrift_core.nn.arch import DISTANCES, HIDDEN, POOL_EVERY, RAY_WIDTH, Arch
 
 PLANES = 58  # of a cell, as features.py defines them
 GLOBALS = 65  # features of the whole position
@@ -32,7 +32,7 @@ class Layer:
         return (self.inputs + 1) * self.outputs
 
 
-@cache
+@lru_cache
 def weights_of(game: str, size: str) -> int:
     """Number of weights of a net."""
     return sum(layer.weights for layer in layers_of(game, size))
@@ -43,10 +43,10 @@ def cost_of(game: str, size: str) -> float:
     return float(sum(layer.inputs * layer.outputs * layer.times for layer in layers_of(game, size)))
 
 
-@cache
+@lru_cache
 def layers_of(game: str, size: str) -> tuple[Layer, ...]:
-    """The layers of a net; RulesError for an unknown game, KeyError for an unknown size."""
-    key, arch = ConfigKey.parse(game), ARCHS[size]
+    """The layers of a net; RulesError for an unknown game or size."""
+    key, arch = ConfigKey.parse(game), Arch.parse(size)
     shape, channels = geo.SHAPES[key.board_type], arch.channels
     cells = len(geo.cells_of(shape))
     directions, axes = (geo.HEX_DIRS, geo.HEX_AXES) if shape.hexagonal else (geo.SQUARE_DIRS, geo.SQUARE_AXES)

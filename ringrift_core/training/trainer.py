@@ -23,7 +23,6 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.cpu_learner import CpuLearner
 from ringrift_core.nn.device_link import device_name
-from ringrift_core.nn.kernels.products import LANES
 from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.training.batch_parts import parts_of
 from ringrift_core.training.batches import Targets
@@ -73,7 +72,7 @@ class Trainer:
         if distributed:
             fp16 = agree_on_fp16(wanted=fp16)
         self._precision = MixedPrecision(device, torch.float16 if fp16 else torch.bfloat16 if bf16 else torch.float32)
-        own_kernels = device.type == "cpu" and not (bf16 or fp16) and jit.COMPILED and net.arch.channels % LANES == 0
+        own_kernels = device.type == "cpu" and not (bf16 or fp16) and jit.COMPILED
         self._forward: nn.Module = CpuLearner(self.net) if own_kernels else self.net
         self._alone = self._forward  # without the other ranks
         self._distributed = distributed

@@ -1,16 +1,17 @@
 """The schema: settings of the same thing bear the same name and default; ranges; shares."""
 
 import re
+from typing import get_args
 
 import pytest
 from pydantic import ValidationError
 
 from config.catalog import catalog, sections, yaml_text
+from config.net_sizes import NetSize
 from config.node_section import host_name
 from config.older_sections import OLDER_SECTIONS
 from config.schema import ALIASES, BOARD_TYPES, Settings
 from config.sections import (
-    NET_SIZES,
     EvaluationSettings,
     PromotionSettings,
     RollbackSettings,
@@ -70,7 +71,7 @@ def test_the_names_of_the_games_and_nets_are_those_of_the_engine():
     assert Settings(games=tuple(map(str, CONFIG_KEYS))).games == tuple(map(str, CONFIG_KEYS))
     with pytest.raises(ValidationError):
         Settings(games=("hex8_5p",))
-    assert tuple(ARCHS) == NET_SIZES
+    assert tuple(ARCHS) == get_args(get_args(NetSize)[0])
 
 
 def test_every_setting_is_described_and_has_a_range():

@@ -43,7 +43,7 @@ def test_declarations_name_only_real_settings():
 
 
 def test_no_free_text_is_cluster_wide_because_it_may_be_a_secret_a_path_or_a_command():
-    validated = ["games", "paused_games", "training.trusted_network"]
+    validated = ["games", "paused_games", "training.trusted_network", "training.size", "training.distilled_size"]
     assert [key for key in cluster_keys() if catalog()[key].types & {"string", "array"}] == validated
 
 

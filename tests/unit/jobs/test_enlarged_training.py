@@ -2,21 +2,18 @@
 
 from pathlib import Path
 
-import pytest
 import torch
 
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.nn.arch import ARCHS, Arch
 from tests.training_shards import KEY, spec, train
 
 NOISE = 0.01  # of a loss, from seed to seed
 
 
-def test_an_enlarged_net_ends_with_a_loss_at_least_as_low(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_an_enlarged_net_ends_with_a_loss_at_least_as_low(tmp_path: Path):
     """On games by the heuristic, with the same batches."""
     torch.set_num_threads(1)
-    monkeypatch.setitem(ARCHS, "tiny", Arch("tiny", 2, 16))
     data = tmp_path / "data"
     asked = SelfplaySpec(game=KEY, model="heuristic", out=data, seed=1, games=120, sims=0, device="cpu")
     run_selfplay(asked, lambda _report: None, lambda: False)
@@ -25,7 +22,7 @@ def test_an_enlarged_net_ends_with_a_loss_at_least_as_low(tmp_path: Path, monkey
         found = train(spec(data, tmp_path / name, steps=steps, batch=32, save_every=1000, passes=100.0, **beginning))
         return float(found[-1]["validation"]["total"])
 
-    loss("parent", 300, size="tiny")
+    loss("parent", 300, size="2x16")
     parent = tmp_path / "parent" / "candidate.pth"
     continued = loss("continued", 80, parent=parent, learning_rate=1e-3)
     enlarged = loss("enlarged", 80, parent=parent, size="nano", learning_rate=1e-3)

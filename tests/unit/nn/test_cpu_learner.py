@@ -28,7 +28,15 @@ def two_threads():
 
 
 @pytest.mark.parametrize(
-    ("key", "arch"), [("hex8_2p", "nano"), ("square8_3p", "nano"), ("hexagonal_2p", "nano"), ("hex8_2p", "micro")]
+    ("key", "arch"),
+    [
+        ("hex8_2p", "nano"),
+        ("square8_3p", "nano"),
+        ("hexagonal_2p", "nano"),
+        ("hex8_2p", "micro"),
+        ("hex8_2p", "2x20"),
+        ("hex8_2p", "1x8"),
+    ],
 )
 @pytest.mark.usefixtures("two_threads")
 def test_the_gradients_are_those_of_torch(key, arch):

@@ -7,7 +7,6 @@ from torch import Tensor, nn
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
-from ringrift_core.nn.arch import ARCHS, Arch
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.growth import grown
 from ringrift_core.nn.net import Net
@@ -44,10 +43,9 @@ def test_a_grown_net_gives_the_same_results(key):
 
 
 @torch.no_grad()
-def test_a_net_grows_by_blocks_alone(monkeypatch):
-    monkeypatch.setitem(ARCHS, "deep", Arch("deep", 9, 32))
+def test_a_net_grows_by_blocks_alone():
     net = noisy_net("hex8_2p")
-    for mine, its in zip(results(net, "hex8_2p"), results(grown(net, "deep"), "hex8_2p"), strict=True):
+    for mine, its in zip(results(net, "hex8_2p"), results(grown(net, "9x32"), "hex8_2p"), strict=True):
         torch.testing.assert_close(its, mine, atol=1e-5, rtol=1e-5)
 
 

@@ -11,7 +11,7 @@ from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import Row
-from ringrift_core.nn.arch import ARCHS, DISTANCES, RAY_WIDTH, Arch
+from ringrift_core.nn.arch import DISTANCES, RAY_WIDTH
 from ringrift_core.nn.net import Grid, Inputs, Net, ResidualBlock
 from ringrift_core.search.evaluator import Positions
 from tests.unit.nn.positions import (
@@ -219,8 +219,7 @@ def loss_of(net: Net, inputs: Inputs) -> Tensor:
 def test_every_weight_gets_its_gradient(key, monkeypatch):
     """In double precision against finite differences: nothing that works in place spoils the way back."""
     monkeypatch.setattr(torch.Tensor, "float", lambda tensor: tensor)
-    monkeypatch.setitem(ARCHS, "tiny", Arch("tiny", 2, 8))
-    net = random_net(key, "tiny").double().train()
+    net = random_net(key, "2x8").double().train()
     inputs = encoded(joined(rare_positions(key, 60, most=8), random_positions(key, 6, 31)))
     loss_of(net, inputs).backward()
     rng = np.random.default_rng(3)

@@ -14,12 +14,10 @@ import torch.nn.functional as F  # noqa: N812
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.kernel_folder import processor
-from ringrift_core.nn.arch import ARCHS
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.cpu_net import CpuNet
 from ringrift_core.nn.growth import grown
 from ringrift_core.nn.kernel_weights import rounded_weights
-from ringrift_core.nn.kernels.byte_products import CHANNELS
 from ringrift_core.nn.net_evaluator import NetEvaluator, split
 from ringrift_core.nn.policies import policy_distance
 from ringrift_core.players.names import expert_net
@@ -112,7 +110,10 @@ def test_the_sums_are_exact_with_all_instructions(features):
     assert found == expected
 
 
-def test_every_size_fills_whole_tiles_on_every_processor():
-    widest_tile = 32  # with AVX-512
-    assert widest_tile % CHANNELS == 0
-    assert [arch.name for arch in ARCHS.values() if arch.channels % widest_tile] == []
+@pytest.mark.parametrize("size", ["1x8", "2x21", "4x48"])
+@pytest.mark.parametrize(("dtype", "tolerance"), [(torch.float32, 1e-4), (torch.int8, 0.05)])
+def test_channels_need_not_fill_whole_registers(size, dtype, tolerance):
+    net, positions = random_net("hex8_2p", size), random_positions("hex8_2p", 20, 30)
+    expected = net(encoded(positions)).logits.detach()
+    logits = torch.from_numpy(NetEvaluator(net, dtype=dtype).evaluate(positions).logits)
+    assert (logits - expected).norm() < tolerance * expected.norm()

@@ -1,0 +1,54 @@
+"""The sizes of nets: a name such as `nano`, or BLOCKSxCHANNELS such as `4x48`."""
+
+import re
+from typing import Annotated, Literal
+from unicodedata import normalize
+
+from pydantic import AfterValidator, Field
+
+NAMED_SIZES = {  # blocks and channels, the smallest first
+    "nano": (4, 32),
+    "micro": (6, 64),
+    "small": (10, 128),
+    "base": (15, 192),
+    "large": (20, 256),
+    "huge": (40, 256),
+}
+BLOCKS_MAX = 60
+CHANNELS_MIN, CHANNELS_MAX = 8, 384  # the largest checkpoint stays below 1 GiB
+CUSTOM_SIZE = re.compile(r"([0-9]{1,6}) ?[x*\u00d7] ?([0-9]{1,6})")
+CUSTOM_SIZES = f"BLOCKSxCHANNELS from 1x{CHANNELS_MIN} to {BLOCKS_MAX}x{CHANNELS_MAX}"
+SIZE_CHOICES = f"{', '.join(NAMED_SIZES)} or {CUSTOM_SIZES}"
+
+
+def parse_size(text: str) -> tuple[int, int]:
+    """The blocks and channels of a size; ValueError names the valid sizes."""
+    word = normalize("NFKC", text).strip().lower()
+    if word in NAMED_SIZES:
+        return NAMED_SIZES[word]
+    if match := CUSTOM_SIZE.fullmatch(word):
+        blocks, channels = map(int, match.groups())
+        if 1 <= blocks <= BLOCKS_MAX and CHANNELS_MIN <= channels <= CHANNELS_MAX:
+            return blocks, channels
+    raise ValueError(f"unknown net size {text[:80]!r}; choose from {SIZE_CHOICES}")
+
+
+def normalize_size(text: str) -> str:
+    """The one spelling under which a size is stored and compared: `4 X 32` is `nano`. ValueError if it is invalid."""
+    shape = blocks, channels = parse_size(text)
+    return next((name for name, named in NAMED_SIZES.items() if named == shape), f"{blocks}x{channels}")
+
+
+def can_grow(size: str, target: str) -> bool:
+    """Whether the target is another size with at least as many blocks and channels."""
+    old, new = parse_size(size), parse_size(target)
+    return old != new and old[0] <= new[0] and old[1] <= new[1]
+
+
+def list_larger_sizes(size: str) -> list[str]:
+    """The named sizes to which a net can grow, the smallest first."""
+    return [name for name in NAMED_SIZES if can_grow(size, name)]
+
+
+CustomSize = Annotated[str, AfterValidator(normalize_size), Field(json_schema_extra={"allowed": CUSTOM_SIZES})]
+NetSize = Literal["nano", "micro", "small", "base", "large", "huge"] | CustomSize
