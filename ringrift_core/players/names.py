@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import PREFIX
 from ringrift_core.typed_text import keyword
@@ -16,6 +16,8 @@ from ringrift_core.typed_text import keyword
 HEURISTIC_V1_DIGEST = "f557dad18b93fabbf9f0d9075224837b52ac284a4c3d87456deb3afe19f7c6eb"
 UNIFORM_DIGEST = hashlib.sha256(b"uniform").hexdigest()  # of UniformEvaluator
 NET_FREE_DIGESTS = frozenset({HEURISTIC_V1_DIGEST, UNIFORM_DIGEST})  # evaluators that are not nets
+SIMS_MAX = 100_000
+SECONDS_MAX = 3600.0
 NET_SIMS = 64  # simulations per decision of nets in gauntlets, and wherever no number is given
 
 
@@ -85,3 +87,24 @@ def existing_net(path: Path) -> Path:
 def expert_net(key: ConfigKey) -> Path:
     """The file of the expert's net."""
     return NETS / f"{key}.pth"
+
+
+def parse_player(text: str) -> tuple[str, int | float | None]:
+    """The name, and the simulations (int) or seconds (float) per decision if there are any."""
+    match = re.fullmatch(r"(.+?)(?::([0-9]{1,7})([.][0-9]+)?(s?))?", player_name(text))
+    if match is None:
+        raise RulesError(
+            f"unknown player {text!r}; choose {', '.join(BUILT_IN_PLAYERS)}, {EXPERT}, or a net's path, "
+            "optionally followed by :SIMS (the number of simulations)"
+        )
+    name, whole, part, unit = match.groups()
+    if whole is None:
+        return name, None
+    if unit:
+        seconds = float(whole + (part or ""))
+        if not 0 < seconds <= SECONDS_MAX:
+            raise RulesError(f"{text!r}: the search time must be above 0 and at most {SECONDS_MAX:g} seconds")
+        return name, seconds
+    if part or int(whole) > SIMS_MAX:
+        raise RulesError(f"{text!r}: a search is limited to {SIMS_MAX} simulations; for a time in seconds, append s")
+    return name, int(whole)

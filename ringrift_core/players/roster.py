@@ -7,7 +7,6 @@ is imported only to load a checkpoint.
 """
 
 import hashlib
-import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -29,8 +28,11 @@ from ringrift_core.players.names import (
     UNIFORM_DIGEST,
     existing_net,
     expert_net,
+    parse_player,
     player_name,
 )
+from ringrift_core.players.names import SECONDS_MAX as SECONDS_MAX  # noqa: PLC0414 - released under this module
+from ringrift_core.players.names import SIMS_MAX as SIMS_MAX  # noqa: PLC0414
 from ringrift_core.players.player import (
     GreedyPlayer,
     HeuristicPlayer,
@@ -49,8 +51,6 @@ MAKERS: dict[str, Callable[[np.random.Generator], Player]] = {
     "casual": partial(MistakenPlayer, "casual", 0.4),
     "heuristic": HeuristicPlayer,
 }
-SIMS_MAX = 100_000
-SECONDS_MAX = 3600.0
 NAME_MAX = 180  # characters of a label, the number of simulations not counted
 BATCH = 128  # positions per call, for evaluators whose best batch size is not measured
 
@@ -120,11 +120,17 @@ def judge_of(name: str, key: ConfigKey, *, device: str = "auto", deterministic: 
 
 def player_of(text: str, key: ConfigKey, rng: np.random.Generator) -> Player:
     """Create the player `NAME[:SIMS]` or `NAME:SECONDSs`; RulesError or StorageError says why this is not possible."""
-    name, effort = _parse(text)
+    return create_player(text, key, rng)[0]
+
+
+def create_player(text: str, key: ConfigKey, rng: np.random.Generator) -> tuple[Player, NamedEvaluator | None]:
+    """As `player_of`; also returns the player's evaluator, if it has one."""
+    name, effort = parse_player(text)
     if not isinstance(effort, float):
-        return agent_of(text, key).player(rng)
+        agent = agent_of(text, key)
+        return agent.player(rng), agent.judge
     judge = _searching(name, key)
-    return SearchPlayer(f"{judge.name[:NAME_MAX]}:{effort:g}s", judge.evaluator, SIMS_MAX, rng, seconds=effort)
+    return SearchPlayer(f"{judge.name[:NAME_MAX]}:{effort:g}s", judge.evaluator, SIMS_MAX, rng, seconds=effort), judge
 
 
 def agent_of(
@@ -142,7 +148,7 @@ def agent_of(
     with an evaluator sample their decisions instead of taking the best, for experiments that need different games from
     one opening; the identity does not record this.
     """
-    name, sims = _parse(text)
+    name, sims = parse_player(text)
     if isinstance(sims, float):
         raise RulesError(
             f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
@@ -183,24 +189,3 @@ def _searching(name: str, key: ConfigKey, *, device: str = "auto", deterministic
             f"{name} has no search, so it takes no number of simulations; use a player that does, such as heuristic:64"
         )
     return judge_of(name, key, device=device, deterministic=deterministic)
-
-
-def _parse(text: str) -> tuple[str, int | float | None]:
-    """The name, and the simulations (int) or seconds (float) per decision if there are any."""
-    match = re.fullmatch(r"(.+?)(?::([0-9]{1,7})([.][0-9]+)?(s?))?", player_name(text))
-    if match is None:
-        raise RulesError(
-            f"unknown player {text!r}; choose {', '.join(BUILT_IN_PLAYERS)}, {EXPERT}, or a net's path, "
-            "optionally followed by :SIMS (the number of simulations)"
-        )
-    name, whole, part, unit = match.groups()
-    if whole is None:
-        return name, None
-    if unit:
-        seconds = float(whole + (part or ""))
-        if not 0 < seconds <= SECONDS_MAX:
-            raise RulesError(f"{text!r}: the search time must be above 0 and at most {SECONDS_MAX:g} seconds")
-        return name, seconds
-    if part or int(whole) > SIMS_MAX:
-        raise RulesError(f"{text!r}: a search is limited to {SIMS_MAX} simulations; for a time in seconds, append s")
-    return name, int(whole)
