@@ -1,6 +1,6 @@
 """One node: its HTTP server, consensus, file exchange and membership, and the command lines.
 
-May import every other package; nothing imports it. Open first: node/orchestrator.py, cli/main.py.
+Only `ringrift` imports it. Open first: node/orchestrator.py, cli/main.py.
 """
 
 import ringrift_core  # noqa: F401 - decides which `config` is imported

@@ -16,5 +16,7 @@ class ArgumentGroup(TyperGroup):
             first += 2 if args[first] in with_value else 1
         if first < len(args) and args[first] in self.commands:  # options before a command belong to it
             return super().parse_args(ctx, ["", args[first], *args[:first], *args[first + 1 :]])
+        if ctx.resilient_parsing and not args:  # or the shell would complete the argument, not the commands
+            self.params = [param for param in self.params if param.param_type_name != "argument"]
         ctx.allow_interspersed_args = True
         return super().parse_args(ctx, args)

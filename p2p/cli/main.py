@@ -10,6 +10,7 @@ from p2p.cli.backup import backup, restore
 from p2p.cli.bench import bench
 from p2p.cli.daemons import daemons
 from p2p.cli.exit_codes import run_and_exit
+from p2p.cli.help_layout import RootGroup
 from p2p.cli.loop import loop
 from p2p.cli.old_names import old_names
 from p2p.cli.options import (
@@ -21,7 +22,6 @@ from p2p.cli.options import (
     PlayersOption,
     VersionOption,
     config_key,
-    now_s,
     prepare,
 )
 from p2p.cli.promote import promote
@@ -29,6 +29,7 @@ from p2p.cli.report import report
 from p2p.cli.serve import serve
 from p2p.cli.sync import sync
 from p2p.cli.tournament import tournament
+from p2p.cli.training_data import curve, shards, train
 from ringrift_core.nn.arch import ARCHS
 
 SIZES = f"{', '.join(ARCHS)} or BLOCKSxCHANNELS"
@@ -36,7 +37,7 @@ SIZES = f"{', '.join(ARCHS)} or BLOCKSxCHANNELS"
 app = typer.Typer(
     name="ringrift",
     no_args_is_help=True,
-    add_completion=False,
+    cls=RootGroup,
     pretty_exceptions_enable=False,
 )
 app.command()(loop)
@@ -49,11 +50,10 @@ app.command()(sync)
 app.command()(backup)
 app.command()(restore)
 app.command("old-names")(old_names)
-net = typer.Typer(help="Checkpoints of nets.", no_args_is_help=True)
+net = typer.Typer(help="Create, inspect and export nets.", no_args_is_help=True)
 app.add_typer(net, name="net")
-shards = typer.Typer(help="Inspect and check shards of selfplay games.", no_args_is_help=True)
 app.add_typer(shards, name="shards")
-results = typer.Typer(help="Stored matches and gauntlets.", no_args_is_help=True)
+results = typer.Typer(help="Check stored matches and gauntlets.", no_args_is_help=True)
 app.add_typer(results, name="results")
 
 
@@ -139,7 +139,7 @@ def show(
 
 @app.command("verify-traces")
 def verify_traces(paths: PathsArgument) -> None:
-    """Check recorded games of the reference engine, every ply."""
+    """Check the rules against recorded games of the reference engine, move by move."""
     from ringrift_core.commands.verify_traces import verify_traces as verify
 
     prepare()
@@ -148,7 +148,7 @@ def verify_traces(paths: PathsArgument) -> None:
 
 @app.command("verify-vectors")
 def verify_vectors(paths: PathsArgument) -> None:
-    """Check the hand-made single-step vectors of the reference."""
+    """Check the rules against the reference engine's test cases: a position, a move and its expected result."""
     from ringrift_core.commands.verify_vectors import verify_vectors as verify
 
     prepare()
@@ -240,65 +240,7 @@ def selfplay(
     raise typer.Exit(run(asked, seed=seed, opponents=opponent or [], processes=processes, as_json=as_json))
 
 
-@app.command()
-def train(
-    data: Annotated[list[Path], typer.Argument(metavar="FOLDER...", help="Folders of shards.", show_default=False)],
-    game: GameOption = None,
-    board_type: BoardOption = None,
-    num_players: PlayersOption = None,
-    out: Annotated[Path, typer.Option(help="Run folder; an existing run in it is resumed.")] = Path("runs/1"),
-    parent: Annotated[Path | None, typer.Option(help="Checkpoint to continue training from.")] = None,
-    size: Annotated[
-        str | None, typer.Option(help=f"{SIZES}: size of a new net, or size to grow --parent to first.")
-    ] = None,
-    steps: Annotated[
-        int,
-        typer.Option(min=0, help="Training steps (0: two passes over the recent positions, limited by --passes)."),
-    ] = 0,
-    batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
-    learning_rate: Annotated[float, typer.Option(help="Highest learning rate.")] = 2e-3,
-    root_share: Annotated[float | None, typer.Option(help="Search weight in value targets (default: 0.05).")] = None,
-    passes: Annotated[float, typer.Option(help="Average number of times a position may be used in training.")] = 4.0,
-    max_age_hours: Annotated[
-        float, typer.Option(help="Refuse to train if the newest shard is older than this many hours (0: no limit).")
-    ] = 48.0,
-    save_every: Annotated[int, typer.Option(min=1, help="Steps between saved states.")] = 500,
-    precision: Annotated[
-        str, typer.Option(help="auto, fp32 or bf16; auto uses the faster one, measured once on this machine.")
-    ] = "auto",
-    device: Annotated[str, typer.Option(help="auto, cpu or cuda.")] = "auto",
-    processes: Annotated[
-        int, typer.Option(min=1, max=64, help="Training processes (ranks), started by torchrun; one per GPU.")
-    ] = 1,
-    threads: Annotated[
-        int | None,
-        typer.Option(min=1, help="Maximum threads per process; fewer where faster (default: half of the cores)."),
-    ] = None,
-    seed: Annotated[int | None, typer.Option(min=0, max=SEED_MAX, help="Seed (default: a new one).")] = None,
-    as_json: JsonOption = False,
-) -> None:
-    """Train a net on shards; writes a candidate with its lineage."""
-    from ringrift_core.commands.train import default_threads
-    from ringrift_core.commands.train import train as run
-
-    prepare()
-    asked = {
-        "game": config_key(game, board_type, num_players),
-        "data": tuple(data),
-        "out": out,
-        "parent": parent,
-        "size": size,
-        "steps": steps,
-        "batch": batch,
-        "learning_rate": learning_rate,
-        "passes": passes,
-        "max_age_hours": max_age_hours,
-        "save_every": save_every,
-        "precision": precision,
-        "device": device,
-        "threads": threads or default_threads(processes),
-    } | ({} if root_share is None else {"root_share": root_share})
-    raise typer.Exit(run(asked, seed=seed, processes=processes, as_json=as_json))
+app.command()(train)
 
 
 @app.command()
@@ -421,19 +363,7 @@ def results_check(paths: PathsArgument, as_json: JsonOption = False) -> None:
 app.command()(tournament)
 
 
-@app.command()
-def curve(
-    results: Annotated[list[Path], typer.Argument(help="Folders of matches, or match files.", show_default=False)],
-    svg: Annotated[str | None, typer.Option(help="Write a picture to this file (- for standard output).")] = None,
-    game: Annotated[
-        str | None, typer.Option(help="Config key, such as hex8_2p (default: the only game found).")
-    ] = None,
-    as_json: JsonOption = False,
-) -> None:
-    """Show how nets got stronger: win rates and Elo over the positions evaluated in selfplay."""
-    from ringrift_core.commands.curve import curve as run
-
-    typer.echo(run(results, svg, game, as_json=as_json))
+app.command()(curve)
 
 
 @net.command("new")
@@ -481,45 +411,6 @@ def net_export(
     from ringrift_core.commands.net import export
 
     typer.echo(export(path, source, game))
-
-
-@shards.command("ls")
-def shards_ls(
-    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="A folder of shards.")],
-    as_json: JsonOption = False,
-) -> None:
-    """List the shards of a folder, damaged manifests included."""
-    from ringrift_core.commands.shards import list_shards
-
-    list_shards(folder, now_s(), typer.echo, as_json=as_json)
-
-
-@shards.command("check")
-def shards_check(
-    paths: PathsArgument,
-    quarantine: Annotated[bool, typer.Option("--quarantine", help="Move faulty shards to quarantine/.")] = False,
-    as_json: JsonOption = False,
-) -> None:
-    """Check shards: digests, rules, every game replayed, duplicates within a folder."""
-    from ringrift_core.commands.shards import check_shards
-
-    prepare()
-    raise typer.Exit(check_shards(paths, now_s(), typer.echo, move=quarantine, as_json=as_json))
-
-
-@shards.command("show")
-def shards_show(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="A shard.")],
-    game: Annotated[
-        int | None, typer.Argument(metavar="[GAME]", help="Number of a game in the shard, starting at 0.")
-    ] = None,
-    as_json: JsonOption = False,
-) -> None:
-    """Show the manifest of a shard, or a game of it ply by ply with its policy targets."""
-    from ringrift_core.commands.shards import show_shard
-
-    prepare()
-    show_shard(file, game, typer.echo, as_json=as_json)
 
 
 def main(*command: str) -> NoReturn:

@@ -10,6 +10,7 @@ from p2p.cli.doctor import doctor
 from p2p.cli.events import events, incidents
 from p2p.cli.exit_codes import run_and_exit
 from p2p.cli.guard import PASS_ON, guard
+from p2p.cli.help_layout import RootGroup
 from p2p.cli.imports import quick_imports
 from p2p.cli.jobs import jobs
 from p2p.cli.node_questions import models, status
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(
     name="ringrift-p2p",
-    add_completion=False,
+    cls=RootGroup,
     pretty_exceptions_enable=False,
 )
 for command in (up, status, probe, events, incidents, models, doctor, rent):

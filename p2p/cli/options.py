@@ -5,7 +5,17 @@ from typing import Annotated
 
 import typer
 
-GameOption = Annotated[str | None, typer.Option("--game", help="Config key, such as hex8_2p.")]
+
+def list_games() -> list[str]:
+    """The values of `--game`, for shell completion."""
+    from ringrift_core.game.config_key import CONFIG_KEYS
+
+    return list(map(str, CONFIG_KEYS))
+
+
+GameOption = Annotated[
+    str | None, typer.Option("--game", help="Config key, such as hex8_2p.", autocompletion=list_games)
+]
 BoardOption = Annotated[str | None, typer.Option("--board-type", help="square8, square19, hex8 or hexagonal.")]
 PlayersOption = Annotated[int | None, typer.Option("--num-players", help="2, 3 or 4.")]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]

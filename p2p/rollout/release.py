@@ -12,7 +12,8 @@ from p2p.rental.own_package import archive_of
 from p2p.rollout.remote import run_as_root
 
 PARTS = (
-    "LICENSE", "README.md", "config", "constraints.txt", "deploy", "managers", "p2p", "pyproject.toml", "ringrift_core",
+    "LICENSE", "README.md", "config", "constraints.txt", "deploy", "managers", "p2p", "pyproject.toml", "ringrift",
+    "ringrift_core",
 )  # fmt: skip
 RELEASES = "/opt/ringrift-releases"
 OWN = "distributed_hosts.yaml"  # belongs to who installs, not to the release

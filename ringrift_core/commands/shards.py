@@ -28,12 +28,13 @@ NAME_WIDTH_MAX = 40
 # ---- ls ----
 
 
-def list_shards(folder: Path, now_s: float, write: Write, *, as_json: bool) -> None:
+def list_shards(folder: Path | list[Path], now_s: float, write: Write, *, as_json: bool) -> None:
     """List all shards, also those with a bad manifest, and then the files that killed writers left."""
-    if not folder.is_dir():
-        refuse_older_data([folder])
-    rows = [_row(path) for path in shards_in(folder)]
-    unfinished = [str(path) for path in leftovers(folder, now_s)]
+    folders = [folder] if isinstance(folder, Path) else folder
+    refuse_older_data([path for path in folders if not path.is_dir()])
+    shards = {path.name: path for parent in folders for path in shards_in(parent)}
+    rows = [_row(path) for path in shards.values()]
+    unfinished = [str(path) for parent in folders for path in leftovers(parent, now_s)]
     if as_json:
         write(json.dumps({"shards": rows, "leftovers": unfinished}))
         return

@@ -9,6 +9,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from config.hyperparameters import Hyperparameters
+from config.loading import parse_override
 from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.progress import progress
 from ringrift_core.commands.workers import JOBS, SIGNALLED, Workers
@@ -18,6 +19,11 @@ from ringrift_core.training.run_folder import RUN, begun_settings
 
 SEED_BITS = 48
 THREADS_MAX = 256  # of a spec
+SPEC_FIELDS = {  # by the name of the setting in the section `training`
+    **{name: name for name in (*Hyperparameters.model_fields, "size", "steps", "save_every", "precision")},
+    "batch_size": "batch",
+    "ema_decay": "ema",
+}
 
 
 def train(options: dict[str, Any], *, seed: int | None, processes: int, as_json: bool) -> int:
@@ -51,6 +57,18 @@ def train(options: dict[str, Any], *, seed: int | None, processes: int, as_json:
     result |= reports.get("done") or reports.get("stopped") or {}
     print(json.dumps(result) if as_json else summary(result))
     return SIGNALLED + workers.signal if workers.signal else 0
+
+
+def parse_settings(assignments: Sequence[str]) -> dict[str, Any]:
+    """The fields of a spec that `--set` options change; RulesError for settings that do not describe one run."""
+    options = {}
+    for path, value in map(parse_override, assignments):
+        section, _, name = path.partition(".")
+        if section != "training" or name not in SPEC_FIELDS:
+            choices = ", ".join(f"training.{name}" for name in sorted(SPEC_FIELDS))
+            raise RulesError(f"{path} is not a setting of a single training run; choose from {choices}")
+        options[SPEC_FIELDS[name]] = value
+    return options
 
 
 def shard_folders(folders: Sequence[Path], game: str) -> tuple[Path, ...]:

@@ -11,7 +11,7 @@ import pytest
 
 from config.version import COMMIT_FILE, VERSION, read_commit
 from p2p.rental.own_package import own_package
-from tests.tidy import ROOT
+from tests.tidy import PACKAGES, ROOT
 
 
 def run(folder, *command):
@@ -70,6 +70,12 @@ def test_both_archives_have_the_files_that_the_guides_name_and_none_of_the_user(
     assert [name for name in needed if not (sdist / name).is_file()] == []
     assert [name for name in needed if not ((share / name).is_file() or (wheel / name).is_file())] == []
     assert list(sdist.rglob("distributed_hosts.yaml")) == []
+
+
+def test_the_wheel_has_the_typed_python_api(wheel):
+    script = "import ringrift as r; print(r.__file__, r.load_net('expert', 'hex8_2p').key)"
+    assert run(wheel, sys.executable, "-c", script) == f"{wheel}/ringrift/__init__.py hex8_2p"
+    assert {path.parent.name for path in wheel.glob("*/py.typed")} == set(PACKAGES)
 
 
 def test_a_rented_machine_knows_the_commit_of_its_owner(tmp_path):

@@ -7,7 +7,7 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("config", "ringrift_core", "managers", "p2p")
+PACKAGES = ("config", "ringrift_core", "managers", "p2p", "ringrift")
 
 
 def sources(*folders: str) -> Iterator[Path]:

@@ -203,6 +203,7 @@ HEAD = """\
 # Commands
 
 Generated from the commands themselves by `python -m tests.tidy.cli_reference`.
+`ringrift --install-completion` and `ringrift-p2p --install-completion` set up completion for your shell.
 
 | exit code | meaning |
 |---|---|

@@ -30,3 +30,8 @@ def test_commands_ask_a_node_without_the_library_of_its_server():
 
 def test_the_check_can_fail():
     assert loaded("ringrift_core.game.rules.jit", HEAVY) >= {"numba"}
+
+
+def test_the_python_api_loads_libraries_on_first_use():
+    assert loaded("ringrift", (*HEAVY, "numpy", "pydantic")) == set()
+    assert loaded("ringrift.dataset, ringrift.players, ringrift.pettingzoo", ("torch", "aiohttp")) == set()

@@ -12,7 +12,7 @@ from packaging.requirements import Requirement
 from p2p.doctor.machine_checks import TORCH_MIN
 from tests.tidy import PACKAGES, ROOT, imports_of, module_name, sources, tracked
 
-FLOORS = {"config": 0, "ringrift_core": 1, "managers": 2, "p2p": 3}
+FLOORS = {"config": 0, "ringrift_core": 1, "managers": 2, "p2p": 3, "ringrift": 4}
 RULES_IMPORTS = {
     "math",
     "numba",
@@ -110,6 +110,7 @@ def test_every_module_is_used():
         "p2p.doctor.gpu.bare_net",
         "p2p.local_cluster.tether",
         "p2p.rollout.rollback_check",
+        "ringrift.pettingzoo",
         "ringrift_core.evaluation.book_maker",
         "ringrift_core.jobs.__main__",
         "ringrift_core.jobs.moved_training",

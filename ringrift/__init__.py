@@ -1,0 +1,79 @@
+"""The Python API for researchers: the game, players, nets, selfplay data and experiments (docs/guide/python.md).
+
+Names are imported on first use, because numba and torch take seconds to load. May import every other package; nothing
+imports it. Open first: players.py, dataset.py.
+"""
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+from ringrift_core.own_packages import release_config_name
+
+release_config_name()
+
+from config.version import VERSION  # noqa: E402 - before the call above, `config` may be the program's own
+
+__version__ = VERSION
+
+__all__ = [
+    "Board",
+    "Cluster",
+    "Game",
+    "GameBatch",
+    "MatchResult",
+    "Net",
+    "Player",
+    "RingriftError",
+    "RulesError",
+    "Samples",
+    "StorageError",
+    "choose_action",
+    "encode",
+    "evaluate",
+    "iter_samples",
+    "load_net",
+    "load_player",
+    "load_samples",
+    "new_net",
+    "play_match",
+    "policy_loss",
+    "save_net",
+]
+
+_NAMES_BY_MODULE = {
+    "ringrift.cluster": ["Cluster"],
+    "ringrift.dataset": ["iter_samples", "load_samples"],
+    "ringrift.nets": ["encode", "evaluate", "load_net", "new_net", "save_net"],
+    "ringrift.players": ["choose_action", "load_player", "play_match"],
+    "ringrift_core.errors": ["RingriftError", "RulesError", "StorageError"],
+    "ringrift_core.evaluation.match": ["MatchResult"],
+    "ringrift_core.game": ["Board", "Game", "GameBatch"],
+    "ringrift_core.nn.net": ["Net"],
+    "ringrift_core.players.player": ["Player"],
+    "ringrift_core.selfplay.samples": ["Samples"],
+    "ringrift_core.training.losses": ["policy_loss"],
+}
+
+if TYPE_CHECKING:
+    from ringrift.cluster import Cluster
+    from ringrift.dataset import iter_samples, load_samples
+    from ringrift.nets import encode, evaluate, load_net, new_net, save_net
+    from ringrift.players import choose_action, load_player, play_match
+    from ringrift_core.errors import RingriftError, RulesError, StorageError
+    from ringrift_core.evaluation.match import MatchResult
+    from ringrift_core.game import Board, Game, GameBatch
+    from ringrift_core.nn.net import Net
+    from ringrift_core.players.player import Player
+    from ringrift_core.selfplay.samples import Samples
+    from ringrift_core.training.losses import policy_loss
+else:  # hidden from type checkers, so that they report misspelled names
+
+    def __getattr__(name: str) -> object:
+        for module, names in _NAMES_BY_MODULE.items():
+            if name in names:
+                globals()[name] = getattr(import_module(module), name)
+                return globals()[name]
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+    def __dir__() -> list[str]:
+        return __all__

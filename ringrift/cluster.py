@@ -1,0 +1,51 @@
+"""A client for a running cluster."""
+
+import warnings
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from config.environment import process_environment
+from managers.report.status_records import Status
+from p2p.api.scheduling_records import ExportResponse
+from p2p.cli.node_target import TOKEN, answer, choose_node, read
+from p2p.client.pipeline_actions import EXPORT_S
+from p2p.net.node_client import fetch
+from ringrift_core.errors import StorageError
+from ringrift_core.game.config_key import ConfigKey
+
+
+class Cluster:
+    """Talks to any node of a cluster, given by its URL or its data folder; by default, to the one that commands use.
+
+    `token` defaults to RINGRIFT_ADMIN_TOKEN. Calls block, and raise a RingriftError if the node is down or refuses.
+    """
+
+    def __init__(self, url: str | None = None, *, data_dir: str | Path | None = None, token: str | None = None) -> None:
+        environment = {**process_environment(), **({TOKEN: token} if token else {})}
+        self._node = choose_node(url, None if data_dir is None else Path(data_dir).expanduser(), environment)
+
+    def status(self) -> Status:
+        """The nodes, jobs and champions (docs/formats/status.md)."""
+        return read(Status, self._send("GET", "/status", None))
+
+    def export_games(self, game: str) -> Path:
+        """Collect the replay window from all machines in a folder on this node, and return that folder.
+
+        It replaces the previous export. Warns if shards are missing; StorageError if all are.
+        """
+        key = ConfigKey.parse_typed(game)
+        request = ("POST", "/admin/export", {"board_type": key.board_type, "num_players": key.players})
+        if self._node.http is None:
+            content = fetch(self._node.data_dir, *request, timeout_s=EXPORT_S)
+        else:
+            content = replace(self._node.http, timeout_s=EXPORT_S).ask(*request)
+        export = read(ExportResponse, content)
+        if not export.shards:
+            raise StorageError("; ".join(export.problems))
+        if export.problems:
+            warnings.warn("; ".join(export.problems), stacklevel=2)
+        return Path(export.output_path)
+
+    def _send(self, method: str, path: str, body: Mapping[str, object] | None) -> bytes:
+        return answer(self._node, path, method, body)

@@ -1,0 +1,96 @@
+"""Stored selfplay games as NumPy arrays."""
+
+import os
+import warnings
+from collections.abc import Iterator, Sequence
+from dataclasses import fields, replace
+from itertools import groupby
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from managers.files.game_folders import choose_game, is_data_dir, list_shard_folders
+from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.game.batch import Ragged
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.selfplay.fault import ShardError
+from ringrift_core.selfplay.manifest import MANIFEST
+from ringrift_core.selfplay.samples import Samples
+from ringrift_core.selfplay.shard import Shard
+from ringrift_core.training.shard_choice import newest_first
+from ringrift_core.training.shard_inspector import read_any
+from ringrift_core.training.survey import Survey, reason_of
+
+
+def load_samples(folder: str | Path, game: str | None = None, *, max_games: int | None = None) -> Samples:
+    """Everything that `iter_samples` yields, as one batch in memory."""
+    return _concatenate(list(iter_samples(folder, game, max_games=max_games)))
+
+
+def iter_samples(
+    folder: str | Path, game: str | None = None, *, max_games: int | None = None, batch_games: int = 256
+) -> Iterator[Samples]:
+    """Yield the training samples in a node's data folder or a folder of shards, newest shard first.
+
+    A batch has at most `batch_games` games. Each game occurs once, and `row_of[:, 0]` numbers the games across all
+    batches. `game` is optional for a node that has only one. A damaged shard is skipped with a warning; StorageError if
+    there are no games.
+    """
+    if batch_games < 1 or (max_games is not None and max_games < 1):
+        raise RulesError("max_games and batch_games must be at least 1")
+    root = Path(folder).expanduser()
+    if game is None and any(root.glob("*.npz")):
+        raise RulesError('a folder of shards may hold several games; specify one, such as game="hex8_2p"')
+    key = ConfigKey.parse_typed(game or choose_game(root))
+    seen, count = set[str](), 0
+    for shard in _read_shards(list_shard_folders(root, str(key)) if is_data_dir(root) else [root], key):
+        for span in _find_new_games(shard, seen, batch_games):
+            games = span if max_games is None else span[: max_games - count]
+            batch = shard.samples(games.start, games.stop)
+            yield replace(batch, row_of=batch.row_of + np.array([count - games.start, 0]))
+            count += len(games)
+            if count == max_games:
+                return
+    if not count:
+        raise StorageError(f"{root} has no games of {key}; use a node's data folder or a folder of shards")
+
+
+def _read_shards(folders: Sequence[Path], key: ConfigKey) -> Iterator[Shard]:
+    """Lists the folders again if a shard has vanished, because a running node merges small shards into new ones."""
+    visited, has_changed = set[str](), True
+    while has_changed:
+        survey = Survey(folders, key)
+        survey.read_all()
+        problems = dict(survey.refused)
+        for entry in sorted(survey.found, key=newest_first):
+            if entry.sha256 not in visited:
+                visited.add(entry.sha256)
+                try:
+                    yield read_any(entry.paths)
+                except ShardError as error:
+                    problems[entry.paths[-1]] = reason_of(entry.paths[-1], error)
+        damaged = [path for path in problems if os.path.lexists(path.with_suffix(MANIFEST))]
+        for path in damaged:
+            warnings.warn(f"skipped {path}: {problems[path]}", stacklevel=3)
+        has_changed = len(damaged) < len(problems)
+
+
+def _find_new_games(shard: Shard, seen: set[str], length_max: int) -> Iterator[range]:
+    """Spans of consecutive games that are not in `seen` yet; adds them to it."""
+    flags = []
+    for game_id in shard.game_ids():
+        flags.append(game_id not in seen)
+        seen.add(game_id)
+    stop = 0
+    for is_new, run in groupby(flags):
+        start, stop = stop, stop + len(list(run))
+        if is_new:
+            yield from (range(first, min(first + length_max, stop)) for first in range(start, stop, length_max))
+
+
+def _concatenate(batches: Sequence[Samples]) -> Samples:
+    names = [field.name for field in fields(Samples) if field.name != "legal"]
+    arrays: dict[str, Any] = {name: np.concatenate([getattr(batch, name) for batch in batches]) for name in names}
+    offsets = np.concatenate([[0], *(np.diff(batch.legal.offsets) for batch in batches)]).cumsum()
+    return Samples(legal=Ragged(np.concatenate([batch.legal.ids for batch in batches]), offsets), **arrays)

@@ -1,0 +1,70 @@
+"""Nets as PyTorch modules: their files, their inputs, and their evaluation of a position."""
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+
+import numpy as np
+import torch
+
+from ringrift_core.errors import RulesError
+from ringrift_core.game import Board, Game, GameBatch
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.state import row_words
+from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.nn.checkpoint_head import CheckpointHead
+from ringrift_core.nn.encoder import Encoder
+from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.players.names import EXPERT, expert_net
+from ringrift_core.search.evaluator import Positions
+from ringrift_core.selfplay.samples import Samples
+from ringrift_core.typed_text import keyword
+
+
+@dataclass(frozen=True, slots=True)
+class Prediction:
+    """A net's output for one position, without search."""
+
+    policy: dict[int, float]  # probability of each legal action id
+    win: list[float]  # probability that each seat wins, seat 1 first
+
+
+def new_net(game: str, size: str = "nano") -> Net:
+    """A net with random weights; `size` is a name or BLOCKSxCHANNELS."""
+    return Net(ConfigKey.parse_typed(game), keyword(size))
+
+
+def load_net(path: str | Path, game: str | None = None) -> Net:
+    """The net in a checkpoint, or the built-in "expert"; StorageError if the file is invalid or for another game."""
+    key = None if game is None else ConfigKey.parse_typed(game)
+    if path == EXPERT:
+        if key is None:
+            raise RulesError('each game has its own expert; name one, as in load_net("expert", "hex8_2p")')
+        path = expert_net(key)
+    return load_checkpoint(Path(path).expanduser(), key).net
+
+
+def save_net(net: Net, path: str | Path) -> str:
+    """Write a checkpoint that all commands accept, and return its SHA-256."""
+    header = CheckpointHead(version=0, trained_at=datetime.now(UTC).isoformat(timespec="seconds"))
+    return save_checkpoint(Path(path).expanduser(), net, header)
+
+
+def encode(net: Net, positions: Samples | GameBatch) -> Inputs:
+    """The argument for `net(...)`, on the net's device; RulesError for positions of another game."""
+    board, states = Board.of(net.key.board_type), positions.states.copy()  # kernels take writable arrays only
+    if states.shape[1] != row_words(board, net.key.players):
+        raise RulesError(f"this net plays {net.key}, but the positions are from another game")
+    legal = positions.legal if isinstance(positions, Samples) else positions.legal()
+    arrays = Encoder(board).encode(Positions(board, net.key.players, states, np.arange(len(states)), legal))
+    return Inputs.of(arrays, next(net.parameters()).device)
+
+
+def evaluate(net: Net, position: Game) -> Prediction:
+    """The net's policy and win probabilities; RulesError if the game is over."""
+    if position.over:
+        raise RulesError("the game is over, so there is nothing to evaluate")
+    with torch.no_grad():
+        outputs = net(encode(net, GameBatch.of(position)))
+    policy = dict(zip(position.legal_decisions(), outputs.logits.softmax(0).tolist(), strict=True))
+    return Prediction(policy, outputs.win[0].softmax(0).roll(position.player - 1).tolist())

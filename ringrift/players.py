@@ -1,0 +1,49 @@
+"""Players by name, their moves, and matches on this machine."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+
+from ringrift_core.errors import RulesError
+from ringrift_core.evaluation import match
+from ringrift_core.evaluation.openings import openings_for
+from ringrift_core.game import Game, GameBatch
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.player import Player
+from ringrift_core.players.roster import player_of
+
+
+def load_player(name: str | Path, game: str, *, seed: int = 0) -> Player:
+    """The player with a name as on the command line, such as "heuristic", "expert:64" or "my_net.pth:2s"."""
+    return player_of(str(name), ConfigKey.parse_typed(game), np.random.default_rng(seed))
+
+
+def choose_action(player: Player, position: Game) -> int:
+    """The id of the player's next decision, for `Game.decide`; RulesError if the game is over."""
+    legal = position.legal_decisions()
+    if not legal:
+        raise RulesError("the game is over, so there is no action to choose")
+    if len(legal) == 1:
+        return legal[0]
+    return int(player.choose(GameBatch.of(position), np.zeros(1, np.int64))[0])
+
+
+def play_match(
+    players: Sequence[Player | str | Path], game: str, *, games: int = 100, seed: int = 1
+) -> match.MatchResult:
+    """Play from the opening book, with every player in every seat; `games` is rounded up to full rotations.
+
+    `players` are names or objects. The last one fills the remaining seats.
+    """
+    key = ConfigKey.parse_typed(game)
+    if isinstance(players, str) or len(players) < 2:
+        raise RulesError('a match needs a list of at least two players, such as ["heuristic", "random"]')
+    if games < 1:
+        raise RulesError("a match needs at least one game")
+    seats = [
+        player_of(str(player), key, rng) if isinstance(player, str | Path) else player
+        for player, rng in zip(players, np.random.default_rng(seed).spawn(len(players)), strict=True)
+    ]
+    openings, _ = openings_for(key, games, seed)
+    return match.play_match(key, seats + seats[-1:] * (key.players - len(seats)), openings)

@@ -1,0 +1,44 @@
+"""Keeps the shards of a manual training run readable while their node merges and deletes its own files."""
+
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from ringrift_core.selfplay.manifest import MANIFEST
+from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.storage import copy_whole, make_folder
+from ringrift_core.training.run_folder import CANDIDATE, WINDOW
+
+SNAPSHOT = "shard-snapshot"  # in the run's folder
+
+
+@contextmanager
+def snapshot_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], None]) -> Iterator[tuple[Path, ...]]:
+    """Hard-link shards into a run's folder, and yield the folders to read. They stay while the run can be resumed."""
+    snapshot = run / SNAPSHOT
+    make_folder(snapshot)
+    try:
+        if (run / WINDOW).exists():
+            yield (snapshot, *folders)
+            return
+        if any(folder.stat().st_dev != snapshot.stat().st_dev for folder in folders):
+            notify(f"note: copying the node's games to {snapshot}; an --out on the same disk needs no copy")
+        for folder in folders:
+            for arrays in shards_in(folder):
+                if _link(arrays, snapshot):
+                    _link(arrays.with_suffix(MANIFEST), snapshot)
+        yield (snapshot,)
+    finally:
+        if (run / CANDIDATE).exists() or not (run / WINDOW).exists():
+            shutil.rmtree(snapshot)
+
+
+def _link(source: Path, folder: Path) -> bool:
+    """False if the source has vanished."""
+    target = folder / source.name
+    try:
+        target.hardlink_to(source)
+    except OSError:  # another disk, another user's file, or a shard that two folders have
+        return target.exists() or copy_whole(source, target)
+    return True

@@ -1,0 +1,48 @@
+"""The names of `ringrift`, its players and its nets."""
+
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+
+import ringrift
+from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.players.player import positions_of
+
+
+def test_every_public_name_is_documented():
+    assert all(getattr(ringrift, name).__doc__ for name in ringrift.__all__)
+    assert not hasattr(ringrift, "Gmae")
+
+
+@pytest.mark.parametrize(
+    ("imports", "file"), [("config, ringrift", "config.py"), ("ringrift, config", "config/__init__.py")]
+)
+def test_a_program_keeps_its_own_config_module(tmp_path, imports, file):
+    (tmp_path / file).parent.mkdir(exist_ok=True)
+    (tmp_path / file).write_text("version = 7")
+    script = f"import {imports}; ringrift.Cluster, ringrift.load_samples; import config; assert config.version == 7"
+    subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=True)
+
+
+def test_a_saved_net_predicts_what_the_search_sees(tmp_path):
+    net, game = ringrift.load_net("expert", "hex8_3p"), ringrift.Game.start("hex8_3p")
+    player = ringrift.load_player("random", "hex8_3p")
+    while game.turn < 8:
+        game.decide(ringrift.choose_action(player, game))
+    assert game.player == 2
+    ringrift.save_net(net, tmp_path / "net.pth")
+    prediction = ringrift.evaluate(ringrift.load_net(tmp_path / "net.pth"), game)
+    expected = NetEvaluator(net).evaluate(positions_of(ringrift.GameBatch.of(game), np.array([0])))
+    assert prediction.win == pytest.approx(expected.values[0], abs=1e-3)
+    assert max(prediction.policy, key=prediction.policy.get) == game.legal_decisions()[expected.logits.argmax()]
+    for other in ("hex8_2p", "square8_3p"):
+        with pytest.raises(ringrift.RulesError, match="another game"):
+            ringrift.evaluate(net, ringrift.Game.start(other))
+
+
+def test_a_match_is_reproducible_and_the_last_player_fills_the_seats():
+    first, second = (ringrift.play_match(["heuristic", "random"], "Hex8 3p", games=5) for _ in range(2))
+    assert first == second
+    assert (first.names[1:], len(first.games)) == (("random", "random"), 6)

@@ -1,0 +1,107 @@
+"""Scripts and commands see all games of a node: its own and those that it has fetched."""
+
+import json
+import shutil
+
+import numpy as np
+import pytest
+
+import ringrift
+from managers.runtime.node_folder import NodeFolder
+from ringrift_core.commands.shard_snapshot import SNAPSHOT, snapshot_shards
+from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.training.run_folder import WINDOW
+from tests.training_shards import games, rows_in, shard, window_of
+from tests.typed import typed
+
+GAME = "square8_2p"  # not the commands' default
+
+
+@pytest.fixture
+def node(tmp_path):
+    return NodeFolder(tmp_path / "node-1")
+
+
+@pytest.fixture(autouse=True)
+def shards(node):
+    """The newer one first."""
+    fetched = shard(node.fetched_shards(GAME), games(GAME)[10:], key=GAME, hour=1)
+    return fetched, shard(node.shards(GAME), games(GAME)[:10], key=GAME)
+
+
+def test_each_game_is_loaded_once_newest_first(node, shards):
+    shard(node.shards(GAME), games(GAME)[5:15], key=GAME, hour=-1)
+    samples, parts = ringrift.load_samples(node.root), [read_shard(path).samples() for path in shards]
+    assert np.array_equal(samples.cells, np.concatenate([part.cells for part in parts]))
+    assert np.array_equal(samples.legal[len(parts[0])], parts[1].legal[0])
+    assert samples.legal.is_valid()
+    assert set(samples.row_of[:, 0]) == set(range(24))
+    batches = ringrift.iter_samples(node.root, max_games=17, batch_games=8)
+    assert [len(set(batch.row_of[:, 0])) for batch in batches] == [8, 6, 3]
+
+
+def test_games_that_are_merged_during_loading_are_not_lost(node, shards):
+    expected, batches = rows_in(*shards), ringrift.iter_samples(node.root)
+    first = next(batches)
+    shutil.rmtree(node.shards(GAME))
+    shard(node.shards(GAME), key=GAME)
+    assert len(first) + sum(map(len, batches)) == expected
+
+
+def test_a_damaged_shard_is_skipped_with_a_warning(node, shards):
+    shards[0].write_bytes(b"")
+    with pytest.warns(UserWarning, match=f"{shards[0].name}: truncated"):
+        assert len(ringrift.load_samples(node.root)) == rows_in(shards[1])
+
+
+def test_shard_commands_find_both_folders(node, shards):
+    for command in ("ls", "check"):
+        assert "shards=2 games=24" in typed("shards", command, "--data-dir", node.root).stdout
+    assert "won by" in typed("shards", "show", shards[0].stem, 0, "--data-dir", node.root).stdout
+
+
+def test_curve_finds_the_matches(node, tmp_path):
+    ringrift.save_net(ringrift.new_net(GAME), tmp_path / "a.pth")
+    typed(
+        "tournament", f"--game={GAME}", f"--agents={tmp_path}/a.pth:0,random", "--games=2", "--out", node.results(GAME)
+    )
+    assert json.loads(typed("curve", "--data-dir", node.root, "--json").stdout)["games"] == 6  # with the heuristic
+
+
+def test_training_uses_all_games_and_the_settings(node, shards, tmp_path):
+    settings = "size=nano steps=2 batch_size=8 weight_decay=1e-3 ema_decay=0.5 max_age_hours=0 precision=fp32"
+    options = [f"--set=training.{setting}" for setting in settings.split()]
+    result = typed("train", "--data-dir", node.root, "--out", tmp_path / "run", "--json", *options)
+    assert json.loads(result.stdout)["window"]["rows"] == rows_in(*shards)
+    spec = json.loads((tmp_path / "run/run.json").read_text())["spec"]
+    assert (spec["weight_decay"], spec["ema"], spec["batch"]) == (0.001, 0.5, 8)
+    assert not (tmp_path / "run" / SNAPSHOT).exists()
+
+
+def test_a_stopped_run_keeps_shards_that_the_node_deletes(node, shards, tmp_path):
+    with snapshot_shards([path.parent for path in shards], tmp_path, print):
+        (tmp_path / WINDOW).touch()
+    shutil.rmtree(node.shards(GAME))
+    with snapshot_shards([shards[0].parent], tmp_path, print) as folders:
+        assert window_of(*folders, key=GAME).games == 24
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("train", "specify either"),
+        ("shards ls . --data-dir node-1", "specify either"),
+        ("shards ls --data-dir .", "use node-1"),
+        ("shards ls --data-dir missing", "not the data folder"),
+        ("curve --data-dir node-1", "no matches yet"),
+        ("train --data-dir node-1 --game hex8_2p", f"only of {GAME}"),
+        ("train --data-dir node-1 --set training.machines=2", "not a setting of a single training run"),
+        ("train --data-dir node-1 --size nano --set training.weight_decay=7", "weight_decay"),
+        (f"train node-1/data/shards --game {GAME}", "leaves out the games of other nodes"),
+    ],
+)
+def test_mistakes_are_explained(tmp_path, monkeypatch, command, message):
+    monkeypatch.chdir(tmp_path)
+    result = typed(*command.split())
+    assert result.returncode == 2
+    assert message in result.stderr
