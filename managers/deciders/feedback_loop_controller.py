@@ -69,7 +69,7 @@ class FeedbackLoopController:
         """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""
         newest = newest_candidate(learner)
         for job in state.jobs.of_game(learner.game, "gauntlet"):
-            if not isinstance(job.task, GauntletTask):
+            if not isinstance(job.task, GauntletTask) or job.task.form.dry_run:
                 continue
             if job.task.champion != learner.champion:
                 yield Cancel(job=job.id, reason="the champion changed, so this gauntlet is out of date")

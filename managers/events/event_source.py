@@ -107,7 +107,7 @@ def _started(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayl
                 "parent_sha256": job.task.parent,
             },
         )
-    elif isinstance(job.task, GauntletTask):
+    elif isinstance(job.task, GauntletTask) and not job.task.form.dry_run:
         yield (
             DataEventType.EVALUATION_STARTED,
             {"config_key": job.game, "job_id": job.id, "model_sha256": job.task.candidate},
@@ -142,6 +142,8 @@ def _succeeded(job: Job, before: ClusterState, _after: ClusterState) -> TypedPay
 
 def _judged(job: Job, found: GauntletOutcome) -> TypedPayloads:
     assert isinstance(job.task, GauntletTask)
+    if job.task.form.dry_run:  # a subscriber might promote the net
+        return
     rates = {row.opponent: row.share for row in found.rows}
     shared: Payload = {
         "config_key": job.game,

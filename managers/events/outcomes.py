@@ -13,7 +13,7 @@ from managers.state.learners import Learner
 from managers.state.line import Line
 from managers.state.record import StateRecord, Time
 from managers.state.settings import ChangeSource, Revision
-from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
+from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask, is_dry_run
 from managers.state.wording import job_reason
 
 DIGEST_CHARS = 10  # of a net's digest, in texts for people
@@ -88,6 +88,7 @@ def _describe_revision(revision: Revision) -> WeightedText:
 
 def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | None) -> WeightedText:
     name = partial(net_name, state.learner(job.game))
+    gauntlet = "dry run" if is_dry_run(job.task) else "gauntlet"
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
@@ -95,14 +96,14 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
     match job.task, job.outcome:
         case _, GauntletOutcome() as outcome:
             assert isinstance(job.task, GauntletTask)
-            return "outcome", f"gauntlet of {name(job.task.candidate)}: {verdict_text(outcome)}"
+            return "outcome", f"{gauntlet} of {name(job.task.candidate)}: {verdict_text(outcome)}"
         case TrainingTask(size=str(smaller), rival_size=str(larger)), TrainingOutcome() as outcome:
             return "outcome", _contest_text(smaller, larger, outcome.arch)
         case _, TrainingOutcome() as outcome:
             losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
             return "step", f"trained {short(outcome.candidate)}: {outcome.steps} steps, {losses or 'no validation'}"
         case GauntletTask() as task, _ if what is TransitionKind.JOB_STARTED:
-            return "outcome", f"gauntlet of {name(task.candidate)} started"
+            return "outcome", f"{gauntlet} of {name(task.candidate)} started"
         case TrainingTask() as task, _ if what is TransitionKind.JOB_STARTED:
             if _may_have_run(state, job):
                 return "outcome", f"training of {task.steps:,} steps restarted, from its last checkpoint if it has one"

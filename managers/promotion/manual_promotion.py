@@ -24,7 +24,7 @@ from managers.state.learners import Learner, NetStatus
 from managers.state.ports import BusyError, Consensus
 from managers.state.proposer import Proposer
 from managers.state.record import shortened
-from managers.state.tasks import GauntletTask
+from managers.state.tasks import GauntletTask, is_dry_run
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import PromotionPolicy
@@ -249,7 +249,7 @@ class ManualPromotion:
         if passed is not None and request.gauntlet_games is None:
             self._controller.refused.pop(passed.gauntlet or "", None)  # perhaps it can be read now
             return ""
-        playing = (job.task for job in state.jobs.of_game(game, "gauntlet"))
+        playing = (job.task for job in state.jobs.of_game(game, "gauntlet") if not is_dry_run(job.task))
         if any(isinstance(task, GauntletTask) and task.candidate == net.sha256 for task in playing):
             return ""
         seed = seed_of(f"{settings.seed}/gauntlet/{net.sha256}", state.seq)

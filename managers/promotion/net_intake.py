@@ -95,6 +95,10 @@ class NetIntake:
         await self._fetch_missing(model_path, key)
         return await self._in_turn(self._admit, model_path, key)
 
+    async def admit_upload(self, path: Path, key: ConfigKey | None) -> AdmittedNet:
+        """Register an uploaded file, of any game if `key` is None; StorageError if it is not a usable net."""
+        return await self._in_turn(self._read, path, key)
+
     async def recheck(self, sha256: str, key: ConfigKey) -> None:
         """Read a registered net again; StorageError if it is unusable."""
         await self._in_turn(self._read, self._folder.net(sha256), key, RECHECK)

@@ -58,6 +58,14 @@ def gauntlet_fields(outcome: GauntletOutcome, candidate: str) -> dict[str, objec
     }
 
 
+def dry_run_result(task: GauntletTask, outcome: GauntletOutcome) -> PromotionResult:
+    """Whether a gauntlet would have promoted its candidate."""
+    reason = None if outcome.verdict == "passed" else outcome.reason
+    result = PromotionResult(game=task.game, promoted=False, dry_run=True, failure_reason=reason)
+    changes = {"sha256": task.candidate, "replaces": task.champion, **gauntlet_fields(outcome, task.candidate)}
+    return result.model_copy(update=changes)
+
+
 def opponent_results(outcome: GauntletOutcome) -> tuple[OpponentResult, ...]:
     """The results against all opponents of a gauntlet."""
     return tuple(OpponentResult.model_validate(row.model_dump(exclude={"blocks"})) for row in outcome.rows)
@@ -94,7 +102,7 @@ def result_of(state: ClusterState, learner: Learner, net: NetRecord) -> Promotio
 def last_evaluation(state: ClusterState) -> PromotionResult | None:
     """The result of the latest gauntlet that was played to its end, regardless of who requested it."""
     for job in reversed(state.jobs.finished.values()):
-        if isinstance(job.task, GauntletTask) and job.status is JobStatus.SUCCEEDED:
+        if isinstance(job.task, GauntletTask) and job.status is JobStatus.SUCCEEDED and not job.task.form.dry_run:
             learner = state.learner(job.game)
             net = learner.nets.get(job.task.candidate)
             return None if net is None else result_of(state, learner, net)

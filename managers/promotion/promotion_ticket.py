@@ -106,7 +106,7 @@ def tickets_in(state: ClusterState, most: int, accepted: Mapping[int, Ticket]) -
     judged = [
         (job.queued_at, job.game, job.task.candidate)
         for job in (*state.jobs.finished.values(), *state.jobs.active.values())
-        if isinstance(job.task, GauntletTask) and job.task.form.asked
+        if isinstance(job.task, GauntletTask) and job.task.form.asked and not job.task.form.dry_run
     ]
     forced = [
         (reign.at, learner.game, reign.sha256)

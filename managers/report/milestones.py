@@ -14,6 +14,7 @@ from managers.report.status_records import Milestone
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetStatus
+from managers.state.tasks import is_dry_run
 
 DURATIONS_MAX = 5  # latest jobs of a kind that its duration is taken from
 LOOKED_MAX = 2_000  # latest ended jobs that are searched for them
@@ -119,7 +120,7 @@ def _milestones(outlook: Outlook, game: str, missing: int, rate: GamesRate, *, h
     first, chance = "next candidate" if learner.nets else "first candidate", chance_of(learner)
     judging = outlook.duration(game, "gauntlet")
     training = next(iter(outlook.state.jobs.of_game(game, "training")), None)
-    gauntlet = next(iter(outlook.state.jobs.of_game(game, "gauntlet")), None)
+    gauntlet = next((job for job in outlook.state.jobs.of_game(game, "gauntlet") if not is_dry_run(job.task)), None)
     if training is not None:
         trained = outlook.left(training)
         yield _milestone("candidate", first, trained)

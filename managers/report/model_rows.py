@@ -47,6 +47,13 @@ class ModelRow(StateRecord):
     reigns: tuple[ReignRow, ...] = ()  # when it was champion, the latest last
     generation: int | None = None  # along its parents: the same on all nodes, and shared by nets of one parent
     registry_version: int | None = None  # its number in this node's ModelRegistry
+    name: str = ""  # given by a user, and unique in the cluster
+    note: str = ""
+
+    @property
+    def filename(self) -> str:
+        """The name for a download; it contains no text of users."""
+        return f"{self.game}-v{self.version or 0}-{self.sha256[:12]}.pth"
 
 
 class EloRow(StateRecord):
@@ -126,6 +133,8 @@ def _row(learner: Learner, sha256: str, numbers: VersionNumbers) -> ModelRow:
         path=None if known is None else f"versions/{sha256}.pth",
         reason=learner.blocked.get(sha256, "" if net is None else net_reason(net)),
         reigns=reigns_of(learner, sha256),
+        name="" if net is None else net.name,
+        note="" if net is None else net.note,
     )
 
 

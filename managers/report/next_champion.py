@@ -8,7 +8,7 @@ from managers.report.status_records import Step
 from managers.report.words import capital
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetStatus
-from managers.state.tasks import GauntletTask
+from managers.state.tasks import GauntletTask, is_dry_run
 
 
 def step_of(outlook: Outlook, game: str, new_games: int, games_wanted: int, progress: Mapping[str, str]) -> Step:
@@ -17,7 +17,8 @@ def step_of(outlook: Outlook, game: str, new_games: int, games_wanted: int, prog
     passed = [it for it in learner.nets.values() if it.status is NetStatus.PASSED and it.against == learner.champion]
     if passed:
         return Step(number=3, share=None, text=f"v{passed[-1].version} has passed its gauntlet")
-    if (gauntlet := next(iter(jobs.of_game(game, "gauntlet")), None)) is not None:
+    gauntlets = (job for job in jobs.of_game(game, "gauntlet") if not is_dry_run(job.task))
+    if (gauntlet := next(gauntlets, None)) is not None:
         text = _work(f"Testing {_candidate(learner, gauntlet)}", gauntlet, progress)
         return Step(number=2, share=_done(outlook, gauntlet), text=text, job=gauntlet.id)
     if (training := next(iter(jobs.of_game(game, "training")), None)) is not None:

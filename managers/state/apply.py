@@ -27,6 +27,7 @@ from managers.state.cluster_state import (
 )
 from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.learners import Learner
+from managers.state.net_labels import label_net
 from managers.state.record import with_newest
 from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
 from managers.state.settings import ClusterSettings, Provenance, add_revision
@@ -326,6 +327,10 @@ def _add_net(change: WorkingState, body: asked.AddNet) -> None:
     change.note(TransitionKind.CANDIDATE_ADDED, game=body.game)
 
 
+def _label_net(change: WorkingState, body: asked.LabelNet) -> None:
+    change.learner(label_net(change.state.learners, body.game, body.sha256, body.name, body.note))
+
+
 def _promote(change: WorkingState, body: asked.Promote) -> None:
     learner = change.state.learner(body.game)
     reign = learn.Reign(
@@ -531,6 +536,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.Judge: _judge,
     asked.SetSyncStrategy: _set_sync_strategy,
     asked.AddNet: _add_net,
+    asked.LabelNet: _label_net,
     asked.Promote: _promote,
     asked.RollBack: _roll_back,
     asked.SetBaseline: _set_baseline,

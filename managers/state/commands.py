@@ -13,6 +13,7 @@ from config.sections import SyncStrategyName
 from managers.state.jobs import ReportedCause, TrainingPace
 from managers.state.learners import DataCount, UserBaseline
 from managers.state.members import MEMBERS_MAX, Origin
+from managers.state.net_labels import NetName, NetNote
 from managers.state.record import (
     Address,
     ClusterId,
@@ -307,6 +308,18 @@ class AddNet(StateRecord):
     arch: NetSize = since(2, "nano")  # as its checkpoint names it
 
 
+class LabelNet(StateRecord):
+    """Set the name and the note of a net; None leaves one unchanged."""
+
+    SINCE = 2
+
+    kind: Literal["label_net"] = "label_net"
+    game: Game
+    sha256: Digest
+    name: NetName | None = None
+    note: NetNote | None = None
+
+
 class Promote(StateRecord):
     """Make a candidate champion in place of `expected`."""
 
@@ -394,7 +407,7 @@ Body = Annotated[
     Enqueue | Assign | Start | Complete | Fail | Release | Cancel | Found | Join | Expire | Drain | Leave | ReportPace
     | Invite | ConfirmRentals | AddViewToken | SetAdminToken | RevokeAdminToken | ReportNetwork | SetSyncStrategy
     | TakeRole | YieldRole | SetVoters | CountData | Qualify | Judge | AddNet | Promote | RollBack | HoldRollbacks
-    | HaltAll | ResumeAll | ChangeSettings | SetBaseline | Finalize,
+    | HaltAll | ResumeAll | ChangeSettings | SetBaseline | LabelNet | Finalize,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

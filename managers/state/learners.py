@@ -98,6 +98,8 @@ class NetRecord(StateRecord):
     aborted: AbortedGauntlet | None = since(2, None)  # its latest gauntlet, until the next one or a rollback
     arch: NetSize = since(2, "nano")  # as its checkpoint names it
     user_baseline: UserBaseline | None = since(2, None)
+    name: str = since(2, "")  # given by a user, like the note (net_labels.py)
+    note: str = since(2, "")
 
 
 class Reign(StateRecord):
@@ -316,6 +318,8 @@ def gauntlet_of(learner: Learner, candidate: str, form: GateForm, seed: int) -> 
         seed=seed,
         form=form,
     )
+    if form.dry_run:
+        return learner, task
     waiting = net.model_copy(update={"status": NetStatus.CANDIDATE, "reason": "", "aborted": None})
     return with_net(learner, waiting).model_copy(update={"judged": learner.judged + 1}), task
 
@@ -345,7 +349,9 @@ def qualify(learner: Learner, task: GauntletTask, *, games: int, wins: int) -> L
 
 
 def record_verdict(learner: Learner, task: GauntletTask, outcome: GauntletOutcome, at: float) -> Learner:
-    """Record a gauntlet's verdict on its candidate, and its ratings."""
+    """Record a gauntlet's verdict on its candidate, and its ratings; of a dry run only the ratings."""
+    if task.form.dry_run:
+        return replace_ratings(learner, outcome.ratings, at)
     net = known_net(learner, task.candidate)
     status = NetStatus.PASSED if outcome.verdict == "passed" else NetStatus.NOT_PASSED
     if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
@@ -466,7 +472,8 @@ def with_net(learner: Learner, net: NetRecord) -> Learner:
     """Add or change a net; beyond NETS_MAX the oldest nets that are not in use are forgotten."""
     nets = {**learner.nets, net.sha256: net}
     needed = {learner.current, net.sha256, *(reign.sha256 for reign in learner.reigns)}
-    spare = [it for it in nets if it not in needed and nets[it].status is not NetStatus.CANDIDATE]
+    needed |= {other.sha256 for other in nets.values() if other.name or other.status is NetStatus.CANDIDATE}
+    spare = [sha256 for sha256 in nets if sha256 not in needed]
     for sha256 in spare[: max(0, len(nets) - NETS_MAX)]:
         del nets[sha256]
     return learner.model_copy(update={"nets": nets})

@@ -41,6 +41,8 @@ class RefusalCode(StrEnum):
     COUNTS_NOT_GROWN = auto()
     UNKNOWN_NET = auto()
     DUPLICATE_NET = auto()
+    NET_NAME_IN_USE = auto()
+    TOO_MANY_LABELS = auto()
     NET_BLOCKED = auto()
     CANDIDATE_IS_CHAMPION = auto()
     NO_CHAMPION_TO_PLAY = auto()

@@ -6,7 +6,7 @@ Names are `training.STATUS` (succeeded, failed, cancelled, lost), `verdict.VERDI
 
 from managers.state.cluster_state import ClusterState, StateTransition, TransitionKind
 from managers.state.learners import Learner
-from managers.state.tasks import GauntletOutcome
+from managers.state.tasks import GauntletOutcome, is_dry_run
 
 
 def counted(state: ClusterState, transitions: tuple[StateTransition, ...]) -> ClusterState:
@@ -34,7 +34,7 @@ def _name_of(state: ClusterState, learner: Learner, transition: StateTransition)
     if transition.what is TransitionKind.CHAMPION_ROLLED_BACK and learner.rollbacks:
         return f"rollback.{learner.rollbacks[-1].trigger}"
     job = state.jobs.finished.get(transition.job or "")  # a transition of an ended job is its end
-    if job is None or not transition.what.startswith("job_"):
+    if job is None or not transition.what.startswith("job_") or is_dry_run(job.task):
         return None
     if job.kind == "training":
         return f"training.{job.status}"

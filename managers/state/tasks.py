@@ -57,6 +57,7 @@ class GateForm(StateRecord):
     priority: Annotated[int, Field(ge=0, le=1000)] = 80
     attempts_max: Annotated[int, Field(ge=1, le=100)] = ATTEMPTS_MAX
     asked: bool = False  # requested by a person: not cancelled for a newer candidate, never makes its net current
+    dry_run: bool = since(2, default=False)  # the verdict is not recorded with the net, so it leads to no promotion
 
 
 class TrainingRun(StateRecord):
@@ -284,6 +285,11 @@ JobOutcome = Annotated[
     SelfplayOutcome | TrainingOutcome | GauntletOutcome | PartOutcome | CanaryOutcome | RivalOutcome,
     Field(discriminator="kind"),
 ]
+
+
+def is_dry_run(task: Task) -> TypeGuard[GauntletTask]:
+    """Whether a task is a gauntlet that decides nothing."""
+    return isinstance(task, GauntletTask) and task.form.dry_run
 
 
 def is_contest(task: Task) -> TypeGuard[TrainingTask]:

@@ -38,6 +38,8 @@ REFUSALS: Mapping[RefusalCode, str] = {
     RefusalCode.COUNTS_NOT_GROWN: "the counts have not grown",
     RefusalCode.UNKNOWN_NET: "no net of {game} has the digest {net}",
     RefusalCode.DUPLICATE_NET: "the net {net} is already known",
+    RefusalCode.NET_NAME_IN_USE: "the net {net} is already named {name}; use another name",
+    RefusalCode.TOO_MANY_LABELS: "{limit} nets of {game} already have a name or a note; remove some of them first",
     RefusalCode.NET_BLOCKED: "{net} is blocked: {reason}",
     RefusalCode.CANDIDATE_IS_CHAMPION: "{net} is the champion: it is not judged against itself",
     RefusalCode.NO_CHAMPION_TO_PLAY: "{job} has no champion to play against",

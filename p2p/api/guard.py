@@ -299,6 +299,8 @@ def _ambient(gate: Gate, peer: Peer, page: PageOrigin, *, asks: bool) -> Princip
 
 async def _body(gate: Gate, request: web.Request, route: Route) -> None:
     content = await _read(gate, request, route)
+    if route.binary:
+        return
     try:
         check_json(content)
     except RequestError as error:

@@ -63,9 +63,7 @@ def model_handlers(
         return one_model(await all_models(), request.match_info["sha256"].lower())
 
     async def all_models() -> tuple[ModelRow, ...]:
-        state = source.state
-        games = tuple(dict.fromkeys((*list_cluster_games(source.state, source.settings), *state.learners)))
-        return await kept.get("models", partial(model_rows, state, source.registry, games))
+        return await kept.get("models", partial(list_models, source))
 
     return {
         "GET /models": models,
@@ -73,6 +71,13 @@ def model_handlers(
         "GET /models/{sha256}/gate": gate,
         "GET /models/{sha256}/lineage": parents,
     }
+
+
+def list_models(node: NodeFacade) -> tuple[ModelRow, ...]:
+    """The nets of all games; reads the disk."""
+    state = node.state
+    games = tuple(dict.fromkeys((*list_cluster_games(state, node.settings), *state.learners)))
+    return model_rows(state, node.registry, games)
 
 
 class ModelHistory:

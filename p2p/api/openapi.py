@@ -76,6 +76,8 @@ def _operation(route: Route) -> dict[str, object]:
     }
     if route.body is not None:
         operation["requestBody"] = {"content": _content(route.body), "required": _is_required(route.body)}
+    elif route.binary:
+        operation["requestBody"] = {"content": {"application/octet-stream": {}}, "required": True}
     return operation
 
 

@@ -22,6 +22,7 @@ from p2p.api.answers import PromotionsAnswer
 from p2p.api.distribution_api import file_of, learner_of, require_strategy_support
 from p2p.api.forms import DistributeForm
 from p2p.api.forwarding import Translation
+from p2p.api.nets.records import AddNetRequest
 from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_api import require_model
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
@@ -55,6 +56,7 @@ class OrderTranslation:
             "GET /admin/promote": Translation(answer=self._requests),
             "GET /admin/promote/{number}": Translation(answer=self._answer),
             "POST /admin/distribute-model": Translation(self._distribution, self._answer, plain_refusal),
+            "POST /admin/models": Translation(self._addition),
             "POST /admin/rollback": Translation(self._rollback, self._answer, plain_refusal),
         }
 
@@ -67,6 +69,11 @@ class OrderTranslation:
             return content
         path, sha256 = await file_of(self._node, form.model_path, form.key)
         self._node.promotion.log.remember_path(number_of(sha256), form.model_path)
+        return changed(content, {"model_path": self._offered(path, sha256)})
+
+    async def _addition(self, content: bytes) -> bytes:
+        body = parse_form(content, AddNetRequest, lenient=True)
+        path, sha256 = await file_of(self._node, body.model_path, ConfigKey.parse_typed(body.game))
         return changed(content, {"model_path": self._offered(path, sha256)})
 
     async def _distribution(self, content: bytes) -> bytes:

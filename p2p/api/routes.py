@@ -27,6 +27,7 @@ from managers.report.model_rows import ModelRow
 from managers.report.status_records import Status
 from managers.state.commands import Command
 from p2p.api import answers, forms, scheduling_records, settings_records
+from p2p.api.nets import records as nets
 from p2p.api.play_forms import LessonForm, PlayForm, PlyForm
 from p2p.api.probes import ProbeResponse
 from p2p.api.promotion_forms import PromoteForm, RollbackSection
@@ -87,6 +88,7 @@ class Route:
     forwarded: bool = False  # handled by the leader; other nodes forward the request to it
     body_bytes_max: int = BODY_BYTES_MAX
     guests: bool = True  # False: refused if a guest has signed the request
+    binary: bool = False  # the request body is raw bytes instead of JSON
 
 
 def get(
@@ -252,6 +254,26 @@ GAME_ROUTES = (
           play.PuzzlesAnswer, forms.EmptyForm),
 )  # fmt: skip
 
+NET_ROUTES = (
+    post("/admin/uploads", "start to upload a net of at most 1 GiB to this node", nets.UploadRequest, nets.UploadStatus,
+         status=201, forwarded=False),
+    Route("POST", "/admin/uploads/{id}", ADMINS, "send the next chunk: raw bytes, at most 1 MiB", nets.UploadStatus,
+          queries=(Query("offset", "position of these bytes in the file", number=True),),
+          body_bytes_max=nets.CHUNK_BYTES_MAX, binary=True),
+    post("/admin/uploads/{id}/complete", "validate the file, which is deleted if it is invalid; repeat until `done`",
+         forms.EmptyForm, nets.UploadStatus, forwarded=False),
+    Route("DELETE", "/admin/uploads/{id}", ADMINS, "cancel an upload", nets.UploadStatus),
+    post("/admin/models", "add a net on this node to the cluster, without testing it; repeat until `done`",
+         nets.AddNetRequest, nets.NetTransfer),
+    post("/admin/models/{sha256}/label", "set the name or the note of a net", nets.LabelRequest, ModelRow),
+    post("/admin/models/{sha256}/dry-run", "queue a gauntlet that promotes nothing", nets.DryRunRequest,
+         answers.QueuedAnswer, status=202),
+    without_guests(Route("POST", "/models/{sha256}/fetch", READERS, "copy a net to this node, so that its download "
+                         "starts at once; repeat until `done`", nets.NetTransfer, forms.EmptyForm)),
+    without_guests(get("/models/{sha256}/file", "download any net that an online node has; accepts a byte Range", None,
+                       READERS)),
+)  # fmt: skip
+
 MOVE_ROUTES = (  # `ringrift serve` has them too
     Route("POST", "/move", READERS, "the move of a net or a difficulty level in a position", serving.MoveAnswer,
           serving.MoveForm, body_bytes_max=GAME_BYTES_MAX),
@@ -295,6 +317,7 @@ ROUTES = (
     get("/models/{sha256}/gate", "the latest gauntlet of a net; 404 with the reason if it has no result",
         answers.GateAnswer),
     get("/models/{sha256}/lineage", "a net and its ancestors, and what each was trained on", answers.LineageAnswer),
+    *NET_ROUTES,
     # ratings and the node itself
     get("/elo", "ratings", answers.EloAnswer, queries=GAME),
     without_guests(get("/config", "settings, and where each of them was set", answers.ConfigAnswer, READERS)),

@@ -13,7 +13,8 @@ from p2p.cli.guard import PASS_ON, guard
 from p2p.cli.help_layout import RootGroup
 from p2p.cli.imports import quick_imports
 from p2p.cli.jobs import jobs
-from p2p.cli.node_questions import models, status
+from p2p.cli.models import models
+from p2p.cli.node_questions import status
 from p2p.cli.nodes import nodes
 from p2p.cli.notify import notify
 from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, VersionOption
@@ -32,11 +33,12 @@ app = typer.Typer(
     cls=RootGroup,
     pretty_exceptions_enable=False,
 )
-for command in (up, status, probe, events, incidents, models, doctor, rent):
+for command in (up, status, probe, events, incidents, doctor, rent):
     app.command()(command)
 app.command(context_settings=PASS_ON)(guard)
 app.add_typer(config_commands, name="config")
 app.add_typer(jobs, name="jobs")
+app.add_typer(models, name="models")
 app.add_typer(nodes, name="nodes")
 app.add_typer(notify, name="notify")
 app.add_typer(tokens, name="tokens")

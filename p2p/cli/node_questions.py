@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p status` and `models`, which ask a running node."""
+"""The command `ringrift-p2p status`, which asks a running node."""
 
 import time
 from collections.abc import Callable
@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Annotated, NoReturn
 import typer
 
 from p2p.cli.node_target import AsGivenOption, FolderOption, NodeTarget, UrlOption, answer, choose_node, read
-from p2p.cli.options import GameOption
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -17,9 +16,6 @@ NO_TERMINAL_WIDTH = 140  # columns
 WATCH_S = 1.0  # between two requests; a node updates its status once a second
 
 WatchOption = Annotated[bool, typer.Option("--watch", help="Refresh the display every second, until Ctrl-C.")]
-GrowOption = Annotated[
-    str | None, typer.Option(metavar="SIZE", help="Grow the net for --game to this size, such as micro, and train it.")
-]
 
 
 def status(
@@ -35,37 +31,6 @@ def status(
         typer.echo(content)
     else:
         console().print(status_view(content))
-
-
-def models(
-    game: GameOption = None,
-    grow: GrowOption = None,
-    url: UrlOption = None,
-    data_dir: FolderOption = None,
-    as_json: AsGivenOption = False,
-) -> None:
-    """List the nets of all games: versions, roles, Elo; or grow the current net of a game."""
-    from p2p.api.answers import ModelsAnswer, QueuedAnswer
-    from p2p.cli.node_view import models_table
-    from ringrift_core.game.config_key import ConfigKey
-
-    node = choose_node(url, data_dir)
-    if grow is not None:
-        if game is None:
-            raise typer.BadParameter("--grow requires --game, such as --game hex8_2p")
-        key = ConfigKey.parse(game)
-        form = {"board_type": key.board_type, "num_players": key.players, "size": grow}
-        content = answer(node, "/admin/train", "POST", form)
-        typer.echo(
-            content if as_json else f"{read(QueuedAnswer, content).job} will train the net of {key} as a {grow} net"
-        )
-        return
-    content = answer(node, "/models")
-    if as_json:
-        typer.echo(content)
-    else:
-        rows = read(ModelsAnswer, content).models
-        console().print(models_table(row for row in rows if game in {None, row.game}))
 
 
 def status_view(content: bytes) -> "RenderableType":

@@ -181,12 +181,12 @@ def voters_table(voters: Iterable[VoterRow]) -> Table:
 
 def models_table(models: Iterable[ModelRow]) -> Table:
     """Versions of nets, a line each."""
-    table = Table("game", "version", "sha256", "role", "status", "Elo", "made", "MiB")
+    table = Table("game", "version", "sha256", "role", "status", "Elo", "made", "MiB", "name")
     for model in models:
         elo = None if model.elo is None else f"{model.elo:.0f}"
         digest, size = model.sha256[:DIGEST_CHARS], f"{model.size_bytes / MIB:.1f}"
         made = _at(model.at).strftime("%Y-%m-%d %H:%M")
-        table.add(model.game, model.version, digest, model.role, model.status, elo, made, size)
+        table.add(model.game, model.version, digest, model.role, model.status, elo, made, size, model.name)
     return table
 
 

@@ -1,5 +1,7 @@
 """`ringrift promote`: makes a net champion, by a gauntlet or by force, or returns to an earlier champion."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Annotated
 
@@ -34,7 +36,7 @@ ForceOption = Annotated[
 ]
 UrlOption = Annotated[
     str | None,
-    typer.Option("--url", help="URL of a remote node that does the work; --model is then a path on that node."),
+    typer.Option("--url", help="URL of a remote node that does the work; a local --model is uploaded to it."),
 ]
 
 
@@ -62,39 +64,53 @@ def promote(
     """Make a net champion if it passes a gauntlet, or by force; or return to an earlier champion."""
     if sum((model is not None, candidate is not None, rollback, daemon)) != 1:
         raise typer.BadParameter("use only one of --model, --candidate, --rollback and --daemon")
-    if force and (model is None or gauntlet or dry_run):
-        raise typer.BadParameter("--force requires --model, and cannot be combined with --gauntlet or --dry-run")
-    if (gauntlet or dry_run) and (rollback or daemon):
-        raise typer.BadParameter("--gauntlet and --dry-run require --model or --candidate")
+    _check_mode(force=force, plays=gauntlet or dry_run, has_model=model is not None, has_net=not (rollback or daemon))
     if to_version is not None and not rollback:
         raise typer.BadParameter("--to-version needs --rollback")
-    if url is not None and (data_dir is not None or dry_run):
-        raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir or --dry-run")
+    if url is not None and data_dir is not None:
+        raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir")
     from managers.promotion.promotion_ticket import Request
     from p2p.api.promotion_forms import RollbackSection
     from p2p.cli.node_target import choose_node
+    from p2p.node import promotion_command as command
     from p2p.node.promotion import ended_by_signals, games_with_champions, net_named
-    from p2p.node.promotion_command import champion_game, game_of_net, promote_net, roll_back, run_daemon, settings_of
     from ringrift_core.game.config_key import ConfigKey
 
     path, key = model or candidate, ConfigKey.parse(config_key(game, board_type, num_players))
     named = (game, board_type, num_players) != (None, None, None)
-    settings = settings_of(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
+    settings = command.settings_of(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
     http = None if url is None else choose_node(url, None).http
     if rollback and game is None and (board_type is None or num_players is None):
-        key = champion_game(ended_by_signals(games_with_champions(settings, http)), board_type, num_players, key)
-    if url is None:
+        key = command.champion_game(
+            ended_by_signals(games_with_champions(settings, http)), board_type, num_players, key
+        )
+    if http is None:
         prepare()
-        key = key if named or path is None else game_of_net(path, key)
-    try:
+        key = key if named or path is None else command.game_of_net(path, key)
+    elif path is not None:
+        path, key = command.provide_net(http, path, key, any_game=not named)
+    with _resumable():
         if daemon:
-            code = run_daemon(settings, interval, http)
+            code = command.run_daemon(settings, interval, http)
         elif path is None:
-            code = roll_back(settings, RollbackSection.of(key, to_version, reason), as_json=as_json, http=http)
+            code = command.roll_back(settings, RollbackSection.of(key, to_version, reason), as_json=as_json, http=http)
         else:
             request = Request.of(key, net_named(path, key, http), gauntlet_games=games, force=force, reason=reason)
-            code = promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
+            code = command.promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
+    raise typer.Exit(code)
+
+
+def _check_mode(*, force: bool, plays: bool, has_model: bool, has_net: bool) -> None:
+    if force and (plays or not has_model):
+        raise typer.BadParameter("--force requires --model, and cannot be combined with --gauntlet or --dry-run")
+    if plays and not has_net:
+        raise typer.BadParameter("--gauntlet and --dry-run require --model or --candidate")
+
+
+@contextmanager
+def _resumable() -> Iterator[None]:
+    try:
+        yield
     except KeyboardInterrupt:
         typer.echo("stopped; the unfinished gauntlet will resume the next time this command or a loop runs", err=True)
         raise typer.Exit(INTERRUPTED) from None
-    raise typer.Exit(code)

@@ -4,11 +4,11 @@ It is global, because the documented accessors take no arguments. p2p/node/node_
 """
 
 import threading
-from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from p2p.net.blocking_http import RequestBody
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable
 from ringrift_core.errors import RulesError
 
@@ -28,7 +28,7 @@ class Attached:
         """The node's data folder."""
         return self.pipeline.node.folder.root
 
-    def ask(self, method: str, path: str, body: Mapping[str, object] | None = None, timeout_s: float = 15.0) -> bytes:
+    def ask(self, method: str, path: str, body: RequestBody = None, timeout_s: float = 15.0) -> bytes:
         """Send a request through the node's Unix socket and return the response, a JSON object.
 
         RulesError on the node's own thread, which must not wait for itself; else errors as those of `NodeHttp.ask`.

@@ -19,7 +19,7 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 from config.environment import ConfigError, p2p_url, process_environment, secret_of
 from managers.state.line import one_line
 from p2p.client.attached import attached
-from p2p.net.blocking_http import answered, whole
+from p2p.net.blocking_http import RequestBody, answered, whole
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable, fault_in, why_no_connection
 from p2p.net.tls import is_loopback
 from ringrift_core.errors import RingriftError, RulesError
@@ -88,9 +88,7 @@ class NodeHttp:
         """Send a POST request and parse the response; errors as `get`."""
         return self._read(self.ask("POST", path, body), form)
 
-    def ask(
-        self, method: str, path: str, body: Mapping[str, object] | None = None, *, fine: tuple[int, ...] = ()
-    ) -> bytes:
+    def ask(self, method: str, path: str, body: RequestBody = None, *, fine: tuple[int, ...] = ()) -> bytes:
         """Send a request and return the body of the response, any JSON object; other errors as `get`."""
         with self._response(method, path, self.timeout_s, body) as response:
             status, answer = response.status, whole(response, self.url, self.timeout_s, self.monotonic)
@@ -99,6 +97,13 @@ class NodeHttp:
         if not is_object(answer):
             raise self._not_a_node(status)
         return answer
+
+    def download(self, path: str, bytes_max: int) -> bytes:
+        """The first `bytes_max` bytes of a file, however long they take while data arrives; errors as `get`."""
+        with self._response("GET", path, SILENCE_S, headers={"Accept": "*/*"}) as response:
+            if response.status != 200:
+                raise self._refusal(response.status, whole(response, self.url, self.timeout_s, self.monotonic))
+            return response.read(bytes_max)
 
     @contextmanager
     def stream(self, path: str, query: Mapping[str, str | int], last_id: str) -> Iterator[Iterator[bytes]]:
@@ -115,7 +120,7 @@ class NodeHttp:
         method: str,
         path: str,
         timeout_s: float,
-        body: Mapping[str, object] | None = None,
+        body: RequestBody = None,
         headers: Mapping[str, str] | None = None,
     ) -> Iterator[HTTPResponse]:
         """Send a request; NodeUnreachable if the connection fails, also while the response is read in the block."""
@@ -170,7 +175,7 @@ class OwnNode(NodeHttp):
         self,
         method: str,
         path: str,
-        body: Mapping[str, object] | None = None,
+        body: RequestBody = None,
         *,
         fine: tuple[int, ...] = (),  # noqa: ARG002 - only `/health` has such answers, and they come as they are
     ) -> bytes:

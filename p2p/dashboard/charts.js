@@ -2,7 +2,7 @@
 import { now } from './node.js';
 import { html, useWidth } from './parts.js';
 import { Level, Plot, through, ticks } from './plot.js';
-import { clock, isKnown, netName, num, percent, rating, span } from './words.js';
+import { clock, isKnown, modelName, num, percent, rating, span } from './words.js';
 
 export const HEURISTIC_ELO = 1200;
 const LEAST_S = 600; // that the Elo chart covers
@@ -11,7 +11,7 @@ const STEPS = { ticks, text: num };
 export const Diamond = ({ x, y }) => html`<path d="M${x} ${y - 4.5}l4.5 4.5-4.5 4.5-4.5-4.5z" class="champion" />`;
 
 const ratedPoint = (net, x, what) => ({ x, y: net.elo, low: net.elo - (net.elo_margin ?? 0),
-  high: net.elo + (net.elo_margin ?? 0), text: `${netName(net)} · ${rating(net.elo, net.elo_margin)} Elo · ${what}` });
+  high: net.elo + (net.elo_margin ?? 0), text: `${modelName(net)} · ${rating(net.elo, net.elo_margin)} Elo · ${what}` });
 
 /**
  * Champions as steps with their 95 %, candidates that did not pass as hollow rings, the next verdict as a band.

@@ -10,7 +10,7 @@ let show = () => {};
  * Opens the dialog. `title`, `text` (what will happen, what is kept), `verb` (on the button), `method`, `path`, `body`;
  * `typed`: a name that must be typed first; `amount`: a number for the body (`name`, `label`, `value`); `done`: called
  * with the answer; `content`: something to show instead; `fields`: more inputs, which `readFields` turns from FormData
- * into a part of the body.
+ * into a part of the body; `send`: gets the FormData and makes the requests itself, instead of `path`.
  */
 export const confirm = (request) => show(request);
 
@@ -51,7 +51,7 @@ function Request({ request, session, close }) {
     try {
       if (token) await signIn(token);
       const answer = request.path ? await ask(request.path, { method: request.method ?? 'POST',
-        body }) : null;
+        body }) : await request.send?.(given);
       changed();
       request.done?.(answer);
       close(answer?.text ?? request.after ?? '');

@@ -4,11 +4,12 @@ import { Board, SeatSign } from './board.js';
 import { GateBar } from './charts.js';
 import { Act } from './dialog.js';
 import { GauntletGames, JobOf } from './links.js';
+import { DownloadButton, LabelButton, UploadButton } from './net_actions.js';
 import { now, useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, html } from './parts.js';
 import { stateAt } from './record.js';
 import { record } from './recorded.js';
-import { capital, clock, digits, isKnown, netName, num, percent, plural, rating, span } from './words.js';
+import { capital, clock, digits, isKnown, modelName, netName, num, percent, plural, rating, span } from './words.js';
 
 const SHOWN = 12;
 const AWAITED_SHOWN = 3; // machines without the champion that are named
@@ -20,7 +21,7 @@ const STANDINGS = { champion: 'champion', previous: 'previous champion', blocked
 /** The request that makes a former champion champion again. */
 function rollbackOf(net, champion) {
   const [, board, players] = net.game.match(/^(.+)_(\d)p$/);
-  const name = `${net.game} ${netName(net)}`;
+  const name = `${net.game} ${modelName(net)}`;
   return {
     title: `Roll back to ${name}`,
     verb: 'Roll back',
@@ -108,21 +109,29 @@ const reignedS = (net) => (net.reigns ?? []).reduce((sum, it) => sum + (it.until
 
 function standing(net) {
   if (net.role) return STANDINGS[net.role] ?? net.role;
+  if (net.status === 'unjudged') return 'not tested';
   return net.reigns?.length ? 'was champion' : net.status === 'not passed' ? 'did not pass' : net.status;
 }
 
 const machines = (number) => (isKnown(number) ? `${num(number)} ${plural(number, 'machine')}` : '–');
 
-function Versions({ nets, champion, shown, distribution, pace }) {
-  return html`<${Head} title="Nets" />
+/** Nets of the same parent have the same version. */
+const distinctName = (net, nets) => (!net.name && nets.some((other) => other !== net && !other.name
+  && other.version === net.version) ? `${netName(net)} (${net.sha256.slice(0, 6)})` : modelName(net));
+
+function Versions({ nets, champion, shown, distribution, pace, upload }) {
+  const [limit, setLimit] = useState(SHOWN);
+  const rows = nets.filter((net, index) => index < limit || net.name || net.role === 'champion');
+  if (nets.length === 0) return html`<div class="acts lower">${upload}</div>`;
+  return html`<${Head} title="Nets">${upload}<//>
     ${pace && html`<p class="s pace">${pace}</p>`}
     <section class="panel rows"><table>
       <thead><tr><th>Net</th><th class="hid">Digest</th><th class="r">Elo</th><th class="r hid">Champion for</th><th
         class="r hid">Installed on</th><th><span class="vh">What to do</span></th></tr></thead>
       <tbody>
-        ${nets.slice(0, SHOWN).map((net) => html`<tr key=${net.sha256}
+        ${rows.map((net) => html`<tr key=${net.sha256}
           class=${net.sha256 === shown.sha256 ? 'shown' : ''}>
-          <td><a href="#models/${net.sha256}"><b>${netName(net)}</b></a> <span class="s">${standing(net)}</span></td>
+          <td class="net-name"><a href="#models/${net.sha256}"><b>${distinctName(net, nets)}</b></a> <span class="s">${standing(net)}</span></td>
           <td class="mono s hid">${digits(net.sha256)}</td>
           <td class="r nw">${isKnown(net.elo) ? rating(net.elo, net.elo_margin) : html`<span
             class="f">not rated yet</span>`}</td>
@@ -132,7 +141,8 @@ function Versions({ nets, champion, shown, distribution, pace }) {
             && html`<${Act} kind="q" label="Roll back to ${netName(net)}" request=${rollbackOf(net, champion)}
             />`}</td></tr>`)}
       </tbody>
-    </table></section>`;
+    </table></section>
+    ${rows.length < nets.length && html`<button class="b q" onClick=${() => setLimit(limit * 4)}>Show older nets</button>`}`;
 }
 
 /** On which machines a champion is not installed yet, and why; empty if there are none. */
@@ -150,9 +160,9 @@ const decisiveOf = (rows) => rows.find((it) => it.outcome === 'failed')
 
 /** The sentence about a net: the match that decided, or why there is none. */
 function sentence(net, gate, decisive, old) {
-  const name = `${net.game} ${netName(net)}`;
+  const name = `${net.game} ${modelName(net)}`;
   if (decisive) {
-    const against = old ? netName(old) : (OPPONENTS[decisive.opponent] ?? decisive.opponent);
+    const against = old ? modelName(old) : (OPPONENTS[decisive.opponent] ?? decisive.opponent);
     const verb = decisive.outcome === 'passed' || decisive.share > decisive.threshold ? 'beat' : 'did not beat';
     return `${name} ${verb} ${against}: ${percent(decisive.share)} of ${num(decisive.games)} games.`;
   }
@@ -160,9 +170,11 @@ function sentence(net, gate, decisive, old) {
   return `${name}: ${standing(net)}.`;
 }
 
-export function Models({ place, status }) {
+export function Models({ place, status, session, say }) {
   const answer = useAnswer('models', 20);
-  const all = answer.data?.models ?? [];
+  const [uploaded, setUploaded] = useState(null); // shown until the list has it
+  const listed = answer.data?.models ?? [];
+  const all = !uploaded || listed.some((model) => model.sha256 === uploaded.sha256) ? listed : [uploaded, ...listed];
   const games = status.data?.games ?? [];
   const asked = place[1] ?? games.find((it) => it.champion)?.game ?? games[0]?.game;
   const named = all.find((it) => it.sha256.startsWith(asked));
@@ -173,9 +185,14 @@ export function Models({ place, status }) {
   const net = named ?? champion;
   const gate = useAnswer(net ? `models/${net.sha256}/gate` : null, 300);
   if (!answer.data) return html`<h1 class="vh">Models</h1><${Missing} what="the nets" answer=${answer} />`;
-  const tabs = games.length > 1 && html`<nav class="tabs" aria-label="Boards">${games.map((it) => html`<a
-    key=${it.game} href="#models/${it.game}"
-    aria-current=${it.game === game ? 'true' : undefined}>${it.game}</a>`)}</nav>`;
+  const gameKeys = [...new Set([...games, ...all].map((row) => row.game))];
+  const tabs = gameKeys.length > 1 && html`<nav class="tabs" aria-label="Boards">${gameKeys.map((key) => html`<a
+    key=${key} href="#models/${key}" aria-current=${key === game ? 'true' : undefined}>${key}</a>`)}</nav>`;
+  const isViewer = session?.may.includes('play') === false;
+  const upload = !isViewer && html`<${UploadButton} onUploaded=${(model) => {
+    setUploaded(model);
+    location.hash = `models/${model.sha256}`;
+  }} />`;
   if (!net) {
     const thresholds = Object.entries(status.data?.promotion_status.games[game]?.thresholds ?? {}).filter(([who]) =>
       who !== 'previous');
@@ -184,7 +201,7 @@ export function Models({ place, status }) {
       ${thresholds.length > 0 && html`<${Head} title="Gauntlet" /><section
         class="panel rows"><table><tbody>${thresholds.map(([who, share]) => html`<tr><td><b>${who}</b></td><td
         class="s">must win more than ${percent(share)} of its games</td></tr>`)}</tbody></table></section>`}
-      ${nets.length > 0 && html`<${Versions} nets=${nets} shown=${{}} distribution=${{}} pace=${pace} />`}`;
+      <${Versions} nets=${nets} shown=${{}} distribution=${{}} pace=${pace} upload=${upload} />`;
   }
   const byDigest = new Map(nets.map((it) => [it.sha256, it]));
   const rows = gate.data?.rows ?? [];
@@ -201,6 +218,7 @@ export function Models({ place, status }) {
   ].filter(Boolean).join(' and ');
   return html`${tabs}
     <${Lead} text=${sentence(net, gate.data, decisive, old)} second=${second && `${second}.${awaited(installed)}`} />
+    ${net.note && html`<p class="net-note">${net.note}</p>`}
     ${old && html`<${Positions} net=${net} old=${old} />`}
     <div class="two lower"><div class="stack"><${Gate} gate=${gate} nets=${byDigest} />
     <div class="acts">
@@ -208,9 +226,12 @@ export function Models({ place, status }) {
         request=${rollbackOf(old, champion)}>Roll back to ${netName(old)}<//>`}
       ${net.role === 'champion' ? html`<a class="b" href="#games/new/against/${game}/champion">Play against ${netName(net)}</a>`
         : html`<a class="b" href="#games/new">Play a game</a>`}
+      ${!isViewer && html`<${DownloadButton} key=${net.sha256} net=${net} say=${say} />`}
+      ${!isViewer && net.status !== 'registered' && html`<${LabelButton} net=${net} />`}
       <${JobOf} net=${net.sha256} kind="training">Training job<//>
       <${JobOf} net=${net.sha256} kind="gauntlet">Gauntlet job<//>
       ${!record && html`<a class="b" href="#games/net/${net.sha256}">Games of this net</a>`}
     </div></div><${Lineage} key=${net.sha256} net=${net} /></div>
-    <${Versions} nets=${nets} champion=${champion} shown=${net} distribution=${distribution} pace=${pace} />`;
+    <${Versions} nets=${nets} champion=${champion} shown=${net} distribution=${distribution} pace=${pace}
+      upload=${upload} />`;
 }

@@ -36,12 +36,13 @@ const urlOf = (path) => new URL(path.replace(/^\//, ''), ROOT);
 /** Sends a request and returns the JSON of its answer; throws Refused. */
 export async function ask(path, { method = 'GET', body } = {}) {
   if (record) return contentOf(...recorded(path));
+  const isRaw = body === undefined || body instanceof ArrayBuffer;
   let answer;
   try {
     answer = await fetch(urlOf(path), {
       method,
-      headers: body === undefined ? {} : { 'Content-Type': 'application/json' },
-      body: body === undefined ? undefined : JSON.stringify(body),
+      headers: isRaw ? {} : { 'Content-Type': 'application/json' },
+      body: isRaw ? body : JSON.stringify(body),
       cache: 'no-store',
       signal: AbortSignal.timeout(TIMEOUT_MS),
     });

@@ -31,6 +31,9 @@ export const digits = (sha256) => (sha256 ?? '').slice(0, 12).replace(/(.{4})(?=
 export const netName = (net) => (isKnown(net?.version) ? `v${net.version}` : digits(net?.sha256).slice(0, 9)
   || 'unknown');
 
+/** For rows of /models, whose `name` is one that a user gave. */
+export const modelName = (net) => net?.name || netName(net);
+
 export function span(seconds) {
   if (!isKnown(seconds)) return 'unknown';
   const [value, unit] =

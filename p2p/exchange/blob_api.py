@@ -92,12 +92,14 @@ def blob_handlers(
         path = await asyncio.to_thread(catalogue.path, sha256)
         if path is None:
             raise _missing(request)
-        return await _sent(request, path, sha256, speed)
+        return await send_file(request, path, sha256, speed)
 
     return {"GET /manifest": manifest, "GET /blobs/{sha256}": blob, "GET /blobs/{sha256}/chunks": chunks}
 
 
-async def _sent(request: web.Request, path: Path, sha256: str, speed: SendSpeed) -> web.StreamResponse:
+async def send_file(
+    request: web.Request, path: Path, sha256: str, speed: SendSpeed, extra_headers: Mapping[str, str] | None = None
+) -> web.StreamResponse:
     """Send a file, or the requested range of it."""
     try:
         handle = await asyncio.to_thread(os.open, path, os.O_RDONLY | os.O_CLOEXEC)
@@ -106,6 +108,7 @@ async def _sent(request: web.Request, path: Path, sha256: str, speed: SendSpeed)
     try:
         size = os.fstat(handle).st_size
         headers = {"Accept-Ranges": "bytes", "ETag": f'"{sha256}"', "Content-Type": "application/octet-stream"}
+        headers.update(extra_headers or {})
         try:
             asked = range_of(request.headers.get("Range"), size)
         except Unsatisfiable:

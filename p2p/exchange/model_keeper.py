@@ -3,6 +3,7 @@
 The leader also fetches the current nets, the next champions, and the matches of their gauntlets, so it knows that these
 files exist. A net that no node can send for LOST_S is lost, and the leader continues without it; a download
 that makes progress, or waits for its turn, does not count. Rented machines skip large champions (net_traffic.py).
+Voters also fetch the nets that users have named, so that these outlive any one machine.
 
 A node that lacks a champion fetches it as its sync strategy says (`NodeFiles.fetch_net`); every strategy also
 works without a leader. The daemon MODEL_DISTRIBUTION (managers/promotion/model_installer.py) installs the files, and
@@ -42,6 +43,7 @@ TURN_S = 30.0  # after which a pass starts no further fetch, so that the next on
 LOST_S = 60.0  # how long the leader waits for a net that no node sends, before it continues without it
 PAUSE_PASSES = 10  # passes that leave a file out after its fetch has failed
 EPHEMERAL_PAUSE_PASSES = 3
+ARCHIVE_PAUSE_PASSES = 600  # a user may have named a net that no node has any more
 REST_PASSES = 10  # passes of which one looks at the disk, while nothing is missing and the state does not change
 
 logger = logging.getLogger(__name__)
@@ -55,6 +57,7 @@ class MissingFile:
     game: str
     name: str
     maker: str | None
+    is_archival: bool = False  # nothing waits for it
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,10 +118,13 @@ class ModelKeeper:
         self._problems = {file: problem for file, problem in self._problems.items() if file in missing}
         self._here = frozenset(champions_of(state).values()) - {file.name for file in missing}
         fetched, deadline = 0, monotonic() + TURN_S
-        for file in sorted(missing, key=lambda file: (file.kind == "net", self._served_at.get(file.game, 0.0))):
+        for file in sorted(missing, key=self._fetch_order):
             if others and file not in self._paused and monotonic() < deadline:
                 fetched += await self._fetch(file, others)
         return fetched
+
+    def _fetch_order(self, file: MissingFile) -> tuple[bool, bool, float]:
+        return file.is_archival, file.kind == "net", self._served_at.get(file.game, 0.0)
 
     @property
     def lost(self) -> frozenset[str]:
@@ -154,11 +160,11 @@ class ModelKeeper:
             return []
         elif is_large(state) and self._node.name not in state.voters:  # it cannot be the next leader
             wanted = (file for file in wanted if file.kind == "net")
-        return [
-            file
-            for file in dict.fromkeys(wanted)
-            if local_path(self._node.folder, file.name, file.kind, file.game) is None
-        ]
+        files = {file.name: file for file in wanted}
+        if self._node.name in state.acting_voters:
+            files |= {file.name: file for file in named_nets(state) if file.name not in files}
+        folder = self._node.folder
+        return [file for file in files.values() if local_path(folder, file.name, file.kind, file.game) is None]
 
     async def _fetch(self, file: MissingFile, others: frozenset[str]) -> bool:
         try:
@@ -167,7 +173,8 @@ class ModelKeeper:
             else:
                 await self._result(file, others)
         except (FetchError, StorageError) as error:
-            self._paused[file] = EPHEMERAL_PAUSE_PASSES if self._is_ephemeral(file.game, file.name) else PAUSE_PASSES
+            pause = EPHEMERAL_PAUSE_PASSES if self._is_ephemeral(file.game, file.name) else PAUSE_PASSES
+            self._paused[file] = ARCHIVE_PAUSE_PASSES if file.is_archival and file in self._problems else pause
             self._problems[file] = str(error)
             if file.kind == "net" and isinstance(error, FetchError):  # else the fault is this node's
                 self._note_failure(file.name)
@@ -210,6 +217,14 @@ def missing_files(state: ClusterState) -> Iterator[MissingFile]:
         net = promotable(learner)
         if net is not None and net.gauntlet is not None:
             yield MissingFile("gauntlet", learner.game, net.gauntlet, _judge_of(state, net.gauntlet))
+
+
+def named_nets(state: ClusterState) -> Iterator[MissingFile]:
+    """Yield the nets that users have named. Pure."""
+    for game, learner in state.learners.items():
+        for net in learner.nets.values():
+            if net.name:
+                yield MissingFile("net", game, net.sha256, maker_of(state, game, net.sha256), is_archival=True)
 
 
 def files_of_leader(state: ClusterState, folder: NodeFolder) -> Iterator[MissingFile]:

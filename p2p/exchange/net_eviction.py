@@ -38,7 +38,7 @@ def choose_evicted_nets(
 
 
 def unneeded_nets(state: ClusterState) -> frozenset[str]:
-    """The nets that are not new and neither play, may be promoted, were champion, nor belong to a job."""
+    """The nets that are not new or named, and neither play, may be promoted, were champion, nor belong to a job."""
     old = set[str]()
     for learner in state.learners.values():
         nets = list(learner.nets.values())
@@ -58,7 +58,7 @@ def _pinned_on_rented(state: ClusterState, node: str) -> Iterator[str | None]:
 
 def _pending(learner: Learner) -> Iterator[str | None]:
     yield learner.current
-    yield from (net.sha256 for net in learner.nets.values() if net.status is NetStatus.CANDIDATE)
+    yield from (net.sha256 for net in learner.nets.values() if net.name or net.status is NetStatus.CANDIDATE)
     yield from (net.sha256 for net in passed_nets(learner))
 
 

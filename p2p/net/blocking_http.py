@@ -15,20 +15,22 @@ from ringrift_core.errors import RingriftError
 ANSWER_BYTES_MAX = 4 << 20
 PART_BYTES = 1 << 16
 
+RequestBody = Mapping[str, object] | bytes | None  # a mapping is sent as JSON
+
 
 @contextmanager
 def answered(
     connection: HTTPConnection,
     method: str,
     target: str,
-    body: Mapping[str, object] | None = None,
+    body: RequestBody = None,
     headers: Mapping[str, str] | None = None,
 ) -> Iterator[HTTPResponse]:
-    """Send a request with a JSON body; the response can be read within the block, which closes the connection."""
+    """Send a request; the response can be read within the block, which closes the connection."""
     sent = {"Accept": "application/json", "User-Agent": "ringrift-client", **(headers or {})}
-    content = None if body is None else json.dumps(body).encode()
+    content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
     if content is not None:
-        sent["Content-Type"] = "application/json"
+        sent["Content-Type"] = "application/octet-stream" if isinstance(body, bytes) else "application/json"
     with closing(connection):
         connection.request(method, target, content, sent)
         with connection.getresponse() as response:

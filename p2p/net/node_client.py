@@ -3,13 +3,12 @@
 import asyncio
 import json
 import socket
-from collections.abc import Mapping
 from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 from config.environment import process_environment, secret_of
-from p2p.net.blocking_http import answered, whole
+from p2p.net.blocking_http import RequestBody, answered, whole
 from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.net.node_errors import fault_in
 from p2p.net.node_socket import read_record
@@ -27,7 +26,7 @@ async def request(
     data_dir: Path,
     method: str,
     path: str,
-    body: Mapping[str, object] | None = None,
+    body: RequestBody = None,
     *,
     timeout_s: float = TIMEOUT_S,
 ) -> dict[str, object]:
@@ -52,7 +51,7 @@ def fetch(
     data_dir: Path,
     method: str,
     path: str,
-    body: Mapping[str, object] | None = None,
+    body: RequestBody = None,
     *,
     timeout_s: float = TIMEOUT_S,
 ) -> bytes:
@@ -93,9 +92,7 @@ class _Connection(HTTPConnection):
             self.sock.shutdown(socket.SHUT_RDWR)
 
 
-def _fetched(
-    connection: _Connection, method: str, path: str, body: Mapping[str, object] | None, token: str | None = None
-) -> bytes:
+def _fetched(connection: _Connection, method: str, path: str, body: RequestBody, token: str | None = None) -> bytes:
     """Send a request and return the body of the response.
 
     Every client of the socket is an admin of this node. A command for the leader may need an admin token that the node

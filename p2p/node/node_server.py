@@ -43,6 +43,8 @@ from p2p.api.learning_api import LearningApi
 from p2p.api.logs_api import LogsApi
 from p2p.api.members_api import member_handlers, own_first
 from p2p.api.models_api import model_handlers
+from p2p.api.nets.nets_api import NetsApi
+from p2p.api.nets.uploads_api import UploadsApi
 from p2p.api.new_shards_api import new_shards_handlers
 from p2p.api.node_api import table_handlers
 from p2p.api.node_champions import NodeChampions
@@ -114,6 +116,7 @@ class NodeServer:
         self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
         self._elsewhere = Elsewhere(local.name, node.link.file_calls)
         self._usage = UsageApi(self._facade, self._elsewhere, node.link.basics.kept.samples)
+        self._uploads = UploadsApi(self._facade, time.monotonic)
         self._log_tails = LogTailStore(local.folder.log_tails)
         self._log_shipper = LogShipper(local, node.link.file_calls, self._log_tails, self._list_secrets)
         local.jobs.failure_listeners.append(self._log_shipper.save_failure)
@@ -192,6 +195,8 @@ class NodeServer:
             **LogsApi(facade, elsewhere, self._streams, self._log_tails, self._list_secrets).handlers,
             **self._usage.handlers,
             **model_handlers(facade, elsewhere, node.exchange.peers, time.monotonic),
+            **self._uploads.handlers,
+            **NetsApi(facade, node.exchange, self._uploads.operations).handlers,
             **admin_handlers(facade),
             **promotion_handlers(facade),
             **distribution_handlers(facade),
@@ -249,6 +254,7 @@ class NodeServer:
             self.play.service,
             self.moves.service,
             self._usage.service,
+            self._uploads.service,
             self._log_shipper.service,
             *node.services,
             *self.incidents.services,

@@ -23,13 +23,13 @@ from managers.local_node import LocalNode
 from managers.pipeline import EVALUATION, REQUESTS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_intake import version_path
-from managers.promotion.promotion_result import GatePlan, PromotionResult, gate_plan, gauntlet_fields
+from managers.promotion.promotion_result import GatePlan, PromotionResult, dry_run_result, gate_plan
 from managers.promotion.promotion_ticket import Request
 from managers.runtime.live_settings import resolve_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, Result
 from managers.state.ports import Report
-from managers.state.tasks import GauntletOutcome
+from managers.state.tasks import GauntletOutcome, GauntletTask
 from p2p.api.promotion_forms import RollbackSection
 from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient, ShowMessage, promotion_client
@@ -98,9 +98,8 @@ def dry_run(settings: Settings, request: Request, show_message: ShowMessage) -> 
     shutil.rmtree(work, ignore_errors=True)
     outcome = outcome_of(job, done[-1])
     assert isinstance(outcome, GauntletOutcome), "a gauntlet was played"
-    result = _refused(request, None if outcome.verdict == "passed" else outcome.reason)
-    changes = {"sha256": sha256, "replaces": plan.champion, **gauntlet_fields(outcome, sha256)}
-    return result.model_copy(update=changes)
+    assert isinstance(job.task, GauntletTask), "a gauntlet is planned"
+    return dry_run_result(job.task, outcome)
 
 
 async def rollback(settings: Settings, order: RollbackSection, http: NodeHttp | None = None) -> RollbackResult:
@@ -204,8 +203,8 @@ async def _stored_state(settings: Settings) -> ClusterState:
         return consensus.state
 
 
-def _refused(request: Request, reason: str | None) -> PromotionResult:
-    """The result of a dry run; `reason` says why the net would not be promoted, None that it would be."""
+def _refused(request: Request, reason: str) -> PromotionResult:
+    """The result of a dry run that plays no games."""
     return PromotionResult(game=str(request.key), promoted=False, dry_run=True, failure_reason=reason)
 
 

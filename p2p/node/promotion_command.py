@@ -13,9 +13,11 @@ from config.loading import load
 from config.node_conf import NODE_CONF
 from config.schema import Settings
 from config.yaml_file import Plain
+from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import Request
 from p2p.api.promotion_forms import RollbackSection
+from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
 from p2p.node.promotion import (
     dry_run,
@@ -30,6 +32,7 @@ from ringrift_core.commands.progress import progress
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import comment_of, describe
+from ringrift_core.players.names import EXPERT, player_name
 from ringrift_core.registry.model_files import SIZE_MAX
 from ringrift_core.storage import read_bounded
 
@@ -66,7 +69,10 @@ def promote_net(
 ) -> int:
     """Promote a net, by gauntlet or by force, print the result and return the exit code."""
     with progress() as line:
-        if dry:
+        if dry and http is not None:
+            client = NetClient(http, show_progress=line.show)
+            result = client.dry_run(request.model_path, str(request.key), request.gauntlet_games)
+        elif dry:
             result = dry_run(settings, request, line.show)
         else:
             result = ended_by_signals(promote(settings, request, line.show, http))
@@ -77,6 +83,29 @@ def promote_net(
             where = ended_by_signals(wait_distributed(settings, request.key, result.sha256, http))
         typer.echo(f"--sync-to-cluster: {where}", err=True)
     return 0 if result.succeeded else 1
+
+
+def provide_net(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: bool) -> tuple[Path, ConfigKey]:
+    """Make sure that a remote node can find the net of --model; returns its path there, and its game.
+
+    A file on the node has priority over a local one, as in releases without uploads.
+    """
+    if player_name(str(path)) == EXPERT:
+        return path, key
+    with progress() as line:
+        client, game = NetClient(http, show_progress=line.show), None if any_game else str(key)
+        if client.has_file(str(path), key):
+            if path.is_file():
+                line.remark(f"note: using {path} on the node; `ringrift-p2p models upload` sends the local file")
+            return path, key
+        if path.exists():
+            sent = client.send(path, game)
+            return Path(str(sent.model_path)), ConfigKey.parse(str(sent.game))
+        try:
+            net = client.find(str(path), game)
+        except RulesError as error:
+            raise RulesError(f"{path}: this file does not exist, here or in models/ on the node; {error}") from None
+        return Path(version_path(net.sha256)), ConfigKey.parse(game or net.game)
 
 
 def champion_game(

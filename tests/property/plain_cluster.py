@@ -159,7 +159,8 @@ class PlainCluster:
         task, outcome = job["task"], job["outcome"]
         learner = self.learners[game_in(task)]
         tally(learner, f"training.{status}" if task["kind"] == "training" else None)
-        tally(learner, f"verdict.{outcome['verdict']}" if task["kind"] == "gauntlet" and outcome else None)
+        if task["kind"] == "gauntlet" and outcome and not task["form"].get("dry_run"):
+            tally(learner, f"verdict.{outcome['verdict']}")
         self.finished[job["id"]] = self.active.pop(job["id"])
         forget(self.finished, LEAST["finished"])
         if job["task"]["kind"] == "gauntlet" and status != "succeeded":
@@ -211,7 +212,7 @@ class PlainCluster:
         learner = self.learners[game_in(task)]
         if isinstance(outcome, TrainingOutcome):
             return self.trained(learner, job, outcome, body)
-        if isinstance(outcome, GauntletOutcome):
+        if isinstance(outcome, GauntletOutcome) and not task["form"].get("dry_run"):
             need(task["candidate"] in learner["nets"])
             status = learner["nets"][task["candidate"]]["status"]
             if status not in {"promoted", "rolled back"}:
@@ -382,23 +383,26 @@ class PlainCluster:
         nets = learner["nets"]
         nets[sha256].update(changes)
         needed = {learner["current"], sha256, *(reign["sha256"] for reign in learner["reigns"])}
+        needed |= {key for key, net in nets.items() if "name" in net}
         for name in [it for it in nets if it not in needed and nets[it]["status"] != "candidate"]:
             if len(nets) > LEAST["nets"]:
                 del nets[name]
 
     def next_gauntlet(self, learner: Plain, candidate: str, form: Plain) -> str:
         need(candidate in learner["nets"] and candidate != champion(learner))
-        learner["judged"] += 1
-        self.net(learner, candidate, status="candidate")
+        number = learner["judged"] + 1
+        if not form.get("dry_run"):
+            learner["judged"] = number
+            self.net(learner, candidate, status="candidate")
         task = {
             "kind": "gauntlet", "game": learner["game"], "candidate": candidate, "champion": champion(learner),
-            "anchors": anchors(learner)[: form["anchors_max"]], "candidate_number": learner["judged"], "form": form,
+            "anchors": anchors(learner)[: form["anchors_max"]], "candidate_number": number, "form": form,
         }  # fmt: skip
         return self.queue(task, form["priority"], 1, form["attempts_max"])
 
     def judge(self, body: asked.Judge) -> str:
         form = plain(body.form)
-        assert set(form) == set(GateForm.model_fields)
+        assert {*form, "dry_run"} == set(GateForm.model_fields)
         return self.next_gauntlet(self.learners[body.game], body.candidate, form)
 
     def count_data(self, body: asked.CountData) -> None:
@@ -495,6 +499,18 @@ class PlainCluster:
         learner = self.learners[body.game]
         need(body.sha256 in learner["nets"])
         self.net(learner, body.sha256, user_baseline={"elo": body.baseline.elo})
+
+    def label_net(self, body: asked.LabelNet) -> None:
+        nets = self.learners[body.game]["nets"]
+        need(body.sha256 in nets)
+        others = [net for game in self.learners.values() for key, net in game["nets"].items() if key != body.sha256]
+        need(not body.name or all(net.get("name") != body.name for net in others))
+        for field, text in (("name", body.name), ("note", body.note)):
+            if text:
+                nets[body.sha256][field] = text
+            elif text is not None:
+                nets[body.sha256].pop(field, None)
+        self.net(self.learners[body.game], body.sha256)
 
     def hold_rollbacks(self, body: asked.HoldRollbacks) -> None:
         learner = self.learners[body.game]

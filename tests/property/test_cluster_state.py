@@ -465,6 +465,10 @@ class Commands(RuleBasedStateMachine):
         self.ask(dice.one(bodies))
         if self.state.schema_version >= asked.SetBaseline.SINCE:
             self.ask(asked.SetBaseline(game=game, sha256=net, baseline={"elo": number or None}))
+            texts = (None, "", "a", "b")
+            self.ask(asked.LabelNet(game=game, sha256=net, name=dice.one(texts), note=dice.one(texts)))
+            if not dice.often():
+                self.ask(asked.Judge(game=game, candidate=net, seed=7, form=GateForm(asked=True, dry_run=True)))
 
     @rule(seed=seeds)
     def change_settings(self, seed: int) -> None:

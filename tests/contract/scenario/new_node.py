@@ -5,6 +5,7 @@ from pathlib import Path
 from tests.contract.scenario.history import HEX8, write_net
 from tests.contract.scenario.serve import moves
 from tests.contract.scenario.stored import ROLLBACK, observe_champion
+from tests.contract.user import ADMIN_TOKEN
 
 NODE = "--json --data-dir node"
 
@@ -17,7 +18,7 @@ def run(user):
         if user.has("0.3.0"):
             user.follow(lessons, moves)
         if user.has("0.4.0"):
-            user.follow(machine_views, cluster_settings, upgrade)
+            user.follow(machine_views, net_transfers, cluster_settings, upgrade)
     user.follow(without_node)
 
 
@@ -232,6 +233,23 @@ def upgrade(user):
     user.post("/admin/upgrade/finalize")
     user.run(f"ringrift-p2p upgrade status {NODE}")
     user.run(f"ringrift-p2p upgrade finalize {NODE}")
+
+
+def net_transfers(user):
+    write_net(user, 9)
+    user.run(f"ringrift-p2p models upload node/models/net9.pth {NODE}", values="name status")
+    user.run(f"ringrift-p2p models label $net9 --name nine --note zeros {NODE}", values="name note")
+    user.run("ringrift-p2p models download $net9 -o nine.pth --data-dir node")
+    user.names["upload"] = user.post("/admin/uploads", {"size_bytes": 10}, values="received_bytes")["id"]
+    user.post("/admin/uploads/$upload?offset=0", "12345", values="received_bytes")
+    user.post("/admin/uploads/$upload/complete")
+    user.request("DELETE", "/admin/uploads/$upload", token=ADMIN_TOKEN)
+    user.post("/admin/uploads", {"size_bytes": 1 << 31})
+    user.post("/admin/models", {"game": "hex8_2p", "model_path": "net9.pth"}, until=lambda body: body["done"])
+    user.post("/admin/models/$net9/label", {"note": ""}, values="name note")
+    user.post("/admin/models/$net9/dry-run")
+    user.post("/models/$net9/fetch", values="done")
+    user.get("/models/00000000/file")
 
 
 def machine_views(user):

@@ -96,7 +96,6 @@ def run(*arguments: str) -> tuple[int, str]:
         (["--force", "--model", "a.pth", "--dry-run"], "--force requires --model"),
         (["--daemon", "--dry-run"], "require --model or --candidate"),
         (["--url", "http://x:1", "--data-dir", "d", "--rollback"], "--url is for a remote node"),
-        (["--url", "http://x:1", "--model", "a.pth", "--dry-run"], "--url is for a remote node"),
         (["--model", "a.pth", "--to-version", "1"], "--to-version needs --rollback"),
         (["--model", "a.pth", "--games", "0"], "--games"),
         (["--model", "a.pth", "--game", "hex8_2p", "--num-players", "2"], "use either --game, or"),

@@ -156,8 +156,11 @@ def _queue_everything(cluster: Commanded, net: str) -> None:
     cluster.do(asked.Complete(job=done, fence=cluster.leased(done), outcome=selfplay_outcome()))
     unlucky = cluster.queued(selfplay())
     cluster.do(asked.Fail(job=unlucky, fence=cluster.leased(unlucky), reason="it broke", cause="out_of_memory"))
-    cluster.do(asked.Enqueue(task=training(gate=GateForm()), priority=1, cores=2, attempts_max=7, pinned_node="n1"))
+    cluster.do(
+        asked.Enqueue(task=training(gate=GateForm(dry_run=True)), priority=1, cores=2, attempts_max=7, pinned_node="n1")
+    )
     cluster.do(asked.SetBaseline(game=GAME, sha256=net, baseline={"elo": 1850}))
+    cluster.do(asked.LabelNet(game=GAME, sha256=net, name="baseline", note="the first"))
     running = cluster.queued(selfplay())
     cluster.leased(running)
     cluster.do(asked.Expire(node="n1", session=3))

@@ -296,6 +296,9 @@ def test_all_orders_but_those_about_one_node_are_handed_on():
     orders = [it for it in ROUTES if it.method == "POST" and it.pattern.startswith("/admin/")]
     kept = [it.pattern for it in orders if not it.forwarded]
     assert kept == [
+        "/admin/uploads",
+        "/admin/uploads/{id}",
+        "/admin/uploads/{id}/complete",
         "/admin/rollback/{game}/baseline",
         "/admin/jobs/cleanup",
         "/admin/export",

@@ -74,6 +74,10 @@ PATHS = (
     }
     | {("GET", path): {V, W} for path in ("/cluster/relay", "/cluster/relay/n")}
     | {("POST", "/cluster/pause"): {V}, ("GET", "/cluster/gossip"): {V, W}, ("POST", "/cluster/event"): {V, W}}
+    | {("POST", f"/admin/uploads{rest}"): {A} for rest in ("", "/1", "/1/complete")}
+    | {("POST", f"/admin/models{rest}"): {A} for rest in ("", "/1/label", "/1/dry-run")}
+    | {("DELETE", "/admin/uploads/1"): {A}}
+    | {route: {A, V, W, O} for route in (("POST", "/models/1/fetch"), ("GET", "/models/1/file"))}
     | {("POST", "/cluster/notifications"): {V, W}}
     | {("POST", f"/cluster/games/{'a' * 64}"): {V, W}, ("POST", "/cluster/shards"): {V, W}}
     | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "audit-policy")}

@@ -1,0 +1,103 @@
+"""Handlers that receive a net in chunks and validate it (docs/guide/models.md).
+
+No request is large or slow, so uploads pass reverse proxies with their default limits.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from aiohttp import web
+
+from managers.promotion.net_intake import version_path
+from managers.promotion.uploads import IDLE_S, Upload, UploadStore
+from managers.runtime.every import every
+from managers.runtime.service import Beat, Service
+from managers.state.line import one_line
+from p2p.api.nets.operations import Operations
+from p2p.api.nets.records import UploadRequest, UploadStatus
+from p2p.api.node_facade import NodeFacade
+from p2p.exchange.retention import GB
+from p2p.net.errors import RequestError, body_of
+from p2p.net.json_answer import Handlers, json_answer, number_of
+from ringrift_core.errors import RulesError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.registry.model_files import SIZE_MAX, digest_of
+
+CLEANUP_S = 60.0
+
+
+class UploadsApi:
+    """The uploads to one node; its service also runs the `operations` of NetsApi."""
+
+    def __init__(self, node: NodeFacade, monotonic: Callable[[], float]) -> None:
+        self._node = node
+        self._store = UploadStore(node.folder, node.intake, monotonic)
+        self.operations = Operations()
+        self.service = Service(name="NET_TRANSFERS", run=self._run, progress_s=2 * CLEANUP_S)
+        self.handlers: Handlers = {
+            "POST /admin/uploads": self._begin,
+            "POST /admin/uploads/{id}": self._write,
+            "POST /admin/uploads/{id}/complete": self._complete,
+            "DELETE /admin/uploads/{id}": self._cancel,
+        }
+
+    async def _run(self, beat: Beat) -> None:
+        cleanup = partial(every, CLEANUP_S, self._store.delete_abandoned, timeout_s=CLEANUP_S, beat=beat)
+        await self.operations.run(cleanup)
+
+    async def _begin(self, request: web.Request) -> web.Response:
+        body = await body_of(request, UploadRequest)
+        filename, key = one_line(body.filename), None if body.game is None else ConfigKey.parse_typed(body.game)
+        if body.size_bytes > SIZE_MAX:
+            raise RequestError(f"{filename} is larger than {SIZE_MAX >> 30} GiB, the limit for a net", 413)
+        if not body.size_bytes:
+            raise RequestError(f"{filename} is empty; copy or download the net again")
+        upload = await self._store.begin(filename, body.size_bytes, int(self._node.settings.node.disk_floor_gb * GB))
+        upload.key, upload.checksum = key, body.sha256
+        if body.sha256 is not None and await asyncio.to_thread(self._is_registered, body.sha256, key):
+            upload.received_bytes, upload.net = body.size_bytes, body.sha256
+        return await self._respond(upload, 201)
+
+    async def _write(self, request: web.Request) -> web.Response:
+        upload = self._require_upload(request)
+        await self._store.write(upload, number_of(request, "offset", 0, SIZE_MAX), await request.read())
+        return await self._respond(upload)
+
+    async def _complete(self, request: web.Request) -> web.Response:
+        upload = self._require_upload(request)
+        if upload.received_bytes < upload.size_bytes:
+            raise RequestError(f"only {upload.received_bytes} of {upload.size_bytes} bytes have arrived", 409)
+        if upload.net is None:
+            try:
+                await self.operations.poll(upload.id, partial(self._store.validate, upload))
+            except RulesError:
+                await self._store.discard(upload)
+                raise
+        return await self._respond(upload)
+
+    async def _cancel(self, request: web.Request) -> web.Response:
+        upload = self._require_upload(request)
+        await self._store.discard(upload)
+        return await self._respond(upload)
+
+    def _require_upload(self, request: web.Request) -> Upload:
+        upload = self._store.touch(request.match_info["id"])
+        if upload is None:
+            causes = f"it was idle for {IDLE_S / 60:g} minutes, was sent to another node, or the node has restarted"
+            raise RequestError(f"unknown upload: {causes}; upload the file again", 404)
+        return upload
+
+    def _is_registered(self, sha256: str, key: ConfigKey | None) -> bool:
+        with suppress(RulesError):
+            is_intact = digest_of(self._node.folder.net(sha256)) == sha256
+            return is_intact and key in {None, self._node.registry.find(sha256).key}
+        return False
+
+    async def _respond(self, upload: Upload, status: int = 200) -> web.Response:
+        build = partial(UploadStatus, id=upload.id, received_bytes=upload.received_bytes)
+        if upload.net is None:
+            return json_answer(build(), status)
+        version = await asyncio.to_thread(self._node.registry.find, upload.net)
+        return json_answer(build(done=True, game=str(version.key), model_path=version_path(upload.net)), status)

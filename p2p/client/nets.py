@@ -1,0 +1,202 @@
+"""NetClient: uploads, downloads, labels and tests the nets of a cluster, through any of its nodes. Blocking."""
+
+import hashlib
+import re
+import time
+import unicodedata
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import BinaryIO, TypeVar
+
+from pydantic import BaseModel, ValidationError
+
+from managers.promotion.promotion_result import PromotionResult, dry_run_result
+from managers.report.model_rows import ModelRow
+from managers.runtime.node_folder import NodeFolder
+from managers.state.net_labels import NOTE_CHARS_MAX, normalize_name
+from managers.state.tasks import GauntletOutcome, GauntletTask
+from p2p.api.answers import JobAnswer, ModelsAnswer, PlanAnswer, QueuedAnswer
+from p2p.api.nets.records import CHUNK_BYTES_MAX, NetTransfer, UploadStatus
+from p2p.client.node_http import NodeHttp
+from p2p.net.blocking_http import RequestBody
+from p2p.net.errors import RequestError
+from p2p.net.node_client import NotRunning, fetch
+from p2p.net.node_errors import NO_PATH, NodeRefusal, NodeUnreachable
+from ringrift_core.errors import RingriftError, RulesError, StorageError
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.registry.model_files import SIZE_MAX
+from ringrift_core.storage import read_bounded, write_whole
+
+CHUNK_BYTES_MIN = 16 << 10
+RETRY_S = 1.0
+RETRIES_MAX = 30  # in a row; enough for an election
+TRANSIENT = frozenset({408, 503})  # HTTP statuses
+DIGEST_PREFIX = re.compile("[0-9a-fA-F]{8,64}")
+REFUSALS = (NodeRefusal, RequestError)  # over HTTP, and through the Unix socket
+
+Response = TypeVar("Response", bound=BaseModel)
+
+
+class NetClient:
+    """Talks to the node at `http`, or else to the one in `data_dir`; all methods raise RingriftError."""
+
+    def __init__(
+        self, http: NodeHttp | None, data_dir: Path = Path(), show_progress: Callable[[str], None] = lambda _: None
+    ) -> None:
+        self._http, self._data_dir, self._show_progress = http, data_dir, show_progress
+
+    def upload(self, path: Path, game: str | None = None, name: str | None = None, note: str | None = None) -> ModelRow:
+        """Add a local file to the cluster; by default it is named after the file."""
+        label = {"default_name": _as_text(path.stem), **_build_label(name, note)}
+        sent = self.send(path, game)
+        return self._add({"game": sent.game, "model_path": sent.model_path, **label})
+
+    def send(self, path: Path, game: str | None = None) -> UploadStatus:
+        """Copy a file to the node and have it validated there, without adding it to the cluster."""
+        try:
+            with path.open("rb") as file:
+                size_bytes = path.stat().st_size
+                sha256 = hashlib.file_digest(file, "sha256").hexdigest() if 0 < size_bytes <= SIZE_MAX else None
+                body = {"filename": _as_text(path.name), "size_bytes": size_bytes, "game": game, "sha256": sha256}
+                upload = self._request("POST", "/admin/uploads", UploadStatus, body)
+                route = f"/admin/uploads/{upload.id}"
+                try:
+                    self._send_chunks(route, file, upload.received_bytes, size_bytes)
+                    self._show_progress("validating the net")
+                    while not upload.done:
+                        upload = self._retry("POST", f"{route}/complete", UploadStatus)
+                    return upload
+                finally:
+                    with suppress(RingriftError):  # the node deletes idle uploads by itself
+                        self._request("DELETE", route, UploadStatus)
+        except OSError as error:
+            raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+
+    def _send_chunks(self, route: str, file: BinaryIO, offset: int, size_bytes: int) -> None:
+        """After a failure the chunks get smaller, because a slow link or a proxy's limit may be the cause."""
+        chunk_bytes = CHUNK_BYTES_MAX
+        while offset < size_bytes:
+            self._show_progress(f"uploading: {offset / size_bytes:.0%} of {size_bytes / 1e6:,.1f} MB")
+            file.seek(offset)
+            if not (chunk := file.read(chunk_bytes)):
+                raise StorageError(f"{file.name} changed during the upload; upload it again")
+            send = self._request if chunk_bytes > CHUNK_BYTES_MIN else self._retry
+            try:
+                offset = send("POST", f"{route}?offset={offset}", UploadStatus, chunk).received_bytes
+            except RingriftError as error:
+                if chunk_bytes <= CHUNK_BYTES_MIN or not _is_transient(error):
+                    raise
+                chunk_bytes //= 4
+
+    def _add(self, body: Mapping[str, object]) -> ModelRow:
+        self._show_progress("adding the net to the cluster")
+        while (model := self._retry("POST", "/admin/models", NetTransfer, body).model) is None:
+            time.sleep(RETRY_S)
+        return model
+
+    def find(self, net: str, game: str | None = None) -> ModelRow:
+        """The net with a name, 8 or more digits of a digest, a version such as `v3`, or the role `champion`."""
+        if DIGEST_PREFIX.fullmatch(net):
+            return self._request("GET", f"/models/{net}", ModelRow)
+        query = "" if game is None else f"?game={ConfigKey.parse_typed(game)}"
+        models, text = self._request("GET", f"/models{query}", ModelsAnswer).models, unicodedata.normalize("NFC", net)
+        matches = [model for model in models if model.name and model.name == text] or [
+            model for model in models if text.lower() in {model.role, f"v{model.version}", str(model.version)}
+        ]
+        if not matches:
+            raise RulesError(f"unknown net {net!r}; `ringrift-p2p models` lists the names, versions and digests")
+        if len(matches) > 1:
+            choices = ", ".join(f"{model.sha256[:12]} ({model.game})" for model in matches[:5])
+            raise RulesError(f"{net!r} matches several nets; use a digest, such as {choices}")
+        return matches[0]
+
+    def label(self, sha256: str, name: str | None = None, note: str | None = None) -> ModelRow:
+        """Set the name or the note of a net; "" removes it."""
+        return self._request("POST", f"/admin/models/{sha256}/label", ModelRow, _build_label(name, note))
+
+    def download(self, sha256: str, path: Path) -> None:
+        """Write a net to a file, after checking its digest."""
+        self._show_progress("downloading the net")
+        while not self._retry("POST", f"/models/{sha256}/fetch", NetTransfer).done:
+            time.sleep(RETRY_S)
+        if self._http is None:
+            content = read_bounded(NodeFolder(self._data_dir).net(sha256), SIZE_MAX)
+        else:
+            content = self._http.download(f"/models/{sha256}/file", SIZE_MAX)
+        if hashlib.sha256(content).hexdigest() != sha256:
+            raise StorageError("the downloaded net is incomplete or damaged; try again, or use another node")
+        write_whole(path, content)
+
+    def has_file(self, model_path: str, key: ConfigKey) -> bool:
+        """Whether a path names a net in `models/` on the node."""
+        body = {"model_path": model_path, "board_type": key.board_type, "num_players": key.players, "dry_run": True}
+        try:
+            self._request("POST", "/admin/promote", PlanAnswer, body)
+        except (RulesError, *REFUSALS) as error:
+            if getattr(error, "status", 400) not in {400, 404}:
+                raise
+            return False
+        return True
+
+    def dry_run(self, model_path: str, game: str, gauntlet_games: int | None = None) -> PromotionResult:
+        """Have the cluster play the gauntlet of a net that is on the node, and wait for it; nothing is promoted."""
+        net = self._add({"game": game, "model_path": model_path})
+        if net.role == "champion":
+            reason = f"{net.sha256[:16]} is already champion"
+            return PromotionResult(game=game, promoted=False, dry_run=True, failure_reason=reason)
+        body = {"gauntlet_games": gauntlet_games}
+        job_id = self._retry("POST", f"/admin/models/{net.sha256}/dry-run", QueuedAnswer, body).job
+        # A follower responds with 404 until it has applied the leader's command.
+        while (job := self._retry("GET", f"/jobs/{job_id}", JobAnswer, also=404)).ended_at is None:
+            self._show_progress(f"{job_id}: {job.why}")
+            time.sleep(RETRY_S)
+        if job.outcome is None:
+            raise RingriftError(f"{job_id} ended without a result: {job.why}")
+        task = GauntletTask.model_validate(job.spec, extra="ignore")
+        return dry_run_result(task, GauntletOutcome.model_validate(job.outcome, extra="ignore"))
+
+    def _retry(
+        self, method: str, path: str, schema: type[Response], body: RequestBody = None, also: int = 0
+    ) -> Response:
+        """Repeat an idempotent request after transient errors, and after the status `also`."""
+        for _ in range(RETRIES_MAX):
+            try:
+                return self._request(method, path, schema, body)
+            except RingriftError as error:
+                if not _is_transient(error) and getattr(error, "status", None) != also:
+                    raise
+                self._show_progress(f"retrying: {error}")
+            time.sleep(RETRY_S)
+        return self._request(method, path, schema, body)
+
+    def _request(self, method: str, path: str, schema: type[Response], body: RequestBody = None) -> Response:
+        try:
+            http = self._http
+            content = fetch(self._data_dir, method, path, body) if http is None else http.ask(method, path, body)
+        except NotRunning as error:
+            raise NodeUnreachable(f"{error}; check --data-dir, or start a node there") from None
+        except REFUSALS as error:
+            if str(error) == NO_PATH:
+                raise RingriftError(f"this node or its leader has no route {path}; upgrade it to 0.4.0") from None
+            raise
+        try:
+            return schema.model_validate_json(content, extra="ignore")
+        except ValidationError:
+            raise RingriftError(f"the node's response to {path} is from another version of RingRift") from None
+
+
+def _build_label(name: str | None, note: str | None) -> dict[str, object]:
+    """Checked here too, so that a mistake is reported before a long upload."""
+    if note is not None and len(note) > NOTE_CHARS_MAX:
+        raise RulesError(f"a note can have at most {NOTE_CHARS_MAX} characters, but this one has {len(note)}")
+    return {"name": None if name is None else normalize_name(name), "note": note}
+
+
+def _as_text(filename: str) -> str:
+    """File names need not be valid Unicode, but JSON must be."""
+    return filename.encode(errors="replace").decode()
+
+
+def _is_transient(error: RingriftError) -> bool:
+    return isinstance(error, NodeUnreachable) or (isinstance(error, REFUSALS) and error.status in TRANSIENT)
