@@ -10,7 +10,7 @@ PART_BYTES = 1 << 14
 TIMEOUT_S = 20.0
 
 
-def read_slowly(port: int, trust: ssl.SSLContext | None, bytes_s: float) -> int:
+def read_slowly(port: int, trust: ssl.SSLContext | None, bytes_s: float, on_progress=lambda _seconds: None) -> int:
     """How many bytes of the answer to `GET /` come, with its headers; over TLS where `trust` is given."""
     plain = socket.socket()
     plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVED_BYTES)
@@ -22,5 +22,6 @@ def read_slowly(port: int, trust: ssl.SSLContext | None, bytes_s: float) -> int:
         with suppress(OSError):  # a server that ends the connection too early
             while part := reader.recv(PART_BYTES):
                 taken += len(part)
+                on_progress(taken / bytes_s)
                 time.sleep(max(0.0, began_s + taken / bytes_s - time.monotonic()))
     return taken

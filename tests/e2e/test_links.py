@@ -4,6 +4,7 @@ import asyncio
 import secrets
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -21,7 +22,7 @@ A, B = "voter-a", "voter-b"
 WAIT_S = 60.0
 SOON = LinkTiming(
     handshake_s=1.0,
-    idle_s=0.6,
+    idle_s=WAIT_S,
     keep_alive_s=0.1,
     keep_alive_old_s=0.1,
     pause_min_s=0.02,
@@ -106,12 +107,12 @@ def test_where_both_dial_the_one_of_the_smaller_id_stays_on_both_sides():
     async def run() -> None:
         for _ in range(5):
             async with ends(A, B) as (a, b):
-                b.links.set_peers([a.peer()])
-                a.links.set_peers([b.peer()])
-                await until(lambda: a.links.connected and b.links.connected)
-                await asyncio.sleep(0.1)
-                assert (a.links.connected, b.links.connected) == ((B,), (A,))
-                assert {a.links._live[B].dialler, b.links._live[A].dialler} in ({A}, {B})
+                a.links.set_peers([b.nowhere()])
+                b.links.set_peers([a.nowhere()])
+                smaller, larger = await asyncio.gather(dial(a.links, b), dial(b.links, a))
+                await until(larger.closed.done)
+                await until(lambda: a.links.connected and b.links.connected and same_dialler(a, b))
+                assert a.links._live[B] is smaller
 
     asyncio.run(run())
 
@@ -163,15 +164,26 @@ def test_a_peer_that_goes_is_told_of_and_comes_back_by_itself():
     asyncio.run(run())
 
 
-def test_a_peer_that_is_silent_is_given_up_and_one_that_has_nothing_to_say_is_not():
+def test_a_peer_that_is_silent_is_given_up_and_one_that_has_nothing_to_say_is_not(monkeypatch):
+    now = 0.0
+    monkeypatch.setattr(Links, "now", lambda _: now)
+
+    def tick() -> None:
+        nonlocal now
+        now += 0.25
+
     async def run() -> None:
-        async with ends(A, B) as (a, b):
+        async with ends(A, B, timing=replace(SOON, idle_s=0.6)) as (a, b):
             a.links.set_peers([b.peer()])
             b.links.set_peers([a.nowhere()])
             await until(lambda: a.links.connected and b.links.connected)
-            await asyncio.sleep(2 * SOON.idle_s)
+            for _ in range(5):
+                tick()
+                await until(lambda: a.links._live[B].received_s == b.links._live[A].received_s == now)
             assert [what for _, what in a.told.heard] == ["+"]
             b.links._checking.cancel()  # says nothing any more
+            for _ in range(3):
+                tick()
             await until(lambda: a.told.last(B) == "-")
 
     asyncio.run(run())

@@ -17,6 +17,7 @@ from ringrift_core.nn.net_size import weights_of
 from ringrift_core.storage import write_whole
 from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHead
 from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
+from ringrift_core.training.trainer import rate_share
 from tests.training_shards import KEY, games, shard, spec, train
 
 COUNT = weights_of(KEY, "nano")
@@ -38,7 +39,7 @@ def net_of(reports):
     return torch.cat([it.detach().flatten() for it in load_checkpoint(Path(reports[-1]["candidate"])).net.parameters()])
 
 
-def helped(data, out, answer):
+def helped(data, out, answer, helpers_after=0):
     """The reports of a run of 20 steps with one round, which `answer(path, head)` answers, or None never does."""
     folder, reports = out / "rounds" / "nano", []
 
@@ -48,7 +49,7 @@ def helped(data, out, answer):
             close(folder)
         elif report["event"] == "round" and answer is not None:
             answer(folder / CHANGE, read_weights(folder / START, COUNT)[0])
-            close(folder, helpers=0, b=folder / CHANGE)
+            close(folder, helpers=helpers_after, b=folder / CHANGE)
 
     run_training(spec(data, out / "run", steps=20, save_every=5, rounds=folder.parent), node, lambda: False)
     return reports
@@ -75,6 +76,18 @@ def test_the_steps_of_a_helper_count_and_its_change_is_in_the_net(data, tmp_path
     still, moved = (helped(data, tmp_path / str(it), answer(it)) for it in (1e-4, 3e-4))
     assert [it["step"] for it in moved if it["event"] == "saved"] == [5, 10, 17, 20]
     assert float((net_of(moved) - net_of(still)).median()) == pytest.approx(2e-4, rel=0.1)
+
+
+def test_the_learning_rate_rises_by_the_root_of_the_number_of_machines(data, tmp_path):
+    rounds = []
+
+    def equally_fast(path, head):
+        rounds.append(head)
+        answer(1e-4, steps=1)(path, head)
+
+    helped(data, tmp_path, equally_fast, helpers_after=1)
+    first, second = (head.learning_rate / rate_share(head.step + head.steps // 2, 20) for head in rounds[:2])
+    assert second / first == pytest.approx(2**0.5)
 
 
 def test_a_run_whose_helpers_never_answer_ends_as_if_alone(data, tmp_path, alone):

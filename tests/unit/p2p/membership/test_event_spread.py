@@ -96,7 +96,7 @@ def test_nobody_speaks_in_the_name_of_another_or_for_another_time():
 
 
 def test_no_event_has_a_date_that_pages_cannot_show():
-    with pytest.raises(RulesError, match="at"):
+    with pytest.raises(RulesError, match="at: Input should be less than"):
         make_event("LOOP_RESUMED", {}, "a", ENDLESS)
 
 

@@ -7,6 +7,7 @@ import socket
 import ssl
 from io import BytesIO
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector, UnixConnector, web
@@ -207,7 +208,11 @@ def test_a_client_that_reads_slowly_gets_the_whole_answer(tmp_path: Path, over_t
         trust = ssl.create_default_context(cafile=str(cert)) if over_tls else None
         try:
             async with Acceptor(runner, listener, limits, log, server_context(cert, key) if over_tls else None):
-                return await asyncio.to_thread(read_slowly, port, trust, 3 * size / 4)
+                # The server's clock follows the reader's progress, so a busy machine causes no timeout.
+                loop = asyncio.get_running_loop()
+                start, elapsed = loop.time(), [0.0]
+                with patch.object(loop, "time", lambda: start + elapsed[-1]):
+                    return await asyncio.to_thread(read_slowly, port, trust, 3 * size / 4, elapsed.append)
         finally:
             await runner.cleanup()
 

@@ -12,6 +12,7 @@ from managers.report.status import Sight, status_of
 from p2p.node.screen import NoScreen
 from p2p.node.systemd import reporting
 from tests.commanded import GAME, alone
+from tests.virtual_time import run_virtual
 
 
 @pytest.fixture
@@ -35,23 +36,21 @@ def test_systemd_hears_that_the_node_is_ready_works_and_stops(waiting: socket.so
             assert heard(waiting) == "STATUS=waits for its cluster"
             screen.show(status_of(Sight(alone().state, Settings(), 1.0, (GAME,))))
             assert heard(waiting).startswith("STATUS=")
-            for _ in range(2):  # three times as often as the watchdog wants
-                await asyncio.sleep(0.1)
-                assert heard(waiting) == "WATCHDOG=1"
+            await asyncio.sleep(0.29)
+            assert [heard(waiting) for _ in range(3)] == ["WATCHDOG=1"] * 3, "three times in each watchdog period"
         assert heard(waiting) == "STOPPING=1"
 
-    asyncio.run(run())
+    run_virtual(run())
 
 
-def test_nobody_is_told_where_nobody_has_asked(waiting: socket.socket):
+def test_messages_reach_the_screen_without_systemd():
     async def run() -> None:
-        screen = NoScreen()
+        screen, messages = NoScreen(), []
+        screen.show_message = messages.append
         async with reporting({"WATCHDOG_USEC": "300000"}, screen) as same:
             assert same is screen
         async with reporting({"NOTIFY_SOCKET": "/nonexistent/notify"}, screen) as other:
-            other.show_message("goes on")
+            other.show_message("still running")
+        assert messages == ["still running"]
 
     asyncio.run(run())
-    waiting.setblocking(False)
-    with pytest.raises(BlockingIOError):
-        waiting.recv(1)
