@@ -180,7 +180,7 @@ class TrainingSettings(Hyperparameters, Section):
 
 
 class EvaluationSettings(Section):
-    """Gauntlets and shadow tournaments; all agents play with 64 simulations, as the gate says."""
+    """Gauntlets and canaries; all agents play with 64 simulations, as the gate says."""
 
     games: int = Field(default=50, ge=1, le=1_000_000, description="minimum number of games per opponent")
     games_max: int | None = Field(
@@ -190,11 +190,12 @@ class EvaluationSettings(Section):
         default=2, ge=0, le=16, description="former champions that a candidate must play besides the latest one"
     )
     shadow_interval_seconds: float = Field(
-        default=300, ge=1, le=30 * DAY_S, description="interval between shadow tournaments"
+        default=300,
+        ge=1,
+        le=30 * DAY_S,
+        description="interval between canaries, the games that check the champion for a regression",
     )
-    shadow_games_per_config: int = Field(
-        default=15, ge=1, le=100_000, description="games per player in a shadow tournament"
-    )
+    shadow_games_per_config: int = Field(default=15, ge=1, le=100_000, description="games per player in a canary")
     time_share: float = Field(
         default=0.25,
         gt=0,
@@ -214,7 +215,7 @@ class EvaluationSettings(Section):
         default=64,
         ge=0,
         le=100_000,
-        description="shadow tournament games that a new champion plays right after it is installed",
+        description="canary games that a new champion plays right after it is installed",
     )
 
     @model_validator(mode="after")
@@ -354,7 +355,7 @@ class MemoryLimits(Section):
     )
     gauntlet: MemoryGb = Field(default="auto", description="limit for a gauntlet")
     part: MemoryGb = Field(default="auto", description="memory limit for a part of a gauntlet that another node runs")
-    canary: MemoryGb = Field(default="auto", description="memory limit for a shadow tournament")
+    canary: MemoryGb = Field(default="auto", description="memory limit for a canary")
 
 
 class JobSettings(Section):
@@ -382,7 +383,7 @@ class JobSettings(Section):
     )
     judged_by: Trusted = Field(
         default="rented",
-        description="which machines may run gauntlets and shadow tournaments, the games that choose the champion",
+        description="which machines may run gauntlets and canaries, the games that choose the champion",
     )
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Literal
 
 from managers.state.cluster_state import ClusterState, Result, StateTransition, TransitionKind
-from managers.state.jobs import Job, JobStatus
+from managers.state.jobs import Job, JobCause, JobStatus
 from managers.state.learners import Learner
 from managers.state.line import Line
 from managers.state.record import StateRecord, Time
@@ -92,7 +92,9 @@ def _of_job(state: ClusterState, what: TransitionKind, job: Job, node: str | Non
     if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
         where = "" if node is None else f" on {node}"
-        return "trouble", f"{job.id} {what.removeprefix('job_')}{where}: {job_reason(job)}{again}"
+        # Routine when a whole cluster stops, and has no majority left to record its last jobs. Crashes have an event.
+        weight: Weight = "step" if again and job.cause is JobCause.NODE_RESTARTED else "trouble"
+        return weight, f"{job.id} {what.removeprefix('job_')}{where}: {job_reason(job)}{again}"
     match job.task, job.outcome:
         case _, GauntletOutcome() as outcome:
             assert isinstance(job.task, GauntletTask)

@@ -177,7 +177,7 @@ def _aim(job: Job) -> str:
         case RivalTask() as task:
             return f"{task.training.steps} steps for the {task.training.size} net that will compete in the next contest"
         case task:
-            return f"shadow tournament {task.number} of the champion {task.model[:16]}"
+            return f"canary {task.number} of the champion {task.model[:16]}"
 
 
 def _helped(job: Job, state: ClusterState) -> str:

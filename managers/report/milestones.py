@@ -159,7 +159,8 @@ def span(seconds: float) -> str:
 
 def _milestone(what: str, text: str, when: Estimate, chance: float | None = None) -> Milestone:
     fields = {"in_s": when.likely_s, "in_s_low": when.low_s, "in_s_high": when.high_s, "chance": chance}
-    return Milestone.model_validate({"what": what, "text": f"{text}: {_text_of(when)}", **fields})
+    separator = ": " if when.likely_s is None else " "
+    return Milestone.model_validate({"what": what, "text": f"{text}{separator}{_text_of(when)}", **fields})
 
 
 def _text_of(when: Estimate) -> str:
@@ -171,4 +172,6 @@ def _text_of(when: Estimate) -> str:
         return f"in about {span(when.likely_s)}"
     if when.low_s < 1:
         return f"within {span(when.high_s)}"
-    return f"in {span(when.low_s)} to {span(when.high_s)}"
+    low, high = span(when.low_s), span(when.high_s)
+    number, unit = low.split()
+    return f"in {number if high.endswith(unit) else low} to {high}"

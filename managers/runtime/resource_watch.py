@@ -76,8 +76,8 @@ class ResourceWatch:
         memory_floor = int(MEMORY_LEAST_SHARE * memory.total_bytes)
         pressure = None
         if disk.free < self._floor_bytes:
-            wanted = f"but node.disk_floor_gb requires {self._floor_bytes / GB:g}"
-            text = f"{disk.free / GB:.1f} GB free, {wanted}"
+            free = f"{disk.free // 10**6:,.0f} MB" if disk.free < 10 * GB else f"{disk.free / GB:.1f} GB"
+            text = f"only {free} left, but jobs need {self._floor_bytes / GB:g} GB (node.disk_floor_gb)"
             pressure = unschedulable(DISK_PRESSURE, text, "free some space", disk.free)
         elif memory.free_bytes < memory_floor:
             text = f"{memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB free"

@@ -9,7 +9,7 @@ import os
 import queue
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from types import TracebackType
@@ -75,7 +75,7 @@ class ScreenWriter:
 
 
 class PlainScreen(Generic[Shown]):
-    """Prints outcomes and messages as lines, and a summary now and then."""
+    """Prints outcomes and messages as lines, and the progress when it has changed."""
 
     live = False
 
@@ -84,6 +84,7 @@ class PlainScreen(Generic[Shown]):
         self._out = out
         self._display: Display[Shown] = display
         self._summed_at = -math.inf
+        self._summary: dict[Hashable, str] = {}
 
     def show_outcome(self, outcome: OutcomeLine) -> None:
         """Print an outcome, unless it is only a step."""
@@ -91,10 +92,11 @@ class PlainScreen(Generic[Shown]):
             self.show_message(clock_line(outcome))
 
     def show(self, shown: Shown, /) -> None:
-        """Print a summary, if it is time for one."""
+        """Print the lines of the summary that have changed."""
         if shown.uptime_s - self._summed_at >= self._display.summary_s:
             self._summed_at = shown.uptime_s
-            for line in self._display.summary(shown):
+            previous, self._summary = self._summary, self._display.summary(shown)
+            for line in (line for key, line in self._summary.items() if key not in previous):
                 self.show_message(line)
 
     def show_message(self, text: str) -> None:

@@ -1,6 +1,7 @@
 """Renders a status for a terminal: headline, champions, forecasts, waits, jobs and events."""
 
-from collections.abc import Callable, Iterable, Iterator
+import re
+from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Generic, TypeVar
@@ -22,6 +23,7 @@ JOBS_SHOWN_MAX = 20
 WAITS_SHOWN_MAX = 12
 ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
+PROGRESS_LINES = 5  # for each step to the next champion
 MIB = 1 << 20
 Shown = TypeVar("Shown", Status, LocalClusterView)
 
@@ -31,8 +33,8 @@ class Display(Generic[Shown]):
     """How the state of a node or of a local cluster is shown to people."""
 
     view: Callable[[Shown], RenderableType]  # in a terminal
-    summary: Callable[[Shown], Iterable[str]]  # in plain lines
-    summary_s: float  # between two summaries
+    summary: Callable[[Shown], dict[Hashable, str]]  # plain lines; one is printed when its key is new
+    summary_s: float  # between two checks for changes
 
 
 def view_of(status: Status) -> RenderableType:
@@ -62,18 +64,24 @@ def clock_line(outcome: OutcomeLine) -> str:
     return f"{at} {subject}{outcome.text}"
 
 
-def summary_lines(status: Status) -> list[str]:
-    """Summarise each configuration in one line."""
-    return [_summary(game) for game in status.games]
+def summary_lines(status: Status) -> dict[Hashable, str]:
+    """Summarise each configuration in one line, keyed by how far it has come."""
+    return {_stage(game): _summary(game) for game in status.games}
+
+
+def _stage(game: GameStatus) -> Hashable:
+    step, champion = game.step, game.champion
+    progress = game.training if step is None else (step.number, step.job, int(PROGRESS_LINES * (step.share or 0)))
+    return game.game, champion and champion.sha256, game.nets, progress
 
 
 def _summary(game: GameStatus) -> str:
-    champion = "no champion yet"
-    if game.champion is not None:
-        champion = f"champion {short(game.champion.sha256)} Elo {elo_text(game.champion)}"
-    expected = game.milestones[0].text if game.milestones else game.training
-    rate = "" if game.games_per_h is None else f", {game.games_per_h:.0f} games/h"
-    return f"{game.game}: {champion}; {game.games} games{rate}; {expected}"
+    parts = [] if game.champion is None else [f"champion {short(game.champion.sha256)} Elo {elo_text(game.champion)}"]
+    parts.append(game.training if game.step is None else game.step.text)
+    if game.games_per_h:
+        parts.append(f"{game.games_per_h:,.0f} games/h")
+    parts += [milestone.text for milestone in game.milestones[:1]]
+    return f"{game.game}: {'; '.join(parts)}"
 
 
 def elo_text(champion: ChampionStatus) -> str:
@@ -121,7 +129,7 @@ def games_table(status: Status) -> Table:
             f"none ({game.phase})" if champion is None else _champion_text(champion),
             NOTHING if champion is None else elo_text(champion),
             NOTHING if champion is None else _win_rates(champion),
-            f"{game.games}",
+            f"{game.games + game.unsaved_games}",
             NOTHING if game.games_per_h is None else f"{game.games_per_h:.0f}",
             NOTHING if game.freshness_h is None else f"{span(3600 * game.freshness_h)} ago",
             f"{game.rows_per_new_row:.1f}",
@@ -150,7 +158,12 @@ def expected_lines(status: Status) -> list[str]:
 
 def wait_lines(status: Status) -> list[str]:
     """What waits, and why."""
-    lines = [f"{wait.game}: {wait.what}: {wait.why}" for wait in status.waits]
+    counts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
+    lines = []
+    for wait in status.waits:
+        # The leader counts only saved games, while the rest of the screen includes those of running jobs.
+        reason = counts.get(wait.game, wait.why) if re.fullmatch(r"\d+ of \d+ new games", wait.why) else wait.why
+        lines.append(f"{wait.game}: {wait.what}: {reason}")
     more = len(lines) - WAITS_SHOWN_MAX
     return lines[:WAITS_SHOWN_MAX] + ([f"and {more} more"] if more > 0 else [])
 

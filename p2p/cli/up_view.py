@@ -1,6 +1,6 @@
 """Renders a local cluster for a terminal: champions and jobs first, then the nodes, then what is waiting."""
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 
 from rich.console import Group, RenderableType
 from rich.text import Text
@@ -25,12 +25,15 @@ from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, installed
 
 COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "installed", "restarts")
 NUMBERS = frozenset({"cores", "jobs", "games/h", "restarts"})
+STARTING = "starting the nodes"
 BUSY_MAX = 8  # jobs that are shown
 SHOWN = {"starts again": "restarting", "given up": "failed", "ends": "stopping", "does not end": "not stopping"}
 
 
 def view_of(view: LocalClusterView) -> RenderableType:
     """Render the whole cluster."""
+    if view.is_starting:
+        return Group(_head(view), Text(STARTING))
     leading = view.leading
     parts: list[RenderableType] = [_head(view)]
     if leading is not None:
@@ -56,19 +59,18 @@ def leader_line(view: LocalClusterView) -> str:
     return f"{leading.leader_id}, epoch {leading.epoch}{term}"
 
 
-def lines_of(view: LocalClusterView) -> Iterator[str]:
+def lines_of(view: LocalClusterView) -> dict[Hashable, str]:
     """Summarise the cluster in plain lines."""
-    leading = view.leading
-    if leading is not None:
-        yield from summary_lines(leading)
-    alive = [node.plan.name for node in view.nodes if node.status is not None]
-    rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
-    yield f"{len(alive)} of {len(view.nodes)} nodes responding{rate}; leader: {leader_line(view)}"
-    yield from (f"{node.plan.name}: {_shown(node)}" for node in view.nodes if node.status is None)
-    if view.goal:
-        yield from missing_champions(view)
-    if view.kernels:
-        yield view.kernels
+    lines = [view.kernels] if view.kernels else []
+    if view.is_starting:
+        return {line: line for line in (STARTING, *lines)}
+    leading, responding = view.leading, sum(node.status is not None for node in view.nodes)
+    lines.append(f"{responding} of {len(view.nodes)} nodes responding; leader: {leader_line(view)}")
+    lines += [f"{node.plan.name}: {_shown(node)}" for node in view.nodes if not node.is_healthy]
+    if view.goal and leading is not None and leading.champions:
+        lines += missing_champions(view)
+    summary: dict[Hashable, str] = {line: line for line in lines}
+    return summary if leading is None else summary | summary_lines(leading)
 
 
 def alive_text(node: NodeView) -> str:
@@ -136,4 +138,4 @@ def _cells(view: LocalClusterView, node: NodeView) -> tuple[str, ...]:
     )
 
 
-CLUSTER = Display(view_of, lines_of, summary_s=30.0)
+CLUSTER = Display(view_of, lines_of, summary_s=5.0)

@@ -9,6 +9,7 @@ const UNIT = 34; // radius of a hexagon
 const SIDE = 58; // of a square
 const WIDE = UNIT * Math.sqrt(3);
 const NAMES = 40; // px for the coordinates
+const NARROW_NAMES = 22; // px for those of a square board on a phone
 const LARGE = 100; // cells, from which on one may zoom
 const RINGS_DRAWN = 5;
 const TEXT_PX = 11.5; // smallest text on the board
@@ -213,14 +214,15 @@ function Arrow({ board, arrow }) {
  */
 export function Board({ board, cells, label, last, search = [], arrows = [], choose, chosen, marked = [], named = [],
   isGrid = false, owner = (seat) => `of seat ${seat}`, canDo = 'can be chosen', onPick, onLook }) {
-  const { box, outline, centres } = geometryOf(board);
+  const { box, outline, centres, isHex } = geometryOf(board);
   const [frame, width] = useWidth(600);
   const isLarge = board.cells.length > LARGE;
   const [zoom, setZoom] = useState(isLarge && onPick && matchMedia('(max-width: 760px)').matches ? 2 : 1);
-  const hasNames = isGrid && width > 480;
+  const isNarrow = width <= 480;
+  const namesPx = isNarrow && !isHex ? NARROW_NAMES : NAMES;
   const [left, top, right, bottom] = box;
-  const room = hasNames ? Math.max(NAMES, (NAMES * (right - left)) / (width * zoom)) : 0;
-  const size = [right - left + 2 * room, bottom - top + room * (board.shape === 'hexagonal' ? 0 : 1)];
+  const room = isGrid ? Math.max(namesPx, (namesPx * (right - left)) / (width * zoom)) : 0;
+  const size = [right - left + (isNarrow ? 1 : 2) * room, bottom - top + room * (board.shape === 'hexagonal' ? 0 : 1)];
   const text = Math.max(12, Math.min(26, (TEXT_PX * size[0]) / (width * zoom)));
   useEffect(() => {
     if (zoom === 1 || !choose?.size) return;
@@ -288,7 +290,7 @@ export function Board({ board, cells, label, last, search = [], arrows = [], cho
         )}
         ${named.map((cell) => html`<text x=${centres[cell][0]} y=${centres[cell][1] - 16} font-size=${text}
           class="height named">${board.names[cell]}</text>`)}
-        ${hasNames && html`<${Names} board=${board} text=${text} />`}
+        ${isGrid && html`<${Names} board=${board} text=${text} />`}
         ${isGrid && html`<${Cells} ...${{ board, cells, owner, choose, chosen, canDo, onPick, onLook }} />`}
       </svg>
     </div>

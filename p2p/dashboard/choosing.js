@@ -74,13 +74,15 @@ export function useChoice(position, legal, play) {
 export function ChoiceBoard({ choice, children, arrows = [], ...shown }) {
   const { from, several, ready, legal, play } = choice;
   const frame = useRef(null);
+  const pending = choice.shown ?? several?.[0];
+  const marked = pending?.kind === 'place' ? [pending.to] : (choice.shown?.cells ?? []);
   useEffect(() => {
     // What had the focus is gone, such as a list of choices: the board takes it, so that keys keep working.
     if (document.activeElement === document.body) frame.current.querySelector('.hit[tabindex="0"]')?.focus({ preventScroll: true });
   }, [choice.position, several]);
   return html`<div ref=${frame}>
     <${Board} ...${shown} isGrid choose=${choice.cells} chosen=${from} onPick=${choice.pick}
-      marked=${choice.shown?.cells ?? []} arrows=${ready ? [{ text: ready.text, kind: 'new' }] : arrows}
+      marked=${marked} arrows=${ready ? [{ text: ready.text, kind: 'new' }] : arrows}
       canDo=${from === null ? 'can be chosen' : 'can land here'} />
     ${several && html`<${Choices} plies=${several} onLook=${choice.look} onPlay=${play} onCancel=${choice.forget} />`}
     <div class="ctl">

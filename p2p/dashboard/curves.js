@@ -17,9 +17,9 @@ const sampled = (samples, name, text) => samples
   .map((it) => ({ ...it, text: `${clock(it.x)} · ${text(it.y)}` }));
 
 /** One chart: a `line` of samples, and `marks` for finished jobs. */
-function Curve({ title, empty, line, marks = [], whole, level, valueText, also = [] }) {
+function Curve({ title, empty, line, marks = [], whole, level, valueText, latestText = valueText, also = [] }) {
   const points = [...line, ...marks].sort((a, b) => a.x - b.x);
-  const latest = points.length > 0 ? valueText(points.at(-1).y) : '';
+  const latest = points.length > 0 ? latestText(points.at(-1).y) : '';
   const draw = (scale) => html`
     ${level && html`<${Level} ...${level} ...${scale} />`}
     <path d=${through(line, scale)} class="line" />
@@ -34,11 +34,20 @@ function Curve({ title, empty, line, marks = [], whole, level, valueText, also =
   </section>`;
 }
 
-function Charts({ curves: { samples, trainings, gauntlets, heuristic_needed: needed } }) {
-  const first = Math.min(samples[0]?.at ?? Infinity, trainings[0]?.queued_at ?? Infinity, gauntlets[0]?.at ?? now());
-  const last = Math.max(first + LEAST_S, ...[samples, trainings, gauntlets].map((rows) => rows.at(-1)?.at ?? 0));
-  const earlier = trainings.filter((it) => it.queued_at < (samples[0]?.at ?? Infinity));
-  const games = [...earlier.map((it) => ({ at: it.queued_at, games: it.games })), ...samples];
+/** The games so far, up to the count in the status. Games that a killed job has lost are removed from earlier samples too. */
+function countGames(samples, status, game) {
+  const current = status.games.find((row) => row.game === game);
+  const counts = current ? [...samples.filter(({ at }) => at < status.at),
+    { at: status.at, games: current.games + (current.unsaved_games ?? 0) }] : samples;
+  return counts.map(({ at }, index) => ({ at, games: Math.min(...counts.slice(index).map(({ games }) => games)) }));
+}
+
+function Charts({ games, curves: { samples, trainings, gauntlets, heuristic_needed: needed } }) {
+  const first = Math.min(games[0]?.at ?? Infinity, trainings[0]?.queued_at ?? Infinity, gauntlets[0]?.at ?? now());
+  const last = Math.max(first + LEAST_S, ...[games, samples, trainings, gauntlets].map((rows) => rows.at(-1)?.at ?? 0));
+  // Not joined by a line, because the cluster may have been off in between.
+  const earlier = trainings.filter((it) => it.queued_at < (samples[0]?.at ?? Infinity))
+    .map((run) => ({ x: run.queued_at, y: run.games, text: `v${run.version} · ${num(run.games)} games` }));
   const losses = trainings.filter((it) => isKnown(it.loss)).map((it) => ({ x: it.at, y: it.loss,
     text: `v${it.version} · ${it.loss.toFixed(3)} on unseen games` }));
   const results = gauntlets.map((it) => ({ x: it.at, y: it.share, low: it.low, high: it.high,
@@ -46,7 +55,7 @@ function Charts({ curves: { samples, trainings, gauntlets, heuristic_needed: nee
   const whole = [first, last];
   return html`<div class="curves">
     <${Curve} title="Games played" empty="No games yet" whole=${whole} valueText=${SHORT.format} also=${[0]}
-      line=${games.at(-1)?.games ? sampled(games, 'games', (it) => `${num(it)} games`) : []} />
+      marks=${earlier} latestText=${num} line=${games.at(-1)?.games ? sampled(games, 'games', (it) => `${num(it)} games`) : []} />
     <${Curve} title="Games per hour" empty="Not measured yet" whole=${whole} valueText=${SHORT.format} also=${[0]}
       line=${sampled(samples, 'games_per_h', (it) => `${num(it)} games per hour`)} />
     <${Curve} title="Training loss" empty="Appears when training starts" whole=${whole} marks=${losses}
@@ -57,7 +66,7 @@ function Charts({ curves: { samples, trainings, gauntlets, heuristic_needed: nee
   </div>`;
 }
 
-export function Curves({ games }) {
+export function Curves({ games, status }) {
   const [chosen, choose] = useState('');
   const game = chosen || games[0];
   const curves = useAnswer(`curves?game=${game}`, 10);
@@ -65,6 +74,7 @@ export function Curves({ games }) {
       ${games.length > 1 && html`<select class="b" aria-label="Board of the curves" value=${game}
         onChange=${(event) => choose(event.target.value)}>${games.map((it) => html`<option>${it}</option>`)}</select>`}
     <//>
-    ${curves.data ? html`<${Charts} key=${game} curves=${curves.data} />` : html`<${Missing} what="the curves"
+    ${curves.data ? html`<${Charts} key=${game} curves=${curves.data}
+      games=${countGames(curves.data.samples, status, game)} />` : html`<${Missing} what="the curves"
       answer=${curves} />`}`;
 }

@@ -116,13 +116,14 @@ export function Events() {
   const troubles = fresh.filter((it) => it.weight === 'trouble').length;
   const parts = [...counted.map(([times, names]) => count(times, ...names)), ...(troubles ? [count(troubles,
     'problem')] : [])];
+  const start = Math.max(since, history.rows.find((row) => !row.gap)?.timestamp ?? 0);
   const wanted = text.trim().toLowerCase();
   const found = history.rows.filter((it) => !wanted || it.gap
     || `${it.text} ${it.type} ${Object.values(it.payload).join(' ')}`.toLowerCase().includes(wanted));
   const lines = grouped(found).reverse();
   return html`
     <${Lead} text=${history.rows.length === 0 ? 'No results yet.'
-      : parts.length > 0 ? `Since ${clock(since)}: ${listed(parts)}.` : `Nothing new since ${clock(since)}.`}
+      : parts.length > 0 ? `Since ${clock(start)}: ${listed(parts)}.` : `Nothing new since ${clock(start)}.`}
       second=${history.rows.length === 0 ? 'New champions and gauntlet results appear here.' : ''} />
     <div class="head"><div class="acts">
       <button class="b" aria-pressed=${withSteps}

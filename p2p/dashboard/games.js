@@ -8,7 +8,7 @@ import { Replay } from './replay.js';
 import { record } from './recorded.js';
 import { isKnown, plural } from './words.js';
 
-const KINDS = { selfplay: 'selfplay', gauntlet: 'gauntlet', person: 'played by a person' };
+const KINDS = { selfplay: 'selfplay', gauntlet: 'gauntlet or canary', person: 'played by a person' };
 const COMEBACK = 75; // the surprise from which on a row mentions it
 const LATER = {
   NewGame: () => import('./new_game.js'),
@@ -22,7 +22,8 @@ const PARTS = new Map([['new', 'NewGame'], ['play', 'Play'], ['puzzles', 'Puzzle
 const placeOf = (row) => `games/${isKnown(row.winner) || !row.isLive ? row.id : `live/${row.id}`}`;
 
 function result(row, names) {
-  const comeback = row.surprise >= COMEBACK ? ` from ${row.surprise < 100 ? 100 - row.surprise : 'under 1'}%` : '';
+  const comeback = row.surprise >= COMEBACK ? ` after its chances fell ${row.surprise < 100
+    ? `to ${100 - row.surprise}` : 'below 1'}%` : '';
   if (isKnown(row.winner)) return `${names[row.winner - 1]} won${comeback}`;
   if (!row.isLive) return 'unfinished';
   return isKnown(row.turns) ? `turn ${row.turns}` : 'in progress';
@@ -90,11 +91,12 @@ function Later({ name, ...given }) {
 }
 
 /** What the address names: `ID`, `ID/PLY`, `live/ID`, `play/ID`, `new/...`, `puzzles/...`. */
-function Shown({ place, say, onGone }) {
+function Shown({ place, status, say, onGone }) {
   const [kind, id] = place;
   if (kind === 'live') return html`<${Live} key=${id} id=${id} say=${say} onGone=${onGone} />`;
   const name = PARTS.get(kind);
-  if (name) return html`<${Later} key=${place.join('/')} name=${name} place=${place.slice(1)} say=${say} />`;
+  if (name) return html`<${Later} key=${place.join('/')} name=${name} place=${place.slice(1)} status=${status}
+    say=${say} />`;
   return html`<${Recorded} key=${place.join('/')} id=${kind} ply=${id === undefined ? 0 : Number(id)} say=${say} />`;
 }
 
@@ -129,7 +131,7 @@ function Library({ asked, net, status, say }) {
         <${Filter} filter=${filter} games=${games} onChange=${setFilter} />
         ${recorded.data && rows.length === 0 && queryOf(filter) && html`<p class="t s none">No games match this filter.</p>`}
       <//>
-      <${Shown} place=${shown} say=${say} onGone=${setGone} />
+      <${Shown} place=${shown} status=${status} say=${say} onGone=${setGone} />
     </div>`;
 }
 

@@ -33,10 +33,10 @@ export async function begin(request) {
 export const requestOf = (id) => JSON.parse(sessionStorage.getItem(keyOf(id)));
 
 /** `given`: what the address has decided: `game`, `who`, or `from` (`{id, ply}` of a recorded game) with its `seat`. */
-function Form({ given, course }) {
-  const [kept, setGame] = useKept('play.game', course.game);
+function Form({ given, course, trained }) {
+  const [kept, setGame] = useKept('play.game', null);
   const [chosen, setChosen] = useState(given.game);
-  const game = chosen ?? kept;
+  const game = chosen ?? kept ?? (trained.find(({ champion }) => champion) ?? trained[0] ?? course).game;
   const seats = Number(game.match(/_(\d)p$/)?.[1] ?? 2);
   const players = useAnswer(`play/players?game=${game}`, 60);
   const [keptWho, keepWho] = useKept('play.who', course.opponent);
@@ -55,7 +55,7 @@ function Form({ given, course }) {
     event.preventDefault();
     setBusy(true);
     keepWho(other.who);
-    setGame(game);
+    if (chosen) setGame(chosen);
     try {
       const opponent = { who: other.who, ...(other.searches && effortOf(strength)) };
       const at = Array.from({ length: seats }, (_, index) => (index + 1 === seat ? { who: 'person' } : opponent));
@@ -75,7 +75,8 @@ function Form({ given, course }) {
       </select></label>
     <label>${seats > 2 ? 'Opponents' : 'Opponent'}
       <select value=${other.who} onChange=${(event) => setWho(event.target.value)}>
-        ${known.map((it) => html`<option value=${it.who}>${it.name}${it.who === 'champion'
+        ${known.map((it) => html`<option value=${it.who}>${it.who.startsWith('level:')
+          && 'neural net at '}${it.name}${it.who === 'champion'
           ? ' (champion)' : ''}${isKnown(it.elo) ? `, Elo ${rating(it.elo)}` : ''}</option>`)}
       </select></label>
     ${other.searches && html`<label>Strength
@@ -94,7 +95,7 @@ function Form({ given, course }) {
 }
 
 /** `place`: nothing, `against/GAME/WHO`, or `ID/PLY` to continue a recorded game. */
-export function NewGame({ place }) {
+export function NewGame({ place, status }) {
   const [id, second, who] = place;
   const isContinued = id !== undefined && id !== 'against';
   const course = useLessons();
@@ -104,6 +105,7 @@ export function NewGame({ place }) {
   const ply = Number(second);
   const given = isContinued ? { game: recorded.data.game, from: { id, ply }, seat: recorded.data.plies[ply]?.seat }
     : { game: second, who };
-  return html`<div class="middle"><${Form} key=${place.join('/')} given=${given} course=${course.data} /></div>
+  return html`<div class="middle"><${Form} key=${place.join('/')} given=${given} course=${course.data}
+    trained=${status.data?.games ?? []} /></div>
     <aside class="beside"><${Rules} /></aside>`;
 }

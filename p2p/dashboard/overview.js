@@ -10,7 +10,7 @@ import { now, useAnswer } from './node.js';
 import { Ago, Lead, Missing, Sign, html } from './parts.js';
 import { didSomething, seatNames, stateAt, useGrowing } from './record.js';
 import { record } from './recorded.js';
-import { capital, clock, count, elo, isKnown, num, percent, rating, span } from './words.js';
+import { capital, clock, count, elo, isKnown, listed, num, percent, rating, span } from './words.js';
 
 const STEPS = ['Games', 'Training', 'Gauntlet', 'Champion'];
 const SHOWN = 3; // troubles; the others on request
@@ -216,13 +216,15 @@ export function Overview({ status, advice }) {
   const isSmall = data.games.length >= MANY;
   const games = isSmall ? [...data.games].sort((a, b) => (a.champion?.since ?? 0) - (b.champion?.since ?? 0))
     : data.games;
+  // The advice is polled separately, so its count of games would differ from the one below.
+  const title = isFirst && headline.id === 'beginning' ? `No champion yet for ${listed(names)}.` : headline.text;
   return html`
-    <${Lead} text=${headline.text} second=${headline.second} />
+    <${Lead} text=${title} second=${headline.second} />
     <div class="resume"><${Resume} status=${data} /></div>
     ${advice.data && html`<${Troubles} advice=${advice.data} />`}
     ${isFirst
       ? html`<${FirstMinutes} games=${data.games} mayStop=${isSafeToStop(data)}
-        /><${Curves} games=${names} /><${Money} efficiency=${data.gpu_efficiency} />
+        /><${Curves} games=${names} status=${data} /><${Money} efficiency=${data.gpu_efficiency} />
           <div class="two lower">${activity}</div>`
       : html`<div class="head">
             <h2>Strength</h2>
@@ -238,7 +240,7 @@ export function Overview({ status, advice }) {
             ${games.map((game) => html`<${GameCard} key=${game.game} game=${game} history=${histories[game.game]}
               sinceS=${sinceS} heightElo=${heightElo} isSmall=${isSmall} />`)}
           </div>
-          <${Curves} games=${names} />
+          <${Curves} games=${names} status=${data} />
           <${Money} efficiency=${data.gpu_efficiency} />
           <div class="two lower"><div class="stack">${activity}</div><${LiveBoard} otherwise=${html`<${LatestGame} />`} /></div>`}
   `;

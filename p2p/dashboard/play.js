@@ -5,7 +5,7 @@ import { ChoiceBoard, useChoice } from './choosing.js';
 import { begin, requestOf } from './new_game.js';
 import { Refused, ask } from './node.js';
 import { html } from './parts.js';
-import { COLOURS, didSomething, endingOf, seatNames, stateAt } from './record.js';
+import { COLOURS, didSomething, endingOf, markOwnGame, seatNames, stateAt } from './record.js';
 import { Legend, SeatPanel, TurnSoFar, TurnSteps, titled, turnBefore } from './replay.js';
 import { Rules } from './rules.js';
 import { Share } from './share.js';
@@ -131,6 +131,7 @@ function Afterwards({ id, played, say }) {
   const review = async () => {
     const row = await played.order('save');
     if (!row) return;
+    markOwnGame(row.id);
     say('Saved. The game is now in the list of recorded games.');
     location.hash = `games/${row.id}`;
   };

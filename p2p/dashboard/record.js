@@ -11,11 +11,15 @@ export const PHASES = ['place', 'move', 'capture', 'line', 'region'];
 export const PHASE_NAMES = ['Place', 'Move', 'Capture', 'Line', 'Region'];
 
 export const COLOURS = ['red', 'blue', 'yellow', 'green'];
-const nameOf = (seat) => (isKnown(seat.version) ? netName(seat) : seat.name);
+const nameOf = (seat) => (isKnown(seat.version) ? netName(seat) : seat.name === 'person' ? 'human' : seat.name);
+
+const ownGames = new Set(); // ids of the games that were saved on this page
+export const markOwnGame = (id) => ownGames.add(id);
 
 /** "v14", "heuristic", by seat; players of one name are told apart by their colours. */
 export function seatNames(game) {
-  const names = game.seats.map(nameOf);
+  const names = game.seats.map((seat, index) => (seat.name === 'person' && ownGames.has(game.id) ? `${COLOURS[index]} (you)`
+    : nameOf(seat)));
   if (names.every((it) => it === names[0])) return COLOURS.slice(0, names.length);
   return names.map((name, seat) => (names.indexOf(name) === names.lastIndexOf(name) ? name
     : `${name} ${COLOURS[seat]}`));

@@ -2,9 +2,10 @@
 import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
 import { Board, SeatSign } from './board.js';
 import { Bar, html, useKept, useWidth } from './parts.js';
-import { PHASES, PHASE_NAMES, brief, didSomething, endingOf, partsOf, seatNames, stateAt, valuesAt } from './record.js';
+import { PHASES, PHASE_NAMES, brief, didSomething, endingOf, seatNames, stateAt, valuesAt } from './record.js';
 import { Review, useReview } from './review.js';
 import { Share } from './share.js';
+import { Variation, useVariation } from './variation.js';
 import { isKnown, netName, num, percent } from './words.js';
 
 const LETTERS = 'ABCDEFGH';
@@ -180,9 +181,14 @@ export function Replay({ game: recording, first = null, isLive = false, say }) {
   const go = (to) => setChosen(isLive && to >= total ? null : Math.max(0, Math.min(total, to)));
   const names = seatNames(game);
   const ply = game.plies[number];
-  const { cells, standing } = stateAt(game, number);
   const values = review.values?.[number] ?? valuesAt(game, number);
   const mistake = mistakes.find((it) => it.ply === number);
+  const variation = useVariation(game, mistake);
+  const { cells, standing } = variation?.state ?? stateAt(game, number);
+  const showMistake = (to) => {
+    go(to);
+    if (middle.current.getBoundingClientRect().top < 0) middle.current.scrollIntoView();
+  };
   const latest = game.plies.slice(0, number).findLast((it) => didSomething(it));
   const searched = ply?.searched ?? [];
   const visits = searched.reduce((sum, it) => sum + it.visits, 0) || 1;
@@ -224,13 +230,11 @@ export function Replay({ game: recording, first = null, isLive = false, say }) {
         <h2>${seat && html`<${SeatSign} seat=${seat} />`}${title}</h2>
         <span class="t f">move ${num(number)} of ${num(total)}${isLive ? ' so far' : ''}</span>
       </div>
-      <${Explained} game=${game} ply=${ply} latest=${latest} names=${names} number=${number} />
+      ${variation ? html`<${Variation} variation=${variation} tryUrl="#games/new/${game.id}/${number}" />`
+        : html`<${Explained} game=${game} ply=${ply} latest=${latest} names=${names} number=${number} />`}
       <${Board} board=${game.board} cells=${cells} last=${latest?.text} isGrid label="Board after move ${number}"
-        search=${mistake ? [{ text: mistake.better, share: 0.7 }]
-          : showsSearch ? searched.map((it) => ({ text: it.text, share: it.visits / visits })) : []}
-        arrows=${mistake ? [{ text: ply.text, kind: 'old', width: 4 }] : []}
-        marked=${mistake ? partsOf(game.board, ply.text).cells : []}
-        owner=${(it) => `of ${names[it - 1]}`} />
+        search=${showsSearch ? searched.map((it) => ({ text: it.text, share: it.visits / visits })) : []}
+        owner=${(it) => `of ${names[it - 1]}`} ...${variation?.board} />
       <${Chances} game=${game} number=${number} names=${names} mistakes=${mistakes} onChange=${go} />
       <div class="ctl">
         <button class="b" aria-label="Previous turn" onClick=${() => go(turnFrom(game, number, -1))}>⇤</button>
@@ -244,7 +248,7 @@ export function Replay({ game: recording, first = null, isLive = false, say }) {
     </section>
     <aside class="beside">
       <${SeatPanel} game=${game} names=${names} standing=${standing} values=${values} />
-      <${Review} review=${review} names=${names} number=${number} onShow=${go} />
+      <${Review} review=${review} names=${names} number=${number} onShow=${showMistake} />
       ${!mistake && (game.searched || !review.values) && html`<${Searched} game=${game}
         ply=${ply ?? (isLive ? latest : null)} />`}
       <${TurnSoFar} plies=${turnBefore(game, number).filter(didSomething)} name=${names[seat - 1]} />

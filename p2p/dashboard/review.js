@@ -47,7 +47,7 @@ export function useReview(recording) {
   return { game, values, mistakes: study.data?.mistakes ?? [], study, isPossible, isWanted, start: () => setWanted(true) };
 }
 
-function Mistakes({ game, mistakes, names, number, onShow }) {
+function Mistakes({ mistakes, names, number, onShow }) {
   if (mistakes.length === 0) return html`<p class="s">The search found no serious mistakes.</p>`;
   const shown = mistakes.find((it) => it.ply === number);
   const level = mistakes.find((it) => it.level)?.level;
@@ -55,10 +55,7 @@ function Mistakes({ game, mistakes, names, number, onShow }) {
     <ol class="mistakes">${mistakes.map((it) => html`<li key=${it.ply}><button class="b" aria-pressed=${it === shown}
       onClick=${() => onShow(it.ply)}><${SeatSign} seat=${it.seat} />${names[it.seat - 1]}, move ${it.ply}
       <b>${percent(it.better_chance)} → ${percent(it.chance)}${it.level && '*'}</b></button></li>`)}</ol>
-    ${level && html`<p class="t f">* Between ${level} players. The other chances assume expert play.</p>`}
-    <div aria-live="polite">${shown && html`<p><b>Played</b> (outlined): ${game.plies[number].says}.</p>
-      <p><b>Better</b> (A): ${shown.better_says}.</p>
-      <a class="b p" href="#games/new/${game.id}/${number}">Try it from here</a>`}</div>`;
+    ${level && html`<p class="t f">* Between ${level} players. The other chances assume expert play.</p>`}`;
 }
 
 export function Review({ review, ...shown }) {
@@ -71,6 +68,6 @@ export function Review({ review, ...shown }) {
       : study.error ? html`<p class="error" role="alert">${study.error.message}</p>
         <button class="b" onClick=${study.again}>Retry</button>`
       : progress < 1 ? html`<p class="s">Searching every position: ${percent(progress)}</p><${Bar} share=${progress} />`
-      : html`<${Mistakes} game=${review.game} mistakes=${review.mistakes} ...${shown} />`}
+      : html`<${Mistakes} mistakes=${review.mistakes} ...${shown} />`}
   </section>`;
 }

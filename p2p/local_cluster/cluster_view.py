@@ -11,6 +11,8 @@ from managers.events.outcomes import OutcomeLine, short
 from managers.report.status_records import JobStatusRow, Status
 from p2p.local_cluster.plan import NodePlan
 
+STARTUP_S = 60.0  # for all nodes to start and elect a leader, on a busy machine
+
 
 @dataclass(frozen=True, slots=True)
 class NodeView:
@@ -23,6 +25,11 @@ class NodeView:
     status: Status | None  # its latest response; None: it is not responding
     no_answer_reason: str = ""  # why it is not responding
 
+    @property
+    def is_healthy(self) -> bool:
+        """Whether it is responding and not failing."""
+        return self.status is not None and self.status.health.status != "failing"
+
 
 @dataclass(frozen=True, slots=True)
 class LocalClusterView:
@@ -33,7 +40,14 @@ class LocalClusterView:
     uptime_s: float
     goal: str = ""  # what the cluster runs until; "": no goal
     ready: str = ""  # once the goal is reached and the cluster continues: where to play its champion
-    kernels: str = ""  # latest output of the compiler while it runs
+    kernels: str = ""  # a note while the compiler runs
+    has_started: bool = False  # an earlier view was past `is_starting`
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether the nodes are still finding each other, so that a missing majority is no cause for alarm."""
+        is_up = self.has_started or all(node.is_healthy for node in self.nodes)
+        return not is_up and self.uptime_s < STARTUP_S and not any(node.restarts for node in self.nodes)
 
     @property
     def leading(self) -> Status | None:

@@ -103,6 +103,7 @@ class LocalCluster:
         self._kill_now = asyncio.Event()
         self._reached = asyncio.Event()
         self._hopeless = asyncio.Event()
+        self._has_started = False
         self._news = NewOutcomes()
         self._given_up: set[str] = set()
         self._supervisor: Supervisor | None = None
@@ -141,7 +142,8 @@ class LocalCluster:
             uptime_s=time.monotonic() - self._began,
             goal="a champion on every node" if self._order.until_champion and not is_ready else "",
             ready=self._ready_text if is_ready else "",
-            kernels=self._kernels.last_line if compiling and self._kernels is not None else "",
+            kernels="compiling the rules of the game, only once on this machine" if compiling else "",
+            has_started=self._has_started,
         )
 
     # ---- services ----
@@ -179,10 +181,11 @@ class LocalCluster:
     async def _draw(self, beat: Beat) -> None:
         async def draw() -> None:
             view = self.view()
+            self._has_started = not view.is_starting
             for outcome in self._news.of(view.leading):
                 self._screen.show_outcome(outcome)
             self._screen.show(view)
-            if self._order.until_champion and next(missing_champions(view), None) is None:
+            if self._order.until_champion and self._has_started and next(missing_champions(view), None) is None:
                 self._reached.set()
 
         await every(POLL_S, draw, timeout_s=POLL_S, beat=beat)

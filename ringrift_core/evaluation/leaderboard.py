@@ -142,12 +142,13 @@ def _has(board: Leaderboard, link: Connection) -> bool:
 def _notes(board: Leaderboard) -> list[str]:
     seats = [f"seat {seat}: {elo:+.0f} ± {Z * se:.0f}" for seat, (elo, se) in enumerate(board.ratings.seats(), start=1)]
     fit = board.consistency
-    residual = "too few games to test the fit" if fit.p_value is None else f"residual p = {fit.p_value:.2g}"
+    notes = [f"Elo advantage of starting in {', '.join(seats)}"]
     if fit.p_value is not None and fit.p_value < ALARM:
         worst = " and ".join(printable(board.tally.agents[agent].name) for agent in fit.worst)
-        residual += f": the ratings fit the results poorly, especially those of {worst}"
-    return [
-        f"beginning in {', '.join(seats)} Elo",
-        f"{residual}; {fit.sure_triads} clear cycles of three agents, where A beats B, B beats C and C beats A "
-        f"({fit.triads} including narrow wins)",
-    ]
+        notes.append(f"the ratings fit the results poorly, especially those of {worst} (p = {fit.p_value:.2g})")
+    elif fit.p_value is not None:
+        notes.append(f"the ratings fit the results (p = {fit.p_value:.2g})")
+    if fit.triads:
+        cycles = f"{fit.sure_triads} clear, {fit.triads - fit.sure_triads} narrow"
+        notes.append(f"cycles in which A beats B, B beats C and C beats A: {cycles}")
+    return notes

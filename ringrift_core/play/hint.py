@@ -1,9 +1,9 @@
-"""Hints: how a search would play the rest of a turn, as a sentence."""
+"""Hints: how a search would play the rest of a turn, a sentence for each ply."""
 
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
 from ringrift_core.play.records import HintAnswer
-from ringrift_core.play.tape import by_seat, in_a_row, searched, turn_along
+from ringrift_core.play.tape import by_seat, searched, turn_along
 from ringrift_core.play.thinker import Snapshot, Thinker
 
 SIMS = 64
@@ -18,7 +18,7 @@ def hint_in(game: Game, thinker: Thinker, who: str) -> HintAnswer:
     return HintAnswer(
         values=values,
         searched=searched(Position(position.board, position.row), found.findings),
-        says=f"In your place, the computer {in_a_row(plies)}. Against itself it would win "
+        says=f"In your place, the computer {'. Then it '.join(ply.says for ply in plies)}. Against itself it would win "
         f"{values[game.player - 1]:.0%} of the games from here.",
         plies=tuple(ply.text for ply in plies),
     )

@@ -232,6 +232,7 @@ class Mistake(PlayRecord):
     better_chance: float
     better_says: str  # the better ply and the rest of its turn, to follow the name of a player
     level: str = ""  # the chances are wins in games that this level played out; "": they are the expert's search
+    better_plies: tuple[PlyRow, ...] = ()  # the turn that `better_says` describes
 
 
 class ReviewAnswer(PlayRecord):

@@ -169,4 +169,5 @@ def _mistake(played: Played, chance: float, turn: Sequence[PlyRow], better: floa
         better_chance=round(better, 3),
         better_says=in_a_row(turn),
         level=level,
+        better_plies=tuple(turn),
     )

@@ -230,7 +230,7 @@ class Cluster:
         return base.model_copy(
             update={
                 "game": game, "champion": None if self.is_empty else champion, "games_per_h": 12900.0,
-                "step": STEPS[like], "milestones": milestones,
+                "step": STEPS[like], "milestones": milestones, "games": 2000, "unsaved_games": 100,
             }
         )  # fmt: skip
 

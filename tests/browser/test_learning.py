@@ -46,6 +46,7 @@ async def choose(page: Page, game: Game, text: str) -> None:
             await page.click(cell(names[ply.from_]))
     await page.click(cell(names[next(it for it in (ply.to, ply.from_, *ply.cells) if it is not None)]))
     if ply.kind == "place" and names[ply.to] not in game.state()["s"]:
+        await page.until("document.querySelector('.board .marked')")
         await page.click(f"document.querySelectorAll('.choices .b')[{int(text[-1]) - 1}]")
     if text.startswith("O2"):
         await page.click(button(ply.says))
@@ -118,6 +119,7 @@ def test_a_game_has_hints_takebacks_resignation_downloads_a_review_and_a_rematch
         await page.press("Escape")
         await page.click(button("Save and review"))
         await page.until(shows("no serious mistakes", ".review"))
+        assert await page.js(shows("red (you)", ".seat"))
         await page.js("history.back()")
         await page.click(button("Switch seats"))
         await page.until(f"{YOUR_TURN} && {button('Swap sides')}")
@@ -132,8 +134,16 @@ def studied(prepared: Prepared) -> None:
     for text in OPENING:
         tape.play(text)
     prepared.played.more["short"] = recorded(tape, "short").model_copy(update={"winner": 1, "searched": True})
+    better = Tape(after(Game.start(GAME), OPENING[:4]))
+    for text in (OPENING[4], "M 2,2>2,0"):
+        better.play(text)
     mistake = Mistake(ply=5, seat=2, chance=0.1, better="M 2,2>2,0", better_chance=0.7, better_says="moves up")
-    both = [mistake.model_copy(update={"ply": 4, "chance": 0.2, "level": "intermediate"}), mistake]
+    both = [
+        mistake.model_copy(
+            update={"ply": 4, "chance": 0.2, "level": "intermediate", "better_plies": tuple(better.plies)}
+        ),
+        mistake.model_copy(update={"better_plies": (better.plies[1].model_copy(update={"says": "moves up"}),)}),
+    ]
     prepared.played.studied["/reviews/short"] = ReviewAnswer(progress=1, values=[(0.235, 0.765)] * 7, mistakes=both)
     first, move = (it.text for it in recording(GAME).plies[:2])
     game = after(Game.start(GAME), [first])
@@ -174,7 +184,29 @@ def test_a_review_leads_to_the_better_move_a_puzzle_is_solved_and_games_are_filt
         await page.until("performance.getEntries().some(it => it.name.endsWith('surprise_min=90'))")
         asked = {"limit": "20", "model": "e" * 64, "result": "lost", "plies_min": "500", "surprise_min": "90"}
         assert asked in prepared.played.queries
-        await page.until(shows("won from 8%", ".list .index"))
+        await page.until(shows("won after its chances fell to 8%", ".list .index"))
+
+    browse(use)
+
+
+def test_a_phone_shows_coordinates_steps_through_a_better_turn_and_offers_the_trained_game():
+    async def use(page: Page, prepared: Prepared) -> None:
+        studied(prepared)
+        prepared.cluster = Cluster(games=("square8_2p",))
+        await page.look(390, 844)
+        await page.open(f"{prepared.url}#games/short")
+        await page.click(button("Review this game"))
+        await page.click(button("70% → 20%"))
+        await page.until(shows("Better, step 1 of 2 (A): places"))
+        assert await page.js("document.querySelectorAll('.board .name').length") == 9
+        await page.until("""[...document.querySelectorAll('.variation, .board, .board .name')]
+          .map(part => part.getBoundingClientRect())
+          .every(box => box.top >= 0 && box.left >= 0 && box.bottom < innerHeight)""")
+        for name in ("2,2", "2,0"):
+            await page.click(button("Next step"))
+            await page.until(f"document.querySelector('[aria-label^=\"{name}, stack of 2\"]')")
+        await go(page, "games/new")
+        await page.until("document.querySelector('.newgame select')?.value === 'square8_2p'")
 
     browse(use)
 

@@ -71,7 +71,7 @@ async def charts_answer(page: Page) -> None:
         await page.call("Input.dispatchMouseEvent", type=event, x=x, y=middle, button="left", clickCount=1)
 
     await mouse("mouseMoved", found["right"] - 2)
-    await page.until(f"{PLOT}.innerText.includes('2,065 games')")
+    await page.until(f"{PLOT}.innerText.includes('2,100 games')")  # as in the status, not the older last sample
     await mouse("mousePressed", found["right"] - 2)
     await mouse("mouseMoved", found["right"] - 60)
     await page.until(f"{PLOT}.querySelector('.doubt')")

@@ -99,9 +99,9 @@ def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_ge
     cluster.until(lambda _found: "plays by other rules" in str(peer(cluster.ask(leader), "d").get("unfit")))
     own = cluster.ask("c")["self"]
     assert isinstance(own, dict)
-    assert "but node.disk_floor_gb requires" in str(own["unfit"])
+    assert "node.disk_floor_gb" in str(own["unfit"])
     if leader != "c":
-        assert "but node.disk_floor_gb requires" in str(peer(cluster.ask(leader), "c")["unfit"])
+        assert "node.disk_floor_gb" in str(peer(cluster.ask(leader), "c")["unfit"])
     assert refused.wait(60.0) != 0
     assert "but this cluster needs at least" in (cluster.folder / "e.log").read_text()
 

@@ -61,8 +61,8 @@ def test_outcomes_stand_first():
     assert lines[2].split() == ["game", "champion", "Elo", "won", "against", "games", "per", "h", "newest", "reuse"]
     assert lines[3].split()[:4] == [GAME, "v1", "(0000000000)", "1410"]
     assert "heuristic 75 % (60-90)" in lines[3]
-    assert any(line.startswith("expected  hex8_2p: next training starts:") for line in lines)
-    assert any(line == "waiting   hex8_2p: training: 12 of 1500 new games" for line in lines)
+    assert any(line.startswith("expected  hex8_2p: next training starts in") for line in lines)
+    assert f"waiting   hex8_2p: training: {status(loop).games[0].step.text}" in lines, "the same count everywhere"
     assert any("31 games" in line and line.split()[-2:] == ["12", "300"] for line in lines)
 
 
@@ -108,7 +108,7 @@ def outcome(text: str, weight: str = "outcome") -> OutcomeLine:
     return OutcomeLine.model_validate({"at": 10.0, "event": "e", "game": GAME, "weight": weight, "text": text})
 
 
-def test_plain_lines_leave_out_steps_and_sum_up_now_and_then():
+def test_plain_lines_leave_out_steps_and_repeat_nothing():
     out = io.StringIO()
     with ScreenWriter() as writer:
         screen = PlainScreen(writer, out, LOOP)
@@ -118,7 +118,7 @@ def test_plain_lines_leave_out_steps_and_sum_up_now_and_then():
             screen.show(status(learning(), uptime_s=uptime_s))
     lines = out.getvalue().splitlines()
     assert lines[0].endswith(f" {GAME}: a new champion")
-    assert [line.startswith(f"{GAME}: champion 0000000000 Elo") for line in lines[1:]] == [True, True]
+    assert [line.startswith(f"{GAME}: champion 0000000000 Elo") for line in lines[1:]] == [True]
 
 
 def test_json_lines_hold_everything_that_happened():

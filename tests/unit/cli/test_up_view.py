@@ -11,9 +11,9 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.cluster.node_output import NodeOutput
 from managers.cluster.sightings import Seen
-from managers.events.outcomes import OutcomeLine
+from managers.events.outcomes import OutcomeLine, outcomes_of
 from managers.report.status import Sight, status_of
-from managers.report.status_records import Distribution, JobStatusRow, Status
+from managers.report.status_records import Distribution, JobStatusRow, Status, Step
 from managers.state.commands import Join
 from p2p.cli.loop_screen import PlainScreen, ScreenWriter
 from p2p.cli.up_screen import JsonClusterScreen
@@ -134,6 +134,37 @@ def test_plain_lines_tell_each_outcome_once_whoever_leads():
     lines = out.getvalue().splitlines()
     assert [line[9:] for line in lines if line.endswith((": one", ": two"))] == [f"{GAME}: one", f"{GAME}: two"]
     assert sum("1 of 3 nodes responding" in line for line in lines) == 1
+
+
+def test_a_missing_majority_is_shown_only_after_the_start():
+    health = said("node-1").health.model_copy(update={"status": "failing", "reasons": ("no majority",)})
+    starting = replace(sight(*(said(plan.name, health=health) for plan in PLANS)), uptime_s=10.0)
+    assert shown(starting)[1:] == list(CLUSTER.summary(starting).values()) == ["starting the nodes"]
+    crashed = replace(sight(starting.leading, None, None), uptime_s=10.0)
+    for view in (replace(starting, has_started=True), replace(starting, uptime_s=61.0), crashed):
+        assert "node-1 is failing" in shown(view)[1]
+        assert "node-1: failing" in CLUSTER.summary(view).values()
+
+
+def test_a_job_that_is_queued_again_after_a_restart_is_no_alarm():
+    loop = alone()
+    job = loop.running_selfplay()
+    result = loop.ask(Join(node=loop.state.jobs.get(job).node, session=99, cores=2))
+    assert [line.weight for line in outcomes_of(loop.state, result) if line.event == "job_lost"] == ["step"]
+
+
+def test_plain_lines_report_progress_in_fifths():
+    out, status = io.StringIO(), said("node-1")
+    with ScreenWriter() as writer:
+        screen = PlainScreen(writer, out, CLUSTER)
+        for count in range(100):
+            step = Step(number=0, share=count / 100, text=f"{count} new games")
+            game = status.games[0].model_copy(update={"step": step, "games_per_h": 1000 + count})
+            view = sight(*[status.model_copy(update={"games": (game,)})] * 3, aim="")
+            screen.show(replace(view, uptime_s=30.0 * count))
+    nodes, *progress = out.getvalue().splitlines()
+    assert nodes.startswith("3 of 3 nodes responding")
+    assert [line.split("; ")[1] for line in progress] == [f"{count} new games" for count in range(0, 100, 20)]
 
 
 def test_json_lines_hold_the_cluster_when_it_has_changed():

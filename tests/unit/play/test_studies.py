@@ -38,6 +38,7 @@ def test_a_review_marks_the_ply_that_threw_the_game_away_and_names_the_one_that_
     assert (worst.ply, worst.seat, worst.better) == (len(RACE), 1, WINS)
     assert worst.better_chance - worst.chance > 0.7
     assert worst.better_says.startswith("moves a ring from -3,3 to -4,3; landing on a marker")
+    assert ", then ".join(ply.says for ply in worst.better_plies) == worst.better_says
     assert (len(found.values), found.values[len(RACE)], found.values[-1]) == (len(plies) + 1, (1, 0), (0, 1))
     assert progress == sorted(progress)
     assert 0 < progress[0] < progress[-1] < 1

@@ -66,7 +66,7 @@ def test_a_range_goes_from_the_shortest_to_the_longest_that_was_measured():
         "training": (50.0, 200.0), "candidate": (100.0, 280.0), "verdict": (200.0, 440.0),
     }  # fmt: skip
     found = milestones_of(Outlook(taught(50, 80, 60).state, 0.0), GAME, 100, rate)
-    assert found[0].text == "next training starts: in 50 s to 3 min"
+    assert found[0].text == "next training starts in 50 s to 3 min"
 
 
 def test_a_range_is_wider_while_little_was_measured():
